@@ -48,7 +48,7 @@ struct Arguments {
     /// Bytes of a value.
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u64).range(0..=64 << 20))]
     value_bytes: u64,
-    /// Keys, each as likely as the other.
+    /// Keys, each as likely as the other. Their names repeat after 10^12.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..))]
     keys: u64,
     /// The keys have values already: gets do not put each of them first.
@@ -205,22 +205,52 @@ fn sample(run: &Run) -> Option<Work> {
     (!before.is_empty()).then(|| before.work_until(&Sample::take(&run.arguments.http)))
 }
 
-fn key(index: u64) -> String {
-    format!("key:{index:012}")
+/// Digits of the number in a key.
+const KEY_DIGITS: usize = 12;
+
+/// An encoded request in which only the key changes. The load shares the processors with the
+/// servers, so a request must cost little.
+struct Template {
+    bytes: Vec<u8>,
+    /// The position of the number of the key.
+    digits: usize,
+}
+
+impl Template {
+    fn new(operation: Operation, value_bytes: u64) -> Template {
+        let (key, mut bytes) = (format!("key:{:0KEY_DIGITS$}", 0), Vec::new());
+        match operation {
+            Operation::Put => {
+                resp::put_request(&mut bytes, &[b"SET", key.as_bytes(), &vec![b'x'; value_bytes as usize]]);
+            }
+            Operation::Get => resp::put_request(&mut bytes, &[b"GET", key.as_bytes()]),
+        }
+        let digits = 1 + bytes.iter().position(|byte| *byte == b':').expect("the key has a colon");
+        Template { bytes, digits }
+    }
+
+    /// Appends the request for the key with this number.
+    fn append(&self, output: &mut Vec<u8>, mut number: u64) {
+        let digits = output.len() + self.digits;
+        output.extend_from_slice(&self.bytes);
+        for digit in output[digits..digits + KEY_DIGITS].iter_mut().rev() {
+            *digit = b'0' + (number % 10) as u8;
+            number /= 10;
+        }
+    }
 }
 
 /// Puts every key once, so that gets find a value.
 fn fill(arguments: &Arguments) -> Result<(), Box<dyn Error>> {
     const AT_ONCE: u64 = 256;
     let stream = TcpStream::connect(arguments.address[0])?;
-    let value = vec![b'x'; arguments.value_bytes as usize];
+    let template = Template::new(Operation::Put, arguments.value_bytes);
     let mut buffer = Vec::new();
     let mut first = 0;
     while first < arguments.keys {
         let last = (first + AT_ONCE).min(arguments.keys);
         let mut bytes = Vec::new();
-        (first..last)
-            .for_each(|index| resp::put_request(&mut bytes, &[b"SET", key(index).as_bytes(), &value]));
+        (first..last).for_each(|index| template.append(&mut bytes, index));
         (&stream).write_all(&bytes)?;
         for _ in first..last {
             take_reply(&stream, &mut buffer)?;
@@ -283,12 +313,12 @@ fn drive(run: &Run, index: u64, clients: u64, tally: &mut Tally) -> Result<(), B
     let stream = TcpStream::connect(address)?;
     stream.set_nodelay(true)?;
     let mut random = Random::new(index + 1);
-    let value = vec![b'x'; arguments.value_bytes as usize];
+    let template = Template::new(arguments.operation, arguments.value_bytes);
     let mut sent: VecDeque<Instant> = VecDeque::with_capacity(clients as usize);
     let mut output = Vec::new();
     let mut input = Vec::new();
     let mut taken = 0; // of input
-    let mut chunk = vec![0; (clients as usize * (value.len() + 64)).clamp(4 * 1024, 256 * 1024)];
+    let mut chunk = vec![0; (clients * (arguments.value_bytes + 64)).clamp(4 * 1024, 256 * 1024) as usize];
     let mut pace = Pace::new(run, index);
     loop {
         let now = time::now();
@@ -296,11 +326,7 @@ fn drive(run: &Run, index: u64, clients: u64, tally: &mut Tally) -> Result<(), B
             output.clear();
             while (sent.len() as u64) < clients {
                 let Some(begin) = pace.as_mut().map_or(Some(now), |pace| pace.due(now)) else { break };
-                let key = key(random.below(arguments.keys));
-                match arguments.operation {
-                    Operation::Put => resp::put_request(&mut output, &[b"SET", key.as_bytes(), &value]),
-                    Operation::Get => resp::put_request(&mut output, &[b"GET", key.as_bytes()]),
-                }
+                template.append(&mut output, random.below(arguments.keys));
                 sent.push_back(begin);
             }
             (&stream).write_all(&output)?;

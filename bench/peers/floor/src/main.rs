@@ -31,7 +31,7 @@ const FILE_BYTES: usize = 256 << 20;
 /// Writes begin at multiples of this, as those of kvserver do.
 const BLOCK: usize = 4096;
 
-/// Most bytes that are read from one client in a round.
+/// Room for the bytes that are read from one client in a round.
 const READ_BYTES: usize = 256 << 10;
 
 fn main() {
@@ -202,15 +202,12 @@ fn lead(port: u16, directory: &Path) -> io::Result<()> {
 
 /// Reads from a client and moves its whole requests into the batch.
 fn take(client: &mut Client, batch: &mut Vec<u8>) -> io::Result<()> {
-    let before = client.input.len();
-    client.input.resize(before + READ_BYTES, 0);
-    let read = match client.stream.read(&mut client.input[before..]) {
+    client.input.reserve(READ_BYTES);
+    match rustix::io::read(&client.stream, spare_capacity(&mut client.input)) {
         Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
-        Ok(read) => read,
-        Err(error) if error.kind() == ErrorKind::WouldBlock => 0,
-        Err(error) => return Err(error),
-    };
-    client.input.truncate(before + read);
+        Ok(_) | Err(rustix::io::Errno::AGAIN) => {}
+        Err(error) => return Err(error.into()),
+    }
     let mut taken = 0;
     while let Some(length) = request(&client.input[taken..]) {
         taken += length;
