@@ -50,12 +50,14 @@ start_kvserver() { # name first-port nodes line...
     address=$(leader "$port")
 }
 
-# Starts a redis-server that syncs every write, and sets `address`.
-start_redis() { # port
-    redis-server --port "$1" --appendonly yes --appendfsync always --save '' --dir "$dir" > "$dir/redis.log" 2>&1 &
+# Starts a redis-server or valkey-server that syncs every write, and sets `address`.
+start_redis() { # port [valkey]
+    local name=${2:-redis}
+    mkdir -p "$dir/$name"
+    "$name-server" --port "$1" --appendonly yes --appendfsync always --save '' --dir "$dir/$name" > "$dir/$name.log" 2>&1 &
     children+=($!)
     address=127.0.0.1:$1
-    wait_for redis bash -c "exec 3<>/dev/tcp/127.0.0.1/$1"
+    wait_for "$name" bash -c "exec 3<>/dev/tcp/127.0.0.1/$1"
 }
 
 # Prints "rate p50 p99" in operations per second and microseconds, from the JSON of kv_bench.
