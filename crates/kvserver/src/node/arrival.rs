@@ -50,7 +50,7 @@ impl Recovery {
         let begin = time::now();
         let failed = |source| NodeError::Recover { id: id.0, path: path.clone(), source };
         let config = replica_config(settings, id, &node.config, path.clone());
-        let disk = Arc::new(NodeDisk::new(settings.sync));
+        let disk = Arc::new(NodeDisk::new(settings.sync, Arc::clone(&node.space)));
         let prepared = Replica::prepare(origin, config, machine, disk).map_err(failed)?;
         let prepared = match settings.read_mode {
             LeaseUse::Never => prepared,

@@ -3,20 +3,23 @@
 use std::fs::File;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use raft_core::wal::{Disk, DiskFile, RealDisk};
 
+use super::space::Space;
 use crate::config::SyncMode;
 
 /// [`RealDisk`], synced or not.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct NodeDisk {
     sync: SyncMode,
+    space: Arc<Space>,
 }
 
 impl NodeDisk {
-    pub(super) fn new(sync: SyncMode) -> NodeDisk {
-        NodeDisk { sync }
+    pub(super) fn new(sync: SyncMode, space: Arc<Space>) -> NodeDisk {
+        NodeDisk { sync, space }
     }
 }
 
@@ -24,17 +27,17 @@ impl NodeDisk {
 #[derive(Debug)]
 pub(super) struct NodeFile {
     file: File,
-    sync: SyncMode,
+    disk: NodeDisk,
     #[cfg(test)]
     path: std::path::PathBuf,
 }
 
 impl NodeFile {
-    fn new(file: File, sync: SyncMode, path: &Path) -> NodeFile {
+    fn new(file: File, disk: &NodeDisk, path: &Path) -> NodeFile {
         let _ = path;
         NodeFile {
             file,
-            sync,
+            disk: disk.clone(),
             #[cfg(test)]
             path: path.to_owned(),
         }
@@ -50,11 +53,11 @@ impl Disk for NodeDisk {
     }
 
     fn create(&self, path: &Path) -> io::Result<NodeFile> {
-        Ok(NodeFile::new(RealDisk.create(path)?, self.sync, path))
+        Ok(NodeFile::new(RealDisk.create(path)?, self, path))
     }
 
     fn open(&self, path: &Path) -> io::Result<NodeFile> {
-        Ok(NodeFile::new(RealDisk.open(path)?, self.sync, path))
+        Ok(NodeFile::new(RealDisk.open(path)?, self, path))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
@@ -98,10 +101,14 @@ impl DiskFile for NodeFile {
         self.file.allocate(from, to)
     }
 
+    fn is_reusable(&self) -> bool {
+        !self.disk.space.is_scarce() && self.file.is_reusable()
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         #[cfg(test)]
         hanging::wait(&self.path);
-        match self.sync {
+        match self.disk.sync {
             SyncMode::Full => DiskFile::sync_data(&self.file),
             SyncMode::None => Ok(()),
         }
@@ -137,5 +144,20 @@ pub(super) mod hanging {
         while DIRS.lock().unwrap().iter().any(|dir| path.starts_with(dir)) {
             std::thread::sleep(Duration::from_millis(10));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_gives_up_its_spare_files_before_the_disk_is_full() {
+        let (folder, space) = (tempfile::tempdir().unwrap(), Arc::new(Space::default()));
+        let file = NodeDisk::new(SyncMode::Full, space.clone()).create(&folder.path().join("file")).unwrap();
+        space.note(3 << 30, 1 << 30);
+        assert!(file.is_reusable());
+        space.note(3 << 30, 2 << 30);
+        assert!(!file.is_reusable() && !space.is_full());
     }
 }

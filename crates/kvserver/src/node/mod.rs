@@ -146,7 +146,7 @@ pub struct Node {
     replacing: AtomicBool,
     /// The data in the directory is damaged. The data of the other nodes is to take its place.
     damaged: AtomicBool,
-    space: space::Space,
+    space: Arc<space::Space>,
     backups: backups::Backups,
     forwards: vanished::Forwards,
     names: names::Names,
@@ -205,7 +205,7 @@ impl Node {
             waiting: Spin::new(None),
             replacing: AtomicBool::new(false),
             damaged: AtomicBool::new(false),
-            space: space::Space::default(),
+            space: Arc::default(),
             backups: backups::Backups::default(),
             forwards: vanished::Forwards::default(),
             names: names::Names::default(),

@@ -44,6 +44,7 @@ const LOG_ROOM: u64 = 32 << 20;
 pub(super) struct Space {
     free_bytes: AtomicU64,
     is_full: AtomicBool,
+    is_scarce: AtomicBool,
 }
 
 impl Space {
@@ -56,9 +57,15 @@ impl Space {
         self.is_full.load(Ordering::Relaxed)
     }
 
+    /// Whether the disk may be full soon. The log then keeps no spare files.
+    pub(super) fn is_scarce(&self) -> bool {
+        self.is_scarce.load(Ordering::Relaxed)
+    }
+
     /// Notes what is free and needed. Returns whether the disk has become full or has room again.
     pub(super) fn note(&self, free: u64, needed: u64) -> bool {
         self.free_bytes.store(free, Ordering::Relaxed);
+        self.is_scarce.store(free / 2 < needed, Ordering::Relaxed);
         let was_full = self.is_full();
         // A margin keeps the answer from changing with every write.
         let margin = if was_full { needed / 8 } else { 0 };

@@ -172,7 +172,7 @@ fn write_replica(text: &mut Text<'_>, status: &ReplicaStatus) {
     text.counter("kv_wal_entries_total", "Entries written to the write-ahead log.", wal.entries);
     text.counter("kv_wal_written_bytes_total", "Bytes written to the write-ahead log.", wal.bytes);
     text.gauge("kv_wal_segments", "Segments of the write-ahead log.", wal.segments);
-    text.gauge("kv_wal_disk_bytes", "Size of the segments on disk.", wal.disk_bytes);
+    text.gauge("kv_wal_disk_bytes", "Size of the segments and spare files on disk.", wal.disk_bytes);
     if status.peers.is_empty() {
         return;
     }

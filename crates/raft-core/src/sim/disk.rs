@@ -519,6 +519,11 @@ impl DiskFile for SimFile {
         Ok(())
     }
 
+    /// A disk with a capacity has no room to spare.
+    fn is_reusable(&self) -> bool {
+        self.disk.state().capacity.is_none()
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         let latency = {
             let mut state = self.disk.state();

@@ -7,13 +7,16 @@
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::Path;
 
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
 use super::removal;
+
+/// A file is kept for reuse only while its disk has room for so many more of its size.
+const ROOM_FOR_REUSE: u64 = 16;
 
 /// A file system.
 pub trait Disk: Send + Sync + 'static {
@@ -103,6 +106,13 @@ pub trait DiskFile: Send + Sync + 'static {
     /// Errors of the file system. How much room there is then is unknown.
     fn allocate(&self, from: u64, to: u64) -> io::Result<()> {
         write_zeros(self, from, to)
+    }
+
+    /// Whether the log may keep this file and overwrite it when its contents are obsolete. That
+    /// needs a file without another name, and a disk that can spare the room. The default is no:
+    /// the log removes the file.
+    fn is_reusable(&self) -> bool {
+        false
     }
 
     /// Makes everything written so far durable, the length included.
@@ -234,6 +244,12 @@ impl DiskFile for File {
             Err(_) => write_zeros(self, from, to),
             Ok(()) => Ok(()),
         }
+    }
+
+    fn is_reusable(&self) -> bool {
+        let (Ok(file), Ok(disk)) = (self.metadata(), rustix::fs::fstatvfs(self)) else { return false };
+        // A backup may consist of hard links.
+        file.nlink() == 1 && disk.f_bavail.saturating_mul(disk.f_frsize) / ROOM_FOR_REUSE >= file.len()
     }
 
     fn sync_data(&self) -> io::Result<()> {

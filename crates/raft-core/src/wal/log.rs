@@ -16,7 +16,9 @@ use super::identity::Identity;
 use super::open_segment::{Head, NotWritten, OpenSegment, make_segment};
 use super::record::{self, record_bytes};
 use super::recovery::{self, Opened, Recovered};
+use super::remains::Remains;
 use super::segment::{self, BatchPlace, MAX_BATCH_BYTES, SegmentHeader};
+use super::spares::{Spare, Spares};
 use super::terms::TermRuns;
 
 /// A write to make durable, in the order of [`Effect::Persist`](crate::core::Effect::Persist).
@@ -46,7 +48,7 @@ pub struct WalStats {
     pub opened_bytes: u64,
     /// Segments on disk.
     pub segments: u64,
-    /// Size of the segments on disk.
+    /// Size of the segments on disk, and of the files that are kept for the next segments.
     pub disk_bytes: u64,
 }
 
@@ -55,6 +57,8 @@ struct Sealed {
     path: PathBuf,
     bytes: u64,
     max_index: Index,
+    /// `None` if the file is not to be reused.
+    remains: Option<Remains>,
 }
 
 /// An open log.
@@ -64,6 +68,7 @@ pub struct Wal<D: Disk> {
     config: WalConfig,
     identity: Option<Identity>,
     sealed: Vec<Sealed>,
+    spares: Spares,
     current: OpenSegment<D::File>,
     place: BatchPlace,
     hard_state: HardState,
@@ -117,6 +122,8 @@ impl<D: Disk> Wal<D> {
         check: impl FnOnce(Option<&Identity>, &Recovered) -> Result<(), E>,
     ) -> Result<(Wal<D>, Recovered), E> {
         config.validate()?;
+        // Zeros in a part of an old sector would leave bytes without a mark in a reused file.
+        let config = WalConfig { fill_bytes: config.fill_bytes.next_multiple_of(segment::SECTOR), ..config };
         let dir = dir.into();
         disk.create_dir(&dir).map_err(WalError::io("create", &dir))?;
         let lock_path = dir.join("LOCK");
@@ -129,6 +136,8 @@ impl<D: Disk> Wal<D> {
             check(read.identity(), read.recovered())?;
         }
         recovery::remove_unfinished(&*disk, &dir)?;
+        // A process that was killed may have left a segment whose name is not durable yet.
+        disk.sync_dir(&dir).map_err(WalError::io("sync", &dir))?;
         match read {
             Some(read) => Ok(Wal::resume(disk, dir, config, lock, read.finish()?)),
             None => Ok(Wal::create(disk, dir, config, lock, beginning)?),
@@ -155,8 +164,14 @@ impl<D: Disk> Wal<D> {
             config: WalConfig { block_bytes: last.header.block_bytes, ..config },
             identity: opened.identity,
             sealed: sealed
-                .map(|info| Sealed { path: info.path, bytes: info.bytes, max_index: info.max_index })
+                .map(|info| Sealed {
+                    path: info.path,
+                    bytes: info.bytes,
+                    max_index: info.max_index,
+                    remains: None,
+                })
                 .collect(),
+            spares: Spares::default(),
             current: OpenSegment {
                 file: opened.file,
                 path: last.path,
@@ -165,7 +180,9 @@ impl<D: Disk> Wal<D> {
                 filled: opened.position,
                 length: last.bytes,
                 is_after_large: false,
+                is_fresh: opened.position <= 2 * u64::from(last.header.block_bytes),
                 max_index: last.max_index,
+                remains: None,
             },
             place: opened.place,
             hard_state: recovered.hard_state,
@@ -197,9 +214,9 @@ impl<D: Disk> Wal<D> {
             batch: 1,
             chain: 0,
         };
-        let (mut buffer, mut stats) = (Vec::new(), WalStats::default());
+        let (mut spares, mut stats) = (Spares::default(), WalStats::default());
         let head = Head { identity: identity.as_ref(), hard_state, snapshot: None, last: EntryId::default() };
-        let (current, place) = make_segment(&*disk, &dir, &config, header, &head, &mut buffer, &mut stats)
+        let (current, place) = make_segment(&*disk, &dir, &config, header, &head, &mut spares, &mut stats)
             .map_err(NotWritten::into_error)?;
         let wal = Wal {
             disk,
@@ -207,13 +224,14 @@ impl<D: Disk> Wal<D> {
             config,
             identity,
             sealed: Vec::new(),
+            spares,
             current,
             place,
             hard_state,
             deferred: false,
             snapshot: None,
             terms: TermRuns::after(0),
-            buffer,
+            buffer: Vec::new(),
             failed: false,
             stats,
             _lock: lock,
@@ -235,6 +253,9 @@ impl<D: Disk> Wal<D> {
         self.check(writes)?;
         let result = self.make_room(writes).and_then(|()| Ok(self.append_checked(writes)?));
         self.failed = matches!(result, Err(NotWritten::Failed(_)));
+        if matches!(result, Err(NotWritten::NoRoom(_))) {
+            self.spares.clear(&*self.disk);
+        }
         result.map_err(NotWritten::into_error)
     }
 
@@ -304,6 +325,16 @@ impl<D: Disk> Wal<D> {
         result
     }
 
+    /// Whether files of old segments wait to be reused.
+    pub(super) fn has_spares(&self) -> bool {
+        self.spares.bytes() > 0
+    }
+
+    /// Removes these files if the disk needs their room.
+    pub(super) fn prune_spares(&mut self) {
+        self.spares.prune(&*self.disk);
+    }
+
     /// Position of the last entry, in the log or in the snapshot.
     pub fn last(&self) -> EntryId {
         let snapshot = self.snapshot.as_ref().map_or_else(EntryId::default, |meta| meta.last);
@@ -319,7 +350,9 @@ impl<D: Disk> Wal<D> {
     pub fn stats(&self) -> WalStats {
         WalStats {
             segments: self.sealed.len() as u64 + 1,
-            disk_bytes: self.sealed.iter().map(|segment| segment.bytes).sum::<u64>() + self.current.length,
+            disk_bytes: self.sealed.iter().map(|segment| segment.bytes).sum::<u64>()
+                + self.current.length
+                + self.spares.bytes(),
             ..self.stats
         }
     }
@@ -409,13 +442,12 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// Ensures that a batch of `writes` fits into durable zeros of the current segment, with a
+    /// Ensures that a batch of `writes` fits into the free space of the current segment, with a
     /// block after it.
     fn make_room(&mut self, writes: &[Write]) -> Result<(), NotWritten> {
         let block = u64::from(self.config.block_bytes);
         let room = batch_bytes(writes).next_multiple_of(block) + block;
-        let is_fresh = self.current.position <= 2 * block;
-        if self.current.position + room > self.config.segment_bytes && !is_fresh {
+        if self.current.position + room > self.config.segment_bytes && !self.current.is_fresh {
             self.rotate()?;
         }
         self.stats.syncs += u64::from(self.current.reserve(room, &self.config)?);
@@ -459,7 +491,7 @@ impl<D: Disk> Wal<D> {
             &self.config,
             header,
             &head,
-            &mut self.buffer,
+            &mut self.spares,
             &mut self.stats,
         )?;
         let full = std::mem::replace(&mut self.current, next);
@@ -467,7 +499,10 @@ impl<D: Disk> Wal<D> {
         // unnoticed, it must hold no durable data.
         let is_sealed = recovery::seal(&full.file, &full.path, &full.header)?;
         self.stats.syncs += u64::from(is_sealed);
-        self.sealed.push(Sealed { path: full.path, bytes: full.length, max_index: full.max_index });
+        // A batch that is larger than a segment leaves a file that is too long for the next ones.
+        let usual_bytes = self.config.segment_bytes.next_multiple_of(self.config.fill_bytes);
+        let remains = full.remains.filter(|_| full.length <= usual_bytes);
+        self.sealed.push(Sealed { path: full.path, bytes: full.length, max_index: full.max_index, remains });
         self.place = place;
         self.deferred = false;
         Ok(())
@@ -476,8 +511,12 @@ impl<D: Disk> Wal<D> {
     /// Removes, oldest first, the segments whose entries are all at or before `index`.
     fn remove_covered(&mut self, index: Index) -> Result<(), WalError> {
         let covered = self.sealed.iter().take_while(|segment| segment.max_index <= index).count();
-        for segment in self.sealed.drain(..covered) {
-            self.disk.remove(&segment.path).map_err(WalError::io("remove", &segment.path))?;
+        self.prune_spares();
+        for Sealed { path, bytes, remains, .. } in self.sealed.drain(..covered) {
+            match remains {
+                Some(remains) => self.spares.retire(&*self.disk, Spare { path, bytes, remains })?,
+                None => self.disk.remove(&path).map_err(WalError::io("remove", &path))?,
+            }
             // One at a time: a crash must not leave a gap in the sequence.
             self.disk.sync_dir(&self.dir).map_err(WalError::io("sync", &self.dir))?;
         }

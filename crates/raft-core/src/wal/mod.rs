@@ -11,7 +11,7 @@
 //! DIR/wal/LOCK                   held while the log is open
 //! DIR/wal/0000000000000001.wal   segments, by sequence number, 64 MiB each by default
 //! DIR/wal/0000000000000002.wal
-//! DIR/wal/0000000000000003.tmp   a segment in the making; removed at start
+//! DIR/wal/0000000000000003.tmp   a segment in the making, or a spare file; removed at start
 //! ```
 //!
 //! # Bytes of a segment (all numbers little-endian)
@@ -47,6 +47,7 @@
 //!                                    payload = u16 bytes of the cluster's name, the name, the members
 //!                                    (`core/membership/encoding.rs`)
 //!                    5 group         index = number of a Raft group, below 2^32; reserved, see below
+//!                    6 remains       payload = 4 bytes for each sector of a reused file (`remains.rs`)
 //! ```
 //!
 //! An entry whose index is not past the end first cuts the log there, so no truncation record is
@@ -55,9 +56,11 @@
 //! # Versions
 //!
 //! - *1* knows the record kinds 1 to 3.
-//! - *2* knows all of them. The first batch of a segment has an identity. A log of version 1 gets
-//!   its identity, and with it a segment of version 2, when it is opened; its old segments stay as
-//!   they are.
+//! - *2* adds the kinds 4 and 5. The first batch of a segment has an identity. A log of version 1
+//!   gets its identity, and with it a new segment, when it is opened.
+//! - *3* adds kind 6, in the first batch of a segment that reuses a file (`spares.rs`).
+//!
+//! New segments have the newest version. Old segments stay as they are.
 //!
 //! A file may hold the logs of several Raft groups. The records after one of kind 5 belong to the
 //! group that it names, up to the next such record or the end of the batch; the commit record then
@@ -73,10 +76,10 @@
 //! 2. A batch starts a block of its own: no later write touches a sector that holds durable bytes.
 //! 3. Before a batch is written, its place exists durably and reads as zeros. For small batches
 //!    zeros were written; for large ones, and a small one among them, the file system has reserved
-//!    the blocks (`fallocate`).
-//!    Segments are never recycled. A sector that was not written is therefore all zeros, and a file
-//!    never ends inside a batch. File systems that may show old bytes there after a power cut, as
-//!    ext4 does with `data=writeback` and `dioread_lock`, can make a torn batch look damaged.
+//!    the blocks (`fallocate`). In a reused file, recovery takes the listed remains for zeros.
+//!    A sector that was not written is therefore all zeros, and a file never ends inside a batch.
+//!    File systems that may show old bytes there after a power cut, as ext4 does with
+//!    `data=writeback` and `dioread_lock`, can make a torn batch look damaged.
 //! 4. Batch bytes are XORed with a key stream of store id, segment and offset. So a sector that
 //!    *was* written is not all zeros, whatever a client stored in it, and a batch that was copied
 //!    to another place is not valid there.
@@ -103,8 +106,10 @@ mod log;
 mod open_segment;
 mod record;
 mod recovery;
+mod remains;
 mod removal;
 mod segment;
+mod spares;
 mod terms;
 mod writer;
 

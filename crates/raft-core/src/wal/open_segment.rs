@@ -10,7 +10,9 @@ use super::error::{WalError, is_full};
 use super::identity::Identity;
 use super::log::WalStats;
 use super::record;
+use super::remains::Remains;
 use super::segment::{self, BatchPlace, SegmentHeader};
+use super::spares::{Spare, Spares};
 
 /// When room is made for a large batch, there is room for so many more of them.
 const BATCHES_AHEAD: u64 = 3;
@@ -18,24 +20,28 @@ const BATCHES_AHEAD: u64 = 3;
 /// The segment that is being written.
 ///
 /// # Invariants
-/// Everything before `position` is durable. After it come zeros up to `length`, at least one block;
-/// that they are there is durable, too.
+/// Everything before `position` is durable. After it comes free space up to `length`, at least one
+/// block: zeros, or the remains that the first batch lists. The free space is durable, too.
 pub(super) struct OpenSegment<F> {
     pub(super) file: F,
     pub(super) path: PathBuf,
     pub(super) header: SegmentHeader,
     pub(super) position: u64,
-    /// Up to here the zeros were written. After it the file system knows that there are some, and
-    /// notes for each batch that it holds data now.
+    /// Up to here zeros were written, or the file is reused. After it the file system knows that
+    /// there are zeros, and notes for each batch that it holds data now.
     pub(super) filled: u64,
     /// The length of the file.
     pub(super) length: u64,
     pub(super) is_after_large: bool,
+    /// The first batch is known to be the only one.
+    pub(super) is_fresh: bool,
     pub(super) max_index: Index,
+    /// The marks of the file as it is now. `None` if the segment was begun before the start.
+    pub(super) remains: Option<Remains>,
 }
 
 impl<F: DiskFile> OpenSegment<F> {
-    /// Ensures that `room` bytes of durable zeros follow. Returns whether this needed a sync.
+    /// Ensures that `room` bytes of free space follow. Returns whether this needed a sync.
     ///
     /// For small batches zeros are written in steps, so that the sync of a batch changes nothing
     /// but data. For large ones this would double what the disk writes.
@@ -77,6 +83,10 @@ impl<F: DiskFile> OpenSegment<F> {
         self.file.write_at(batch, position).map_err(WalError::io("write", &self.path))?;
         self.file.sync_data().map_err(WalError::io("sync", &self.path))?;
         self.position = end;
+        self.is_fresh = false;
+        if let Some(remains) = &mut self.remains {
+            remains.note(position, batch);
+        }
         Ok(())
     }
 }
@@ -89,18 +99,20 @@ pub(super) struct Head<'a> {
     pub(super) last: EntryId,
 }
 
-/// Makes a segment with its header and first batch. It gets its name only when both are durable, so
-/// a segment without them is damage and never a leftover.
+/// Makes a segment with its header and first batch, in a spare file if there is one. It gets its
+/// name only when both are durable, so a segment without them is damage and never a leftover.
 pub(super) fn make_segment<D: Disk>(
     disk: &D,
     dir: &Path,
     config: &WalConfig,
     header: SegmentHeader,
     head: &Head<'_>,
-    buffer: &mut Vec<u8>,
+    spares: &mut Spares,
     stats: &mut WalStats,
 ) -> Result<(OpenSegment<D::File>, BatchPlace), NotWritten> {
     let block = u64::from(config.block_bytes);
+    let (spare, reused) = spares.take(disk).unzip();
+    let buffer = &mut Vec::new();
     segment::begin_batch(buffer);
     record::push_hard_state(buffer, &head.hard_state);
     if let Some(meta) = head.snapshot {
@@ -109,18 +121,32 @@ pub(super) fn make_segment<D: Disk>(
     if let Some(identity) = head.identity {
         record::push_identity(buffer, identity);
     }
+    if let Some(spare) = &spare {
+        record::push_remains(buffer, &spare.remains);
+    }
     let place = BatchPlace { batch: header.batch, chain: header.chain };
-    let records = 1 + u32::from(head.snapshot.is_some()) + u32::from(head.identity.is_some());
+    let records = 1
+        + u32::from(head.snapshot.is_some())
+        + u32::from(head.identity.is_some())
+        + u32::from(spare.is_some());
     let crc = segment::finish_batch(buffer, &header, block, place, records, head.last);
 
-    let temp = segment::temp_path(dir, header.segment);
+    let Spare { path: temp, bytes: filled, mut remains } = spare.unwrap_or_else(|| Spare {
+        path: segment::temp_path(dir, header.segment),
+        bytes: 0,
+        remains: Remains::default(),
+    });
+    remains.note(block, buffer);
+    // The whole block, because a spare has a seal in it.
+    let mut first_block = header.encode().to_vec();
+    first_block.resize(block as usize, 0);
     let path = segment::segment_path(dir, header.segment);
     let position = block + buffer.len() as u64;
-    let length = (position + block).next_multiple_of(config.fill_bytes);
+    let length = (position + block).next_multiple_of(config.fill_bytes).max(filled);
     let write = || {
-        let file = disk.create(&temp).map_err(WalError::io("create", &temp))?;
-        write_zeros(&file, 0, length).map_err(WalError::io("fill", &temp))?;
-        file.write_at(&header.encode(), 0).map_err(WalError::io("write", &temp))?;
+        let file = reused.map_or_else(|| disk.create(&temp), Ok).map_err(WalError::io("create", &temp))?;
+        write_zeros(&file, filled, length).map_err(WalError::io("fill", &temp))?;
+        file.write_at(&first_block, 0).map_err(WalError::io("write", &temp))?;
         file.write_at(buffer, block).map_err(WalError::io("write", &temp))?;
         file.sync_data().map_err(WalError::io("sync", &temp))?;
         Ok(file)
@@ -145,7 +171,9 @@ pub(super) fn make_segment<D: Disk>(
             filled: length,
             length,
             is_after_large: false,
+            is_fresh: true,
             max_index: 0,
+            remains: Some(remains),
         },
         place,
     ))

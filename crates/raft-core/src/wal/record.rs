@@ -1,11 +1,12 @@
-//! One record of a batch: an entry, the hard state, a snapshot mark, or an identity. The byte map
-//! is in the [module](super) docs.
+//! One record of a batch: an entry, the hard state, a snapshot mark, an identity, or the remains
+//! in a reused file. The byte map is in the [module](super) docs.
 
 use bytes::Bytes;
 
 use crate::core::{ConfState, Entry, EntryId, EntryKind, HardState, NodeId, SnapshotMeta};
 
 use super::identity::Identity;
+use super::remains::Remains;
 
 const KIND: usize = 0;
 const DETAIL: usize = KIND + 1;
@@ -29,6 +30,7 @@ const KIND_HARD_STATE: u8 = 2;
 const KIND_SNAPSHOT: u8 = 3;
 const KIND_IDENTITY: u8 = 4;
 const KIND_GROUP: u8 = 5;
+const KIND_REMAINS: u8 = 6;
 
 /// A decoded record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +44,7 @@ pub(super) enum Record {
         keeps_suffix: bool,
     },
     Identity(Identity),
+    Remains(Remains),
 }
 
 /// Bytes that an entry of `payload` bytes takes.
@@ -111,6 +114,13 @@ pub(super) fn push_identity(out: &mut Vec<u8>, identity: &Identity) {
     pad(out);
 }
 
+/// Appends the remains in a reused file.
+pub(super) fn push_remains(out: &mut Vec<u8>, remains: &Remains) {
+    push_head(out, KIND_REMAINS, 0, remains.as_bytes().len(), EntryId::default());
+    out.extend_from_slice(remains.as_bytes());
+    pad(out);
+}
+
 /// Decodes the record at `at` of a batch whose checksum was verified, and returns where the next
 /// one starts.
 ///
@@ -147,6 +157,7 @@ pub(super) fn decode(batch: &Bytes, at: usize, end: usize) -> Result<(Record, us
             }
         }
         KIND_IDENTITY => Record::Identity(Identity::decode(id.term, detail == 1, &batch[payload])?),
+        KIND_REMAINS => Record::Remains(Remains::decode(&batch[payload])?),
         KIND_GROUP => {
             return Err(format!("entries of group {}, this program keeps one group a log", id.index));
         }

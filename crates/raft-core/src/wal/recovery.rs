@@ -12,6 +12,7 @@ use super::disk::{Disk, DiskFile};
 use super::error::WalError;
 use super::identity::Identity;
 use super::record::{self, Record};
+use super::remains::Remains;
 use super::segment::{self, Batch, BatchPlace, Framed, MAX_SEGMENT_BYTES, SegmentHeader};
 
 /// The contents of a log when it was opened.
@@ -100,11 +101,11 @@ impl<F: DiskFile> Read<F> {
     }
 }
 
-/// Removes leftovers of unfinished segments.
+/// Removes unfinished segments and spares.
 pub(super) fn remove_unfinished<D: Disk>(disk: &D, dir: &Path) -> Result<(), WalError> {
     for name in disk.list(dir).map_err(WalError::io("list", dir))? {
-        if name.ends_with(".tmp") {
-            let path = dir.join(&name);
+        let path = dir.join(&name);
+        if path.extension().is_some_and(|extension| extension == segment::TEMP_EXTENSION) {
             disk.remove(&path).map_err(WalError::io("remove", &path))?;
         }
     }
@@ -124,14 +125,14 @@ pub(super) fn read<D: Disk>(disk: &D, dir: &Path, node: NodeId) -> Result<Option
     for &sequence in &sequences {
         let path = segment::segment_path(dir, sequence);
         let file = disk.open(&path).map_err(WalError::io("open", &path))?;
-        let content = read_whole(&file, &path)?;
+        let mut content = read_whole(&file, &path)?;
         let header = SegmentHeader::decode(&path, &content)?;
         check_header(&path, &header, sequence, node, segments.last(), place)?;
         if segments.is_empty() {
             replay.first = header.next_index;
         }
         let mut info = SegmentInfo { path, header, bytes: content.len() as u64, max_index: 0 };
-        let scan = scan_segment(&content, &mut info, &mut replay, sequence == last)?;
+        let scan = scan_segment(&mut content, &mut info, &mut replay, sequence == last)?;
         place = Some(scan.place);
         let is_sealed = header.is_sealed(&info.path, &content)?;
         if sequence == last && is_sealed {
@@ -217,8 +218,9 @@ struct ScanEnd {
     torn: Option<TornTail>,
 }
 
+/// Replays the batches of a segment. The remains of an old segment in `content` become zeros.
 fn scan_segment(
-    content: &[u8],
+    content: &mut [u8],
     info: &mut SegmentInfo,
     replay: &mut Replay,
     is_last: bool,
@@ -232,7 +234,14 @@ fn scan_segment(
         torn: None,
     };
     while end.position < content.len() as u64 {
-        match segment::read_batch(content, &header, end.position) {
+        let framed = segment::read_batch(content, &header, end.position);
+        if !matches!(framed, Framed::Batch(_))
+            && let Some(remains) = replay.remains.take()
+        {
+            remains.erase(content, end.position);
+            continue;
+        }
+        match framed {
             Framed::Batch(batch) => {
                 if batch.place != end.place {
                     let expected = format!("batch {} chained to {:#010x}", end.place.batch, end.place.chain);
@@ -308,6 +317,8 @@ fn settle<F: DiskFile>(file: &F, info: &SegmentInfo, scan: &ScanEnd, content: &[
 /// The state after the records that were replayed so far.
 #[derive(Default)]
 struct Replay {
+    /// The remains in the segment that is being read. Its end takes them.
+    remains: Option<Remains>,
     identity: Option<Identity>,
     hard_state: HardState,
     snapshot: Option<SnapshotMeta>,
@@ -391,6 +402,10 @@ impl Replay {
             }
             Record::Identity(identity) => {
                 self.identity = Some(identity);
+                Ok(())
+            }
+            Record::Remains(remains) => {
+                self.remains = Some(remains);
                 Ok(())
             }
         }

@@ -12,7 +12,7 @@ use super::record::{RECORD_ALIGN, u32_at, u64_at};
 
 const MAGIC: u64 = u64::from_le_bytes(*b"MOONWAL\0");
 /// The version of new segments. Older ones are read, too.
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
 
 mod header {
     pub(super) const MAGIC: usize = 0;
@@ -96,9 +96,12 @@ pub(super) fn segment_path(dir: &Path, sequence: u64) -> PathBuf {
     dir.join(format!("{sequence:016x}.wal"))
 }
 
+/// The end of the name of a file that is no part of the log: an unfinished segment or a spare.
+pub(super) const TEMP_EXTENSION: &str = "tmp";
+
 /// Name of a segment in the making.
 pub(super) fn temp_path(dir: &Path, sequence: u64) -> PathBuf {
-    dir.join(format!("{sequence:016x}.tmp"))
+    segment_path(dir, sequence).with_extension(TEMP_EXTENSION)
 }
 
 /// The sequence number in the name of a segment.

@@ -6,7 +6,7 @@
 //! a simulation.
 
 use std::collections::VecDeque;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::channel::{Receiver, RecvTimeoutError};
 use fiber_runtime::time;
@@ -66,10 +66,13 @@ const MAX_GATHERED_BYTES: usize = 16 << 20;
 /// Pause before a write is retried that found no room on the disk.
 const ROOM_PAUSE: Duration = Duration::from_millis(100);
 
+/// Time between two checks whether the disk needs the room of spare files.
+const PRUNE_PERIOD: Duration = Duration::from_secs(2);
+
 /// Writes until the queue is closed and empty, or the log fails. While the disk has no room it
 /// waits, and removes segments that snapshots cover.
 pub fn run<D: Disk>(wal: Wal<D>, jobs: &Receiver<WalJob>, mut report: impl FnMut(WalEvent)) {
-    let mut writer = Writer { wal, jobs, queue: VecDeque::new(), gathered: Vec::new() };
+    let mut writer = Writer { wal, jobs, queue: VecDeque::new(), gathered: Vec::new(), pruned: time::now() };
     if let Err(error) = writer.work(&mut report) {
         report(WalEvent::Failed(error));
     }
@@ -81,12 +84,14 @@ struct Writer<'a, D: Disk> {
     /// Jobs that were taken from the queue and are not done.
     queue: VecDeque<WalJob>,
     gathered: Vec<WalJob>,
+    /// When the spare files were checked last.
+    pruned: Instant,
 }
 
 impl<D: Disk> Writer<'_, D> {
     fn work(&mut self, report: &mut impl FnMut(WalEvent)) -> Result<(), WalError> {
         let mut batch = Batch::default();
-        while self.jobs.recv_many(&mut self.gathered, MAX_GATHERED_JOBS).is_ok() {
+        while self.gather() {
             self.queue.extend(self.gathered.drain(..));
             while let Some(job) = self.queue.pop_front() {
                 match job {
@@ -105,6 +110,21 @@ impl<D: Disk> Writer<'_, D> {
             self.write(&mut batch, report)?;
         }
         Ok(())
+    }
+
+    /// Waits for jobs, or until the spare files are to be checked: a node with a full disk may get
+    /// no job. Returns false when the queue is closed and empty.
+    fn gather(&mut self) -> bool {
+        if !self.wal.has_spares() {
+            return self.jobs.recv_many(&mut self.gathered, MAX_GATHERED_JOBS).is_ok();
+        }
+        if time::now() >= self.pruned + PRUNE_PERIOD {
+            self.wal.prune_spares();
+            self.pruned = time::now();
+        }
+        let result =
+            self.jobs.recv_many_until(&mut self.gathered, MAX_GATHERED_JOBS, self.pruned + PRUNE_PERIOD);
+        !matches!(result, Err(RecvTimeoutError::Closed))
     }
 
     /// Makes a batch durable, as soon as there is room for it. Drops it when the replica stops: no

@@ -4,7 +4,7 @@
 use super::*;
 
 /// Opens the log after a crash and checks it against the promised state and the write under way.
-fn check(disk: &SimDisk, promised: &Model, under_way: &Model, what: &str) {
+pub(super) fn check(disk: &SimDisk, promised: &Model, under_way: &Model, what: &str) {
     match open(disk) {
         Ok((_, recovered)) => assert!(
             promised.is(&recovered) || under_way.is(&recovered),
@@ -25,7 +25,7 @@ fn check(disk: &SimDisk, promised: &Model, under_way: &Model, what: &str) {
 }
 
 /// Tries every combination of decisions, up to `limit` of them. Returns true if there were no more.
-fn all_crashes(disk: &SimDisk, limit: usize, mut act: impl FnMut(&SimDisk)) -> bool {
+pub(super) fn all_crashes(disk: &SimDisk, limit: usize, mut act: impl FnMut(&SimDisk)) -> bool {
     let mut path: Vec<(usize, usize)> = Vec::new();
     for _ in 0..limit {
         let mut depth = 0;

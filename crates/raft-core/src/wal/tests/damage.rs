@@ -29,7 +29,7 @@ fn small_log() -> (SimDisk, Model) {
 }
 
 /// Opens a damaged log: it must have all contents, or be refused as damaged.
-fn whole_or_refused(disk: &SimDisk, model: &Model, what: &str) -> bool {
+pub(super) fn whole_or_refused(disk: &SimDisk, model: &Model, what: &str) -> bool {
     match open(disk) {
         Ok((_, recovered)) => {
             assert!(model.is(&recovered), "{what}: lost something silently: {recovered:?}");

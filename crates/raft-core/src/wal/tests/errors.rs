@@ -83,9 +83,9 @@ fn a_newer_format_is_refused_by_name() {
     let disk = SimDisk::new(1);
     drop(open(&disk).unwrap());
     // Its header has another layout, too.
-    disk.damage(&first_segment(), |content| (content[8], content[16]) = (3, !content[16]));
+    disk.damage(&first_segment(), |content| (content[8], content[16]) = (4, !content[16]));
     let error = open(&disk).map(drop).unwrap_err();
-    assert!(matches!(error, WalError::Version { found: 3, supported: 2, .. }), "{error}");
+    assert!(matches!(error, WalError::Version { found: 4, supported: 3, .. }), "{error}");
 }
 
 #[test]

@@ -12,12 +12,12 @@ fn identity() -> Identity {
     Identity { cluster: "orders".to_owned(), members, forgotten_term: 6, votes_at_once: true }
 }
 
-/// Makes every segment look as version 1 wrote it. Only the header differs from a log without an
-/// identity.
-fn to_version_1(disk: &SimDisk) {
+/// Makes every segment look as an older version wrote it. Only the header differs, if the log has
+/// no records of newer kinds.
+fn to_version(disk: &SimDisk, version: u8) {
     for path in segments(disk) {
         disk.damage(&path, |content| {
-            content[8] = 1;
+            content[8] = version;
             let crc = crc32c::crc32c(&content[..60]);
             content[60..64].copy_from_slice(&crc.to_le_bytes());
         });
@@ -59,6 +59,20 @@ fn the_identity_outlives_the_segments_that_said_it() {
 }
 
 #[test]
+fn a_log_of_version_2_stays_whole_and_goes_on() {
+    let disk = SimDisk::new(3);
+    let (mut wal, _) = open(&disk).unwrap();
+    wal.identify(identity()).unwrap();
+    wal.append(&[entries(1, 1..=5, 600)]).unwrap();
+    drop(wal);
+    to_version(&disk, 2);
+    open(&disk).unwrap().0.append(&[entries(1, 6..=15, 600)]).unwrap();
+    assert_eq!(versions(&disk), [2, 2, 3]);
+    let (wal, recovered) = open(&disk).unwrap();
+    assert_eq!((wal.identity(), recovered.entries), (Some(&identity()), entries(1, 1..=15, 600).entries));
+}
+
+#[test]
 fn a_log_of_version_1_stays_whole_and_gets_an_identity() {
     let disk = SimDisk::new(3);
     let (mut wal, _) = open(&disk).unwrap();
@@ -74,7 +88,7 @@ fn a_log_of_version_1_stays_whole_and_gets_an_identity() {
         append(&mut wal, entries(3, index..=index, 600));
     }
     drop(wal);
-    to_version_1(&disk);
+    to_version(&disk, 1);
     let (mut wal, _) = open(&disk).unwrap();
     assert_eq!(wal.identity(), None);
     wal.identify(identity()).unwrap();
@@ -82,7 +96,7 @@ fn a_log_of_version_1_stays_whole_and_gets_an_identity() {
     let expected = append(&mut wal, entries(4, 21..=21, 600));
     drop(wal);
     let versions = versions(&disk);
-    assert_eq!((versions.first(), versions.last()), (Some(&1), Some(&2)));
+    assert_eq!((versions.first(), versions.last()), (Some(&1), Some(&3)));
     let (wal, recovered) = open(&disk).unwrap();
     assert!(expected.is(&recovered), "{recovered:?}");
     assert_eq!(wal.identity(), Some(&identity()));
@@ -92,7 +106,7 @@ fn a_log_of_version_1_stays_whole_and_gets_an_identity() {
 fn a_log_without_room_for_another_segment_gets_its_identity_later() {
     let disk = SimDisk::new(4);
     drop(open(&disk).unwrap());
-    to_version_1(&disk);
+    to_version(&disk, 1);
     disk.set_capacity(Some(0));
     let (mut wal, _) = open(&disk).unwrap();
     wal.identify(identity()).unwrap();

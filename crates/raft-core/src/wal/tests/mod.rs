@@ -5,6 +5,7 @@ mod damage;
 mod errors;
 mod identity;
 mod life;
+mod reuse;
 mod writer;
 
 use std::path::{Path, PathBuf};
