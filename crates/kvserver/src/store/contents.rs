@@ -491,7 +491,7 @@ impl Pin {
             }
             let value = values.then(|| datum.item.value.string().cloned().unwrap_or_default());
             bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
-            page.entries.push((key.clone(), value));
+            page.entries.push((key, value));
             true
         });
         page
@@ -515,7 +515,7 @@ impl Pin {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         self.contents.database(database).visit(from, self.revision, |key, revision, datum| {
             gathered += key.len() + datum.item.value.len() + 32;
-            found.push((key.clone(), revision, datum.item.clone()));
+            found.push((key, revision, datum.item));
             gathered < bytes
         });
         found

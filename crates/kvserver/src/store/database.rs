@@ -137,7 +137,7 @@ impl Database {
         &self,
         from: Bound<&Bytes>,
         at: u64,
-        mut visit: impl FnMut(&Bytes, u64, &Datum) -> bool,
+        mut visit: impl FnMut(Bytes, u64, Datum) -> bool,
     ) {
         let mut visited = 0_usize;
         self.keys.visit(from.map(|key| &key[..]), |key| {
@@ -146,7 +146,7 @@ impl Database {
                 fiber_runtime::yield_now();
             }
             match self.get(key, at) {
-                Some((revision, datum)) => visit(&Bytes::copy_from_slice(key), revision, &datum),
+                Some((revision, datum)) => visit(Bytes::copy_from_slice(key), revision, datum),
                 None => true,
             }
         });

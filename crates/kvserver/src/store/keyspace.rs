@@ -465,7 +465,7 @@ impl<'a> Keyspace<'a> {
             keys.visit(Bound::Included(&Bytes::from_static(RESERVED)), self.revision, |key, _, datum| {
                 let is_reserved = key.starts_with(RESERVED);
                 if is_reserved {
-                    found.insert(key.clone(), Some(datum.item.clone()));
+                    found.insert(key, Some(datum.item));
                 }
                 is_reserved
             });
@@ -509,7 +509,7 @@ impl<'a> Keyspace<'a> {
         if !self.emptied[usize::from(self.database)] {
             let keys = self.contents.database(self.database);
             keys.visit(Bound::Included(prefix), self.revision, |key, _, _| {
-                if is_candidate(key) {
+                if is_candidate(&key) {
                     bytes += key.len() + 16;
                     found.push(key.clone());
                 }

@@ -19,6 +19,7 @@ use super::commands::parse_integer;
 use super::contents::{Contents, Datum, Item, Pin, Store, Summary, Value};
 use super::database::{Load, Share};
 use super::deadlines::{Deadlines, Ending};
+use super::garbage::{Garbage, Version};
 use super::keyspace::{Changes, Keyspace};
 use super::page::{self, HeldString, own};
 use super::pins::Horizon;
@@ -50,21 +51,6 @@ const BOUNDS: Limits = Limits {
     command_bytes: usize::MAX,
 };
 
-/// A version that can be removed once the horizon has reached `superseded_at`.
-#[derive(Debug)]
-struct Garbage {
-    superseded_at: u64,
-    version: Version,
-}
-
-#[derive(Debug)]
-enum Version {
-    Datum(u8, Arc<[u8]>, u64),
-    Tombstone(u8, Arc<[u8]>, u64),
-    Session(u128, u64),
-    Time(u64),
-}
-
 /// The key-value state machine. Owns the state; readers share it through [`KvMachine::store`].
 ///
 /// # Invariants
@@ -75,11 +61,9 @@ pub struct KvMachine {
     store: Store,
     contents: Arc<Contents>,
     sessions: SessionTable,
-    garbage: VecDeque<Garbage>,
+    garbage: Garbage,
     /// Keys that were removed since the last publication, with their databases and the revisions.
     tombstones: Vec<(u8, Arc<[u8]>, u64)>,
-    /// Versions superseded since the last compaction step.
-    fresh_garbage: usize,
     index: u64,
     revision: u64,
     databases: [Totals; DATABASES as usize],
@@ -128,9 +112,8 @@ impl KvMachine {
             store: Store::new(Arc::clone(&contents)),
             contents,
             sessions: SessionTable::default(),
-            garbage: VecDeque::new(),
+            garbage: Garbage::default(),
             tombstones: Vec::new(),
-            fresh_garbage: 0,
             index: 0,
             revision: 0,
             databases: Default::default(),
@@ -195,11 +178,8 @@ impl KvMachine {
             Admission::Answered(outcome) => outcome,
             Admission::New => {
                 let outcome = self.change(index, write, value_bytes);
-                let (garbage, fresh) = (&mut self.garbage, &mut self.fresh_garbage);
                 self.sessions.remember(&self.contents, session, index, outcome.clone(), &mut |old| {
-                    let version = Version::Session(old.client_id, old.revision);
-                    garbage.push_back(Garbage { superseded_at: index, version });
-                    *fresh += 1;
+                    self.garbage.push(index, Version::Session(old.client_id, old.revision));
                 });
                 outcome
             }
@@ -235,7 +215,7 @@ impl KvMachine {
             return;
         }
         if let Some((revision, _)) = self.contents.clock.insert(0, index, Some(time)) {
-            self.collect(index, Version::Time(revision));
+            self.garbage.push(index, Version::Time(revision));
         }
         self.time = time;
     }
@@ -299,17 +279,12 @@ impl KvMachine {
         let horizon = horizon.revision;
         // Behind the versions that they hide.
         for (database, key, revision) in std::mem::take(&mut self.tombstones) {
-            self.collect(revision, Version::Tombstone(database, key, revision));
+            self.garbage.push(revision, Version::Tombstone(database, key, revision));
         }
         self.sweep(horizon);
         self.contents.note_sweep(self.sweeps.front().map(|sweep| sweep.before));
-        let budget = COMPACTION_STEP + 4 * std::mem::take(&mut self.fresh_garbage);
-        for _ in 0..budget {
-            match self.garbage.front() {
-                Some(oldest) if oldest.superseded_at <= horizon => {}
-                _ => break,
-            }
-            match self.garbage.pop_front().map(|garbage| garbage.version) {
+        for _ in 0..COMPACTION_STEP + 4 * self.garbage.take_added() {
+            match self.garbage.pop(horizon) {
                 Some(Version::Datum(database, key, revision)) => {
                     self.contents.database(database).remove(&key, revision);
                 }
@@ -322,10 +297,6 @@ impl KvMachine {
                 }
                 None => break,
             }
-        }
-        // After a long pin the queue does not keep its memory.
-        if self.garbage.len() < self.garbage.capacity() / 8 {
-            self.garbage.shrink_to(self.garbage.len() * 2 + COMPACTION_STEP);
         }
     }
 
@@ -572,10 +543,8 @@ impl KvMachine {
 
     /// Removes values that were replaced since the last publication and that no reader needs.
     fn settle(&mut self, database: u8, horizon: &Horizon) {
-        let (garbage, fresh) = (&mut self.garbage, &mut self.fresh_garbage);
         self.contents.database(database).settle(horizon, |key, revision, superseded_at| {
-            garbage.push_back(Garbage { superseded_at, version: Version::Datum(database, key, revision) });
-            *fresh += 1;
+            self.garbage.push(superseded_at, Version::Datum(database, key, revision));
         });
     }
 
@@ -599,11 +568,6 @@ impl KvMachine {
             deadlines.remove(deadline, key);
         }
         *hash = hash.wrapping_sub(share);
-    }
-
-    fn collect(&mut self, superseded_at: u64, version: Version) {
-        self.garbage.push_back(Garbage { superseded_at, version });
-        self.fresh_garbage += 1;
     }
 }
 

@@ -35,6 +35,8 @@ mod contents;
 
 mod dump;
 
+mod garbage;
+
 mod machine;
 
 pub(crate) mod commands;

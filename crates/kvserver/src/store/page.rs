@@ -141,6 +141,15 @@ struct Spot {
     large: usize,
 }
 
+impl Spot {
+    /// Moves behind the record that is here.
+    fn pass(&mut self, head: Head) {
+        self.index += 1;
+        self.body += head.bytes();
+        self.large += usize::from(head.is_large());
+    }
+}
+
 /// The parts of a body.
 struct Body<'a> {
     kind: u8,
@@ -319,9 +328,7 @@ impl Page {
         let mut spot = Spot { index: 0, body: 0, large: 0 };
         let mut cut = None;
         for pair in self.heads.windows(2) {
-            spot.index += 1;
-            spot.body += pair[0].bytes();
-            spot.large += usize::from(pair[0].is_large());
+            spot.pass(pair[0]);
             if pair[0].place() != pair[1].place() {
                 cut = Some((spot, pair[1].place()));
                 if spot.body + spot.index * size_of::<Head>() >= self.bytes() / 2 {
@@ -368,11 +375,12 @@ impl Page {
 
     /// Where the first record is that is not before `place`.
     fn first_at(&self, place: u64) -> Spot {
-        let index = self.heads.partition_point(|head| head.place() < place);
-        let before = &self.heads[..index];
-        let large =
-            if self.large.is_empty() { 0 } else { before.iter().filter(|head| head.is_large()).count() };
-        Spot { index, body: before.iter().map(|head| head.bytes()).sum(), large }
+        let mut spot = Spot { index: 0, body: 0, large: 0 };
+        // All heads before it are needed for the sums, so a binary search would save nothing.
+        for head in self.heads.iter().take_while(|head| head.place() < place) {
+            spot.pass(*head);
+        }
+        spot
     }
 
     fn find(&self, place: u64, key: &[u8]) -> Result<Spot, Spot> {
@@ -388,9 +396,7 @@ impl Page {
                 Ordering::Equal => return Ok(spot),
                 Ordering::Greater => break,
             }
-            spot.index += 1;
-            spot.body += head.bytes();
-            spot.large += usize::from(head.is_large());
+            spot.pass(*head);
         }
         Err(spot)
     }
@@ -466,7 +472,7 @@ impl Loose {
     pub(super) fn into_pages(mut self) -> Vec<(u64, Page)> {
         let head = |at: u32| head(&self.packed, at);
         // Keys of one place stay in their order.
-        self.records.sort_unstable_by_key(|at| (head(*at).place(), *at));
+        self.records.sort_by_cached_key(|at| head(*at).place());
         let mut pages: Vec<(u64, Page)> = Vec::new();
         for together in self.records.chunk_by(|first, second| head(*first).place() == head(*second).place()) {
             if pages.last().is_none_or(|(_, page)| page.is_filled()) {

@@ -27,6 +27,9 @@ const UNUSED_BITS: u32 = 64 - SHARD_BITS - PLACE_BITS;
 /// After how many records [`Table::fill`] lets other fibers of its worker run.
 const TURN_RECORDS: usize = 4096;
 
+/// Pages that are tried one by one before a binary search. Clients can choose uneven hashes.
+const NEAR_PAGES: usize = 24;
+
 /// Pages by their first places. The first page begins at 0.
 type Shard = Vec<(u64, Arc<Page>)>;
 
@@ -61,7 +64,20 @@ fn place(hash: u64) -> u64 {
     hash >> UNUSED_BITS & ((1 << PLACE_BITS) - 1)
 }
 
+/// Returns the page of a place in a shard that is not empty.
 fn page_index(shard: &Shard, place: u64) -> usize {
+    // Hashes are spread evenly, so the place tells about where its page is. Neighbours share a
+    // cache line, while most steps of a binary search wait for memory.
+    let mut index = ((u128::from(place) * shard.len() as u128) >> PLACE_BITS) as usize;
+    for _ in 0..NEAR_PAGES {
+        if shard[index].0 > place {
+            index -= 1;
+        } else if shard.get(index + 1).is_some_and(|(next, _)| *next <= place) {
+            index += 1;
+        } else {
+            return index;
+        }
+    }
     shard.partition_point(|(first, _)| *first <= place) - 1
 }
 
@@ -245,6 +261,19 @@ mod tests {
         assert_eq!(table.len(), model.len());
         for ((hash, key), held) in model {
             assert_eq!(table.get(*hash, key).map(plain).as_ref(), Some(held), "{hash:x} {key:?}");
+        }
+    }
+
+    #[test]
+    fn a_page_is_found_however_the_pages_are_spread() {
+        let end = 1_u64 << PLACE_BITS;
+        for (from, step) in [(0, end / 100), (0, 2), (end - 200, 2)] {
+            let firsts = [0].into_iter().chain((1..100).map(|page| from + page * step));
+            let shard: Shard = firsts.map(|first| (first, Arc::default())).collect();
+            for (page, (first, _)) in shard.iter().enumerate() {
+                let last = shard.get(page + 1).map_or(end, |(next, _)| *next) - 1;
+                assert_eq!((page_index(&shard, *first), page_index(&shard, last)), (page, page));
+            }
         }
     }
 

@@ -286,6 +286,11 @@ impl Log {
         valid
     }
 
+    /// Frees the memory of some dropped entries.
+    pub(super) fn free_some(&mut self) {
+        self.slots.free_some();
+    }
+
     fn drop_to(&mut self, index: Index) {
         let count = (index - self.base.index) as usize;
         let slot = self.slots.get(count - 1).expect("the log has this entry");

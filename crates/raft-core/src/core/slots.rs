@@ -7,6 +7,10 @@ use super::types::Entry;
 /// Entries in a block.
 const BLOCK: usize = 1024;
 
+/// Blocks that are freed at once. Freeing a million entries would stop a node for tens of
+/// milliseconds.
+const FREED_BLOCKS: usize = 8;
+
 /// An entry, with the bytes of the log up to its end: the size of any range is a subtraction.
 #[derive(Debug)]
 pub(super) struct Slot {
@@ -23,6 +27,8 @@ pub(super) struct Slot {
 pub(super) struct Slots {
     blocks: VecDeque<Vec<Slot>>,
     removed: usize,
+    /// Removed blocks whose memory is not free yet.
+    obsolete: Vec<Vec<Slot>>,
 }
 
 impl Slots {
@@ -45,6 +51,7 @@ impl Slots {
         match self.blocks.back_mut().filter(|block| block.len() < BLOCK) {
             Some(block) => block.push(slot),
             None => {
+                self.free_some();
                 let mut block = Vec::with_capacity(BLOCK);
                 block.push(slot);
                 self.blocks.push_back(block);
@@ -73,7 +80,8 @@ impl Slots {
     pub(super) fn remove_first(&mut self, count: usize) {
         assert!(count <= self.len(), "{count} of {} slots are removed", self.len());
         let removed = self.removed + count;
-        self.blocks.drain(..removed / BLOCK);
+        self.obsolete.extend(self.blocks.drain(..removed / BLOCK));
+        self.free_some();
         let before = if removed < BLOCK { self.removed } else { 0 };
         self.removed = removed % BLOCK;
         if let Some(first) = self.blocks.front_mut() {
@@ -81,6 +89,11 @@ impl Slots {
                 .iter_mut()
                 .for_each(|slot| drop(std::mem::take(&mut slot.entry.data)));
         }
+    }
+
+    /// Frees the memory of some removed slots.
+    pub(super) fn free_some(&mut self) {
+        self.obsolete.truncate(self.obsolete.len().saturating_sub(FREED_BLOCKS));
     }
 
     pub(super) fn clear(&mut self) {
@@ -113,6 +126,19 @@ mod tests {
     fn slot(number: u64) -> Slot {
         let id = EntryId { term: 1, index: number };
         Slot { entry: Entry { id, kind: EntryKind::Command, data: Bytes::new() }, end: number }
+    }
+
+    #[test]
+    fn many_removed_entries_are_freed_in_steps() {
+        let mut slots = Slots::default();
+        let count = 3 * FREED_BLOCKS * BLOCK;
+        (0..count as u64).for_each(|number| slots.push_back(slot(number)));
+        slots.remove_first(count);
+        assert_eq!((slots.len(), slots.obsolete.len()), (0, 2 * FREED_BLOCKS));
+        slots.push_back(slot(count as u64));
+        assert_eq!(slots.obsolete.len(), FREED_BLOCKS, "a growing log frees more than it takes");
+        slots.free_some();
+        assert!(slots.obsolete.is_empty());
     }
 
     #[test]

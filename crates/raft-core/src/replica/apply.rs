@@ -37,12 +37,16 @@ pub(super) enum ApplyJob<O> {
 /// Entries applied before other fibers of the worker may run.
 const ENTRIES_PER_SLICE: usize = 32;
 
+/// Entries applied before readers see them. Until then a state machine may have to keep the old
+/// state beside the new one.
+const ENTRIES_PER_SHOW: usize = 1024;
+
 /// A snapshot is due when the log since the last one is so many times as long. The log stays in
 /// memory, and would take more than a small state does.
 const LOG_TO_SNAPSHOT: u64 = 8;
 
 /// No snapshot is due before the log has so many bytes, unless the settings say so.
-const MIN_LOG_BYTES: u64 = 16 << 20;
+const MIN_LOG_BYTES: u64 = 8 << 20;
 
 /// Jobs taken from the queue at once.
 const MAX_GATHERED_JOBS: usize = 256;
@@ -122,6 +126,9 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
             // would keep it from its ticks, and the cluster could lose its leader.
             if position % ENTRIES_PER_SLICE == ENTRIES_PER_SLICE - 1 {
                 fiber_runtime::yield_now();
+            }
+            if position % ENTRIES_PER_SHOW == ENTRIES_PER_SHOW - 1 {
+                self.show(machine);
             }
             assert_eq!(entry.id.index, self.last.index + 1, "entries are applied in order");
             let size = entry.size() as u64;

@@ -26,7 +26,7 @@ pub struct ReplicaConfig {
     /// A snapshot is taken after this many entries since the last one.
     pub snapshot_entries: u64,
     /// ... or after this many bytes of commands: earlier if that is eight times the size of the
-    /// last snapshot, but not before 16 MiB,
+    /// last snapshot, but not before 8 MiB,
     pub snapshot_log_bytes: u64,
     /// ... or after this many bytes of log, which is more: each batch takes whole blocks. Bounds
     /// the size of the log on disk, and with it the time of a restart.

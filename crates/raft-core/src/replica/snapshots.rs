@@ -42,6 +42,10 @@ const WORK: Duration = Duration::from_micros(300);
 /// It pauses as long as it has worked, but not longer than this: the log grows meanwhile.
 const MAX_PAUSE: Duration = Duration::from_millis(3);
 
+/// Divides the pauses of a snapshot that is late. Without any, a request may wait for a whole time
+/// slice of the kernel.
+const LATE_DIVISOR: u32 = 4;
+
 /// A transfer without answers ends after this many times the timeout of one chunk.
 const PATIENCE: u32 = 3;
 
@@ -58,7 +62,7 @@ pub(super) fn save<D: Disk>(
 }
 
 /// As [`save`], on a thread that lets others go first and pauses again and again. So requests wait
-/// less while a snapshot is written. If it `is_late` it does not pause.
+/// less while a snapshot is written. If it `is_late` its pauses are shorter.
 pub(super) fn save_aside<D: Disk>(
     store: Arc<SnapshotStore<D>>,
     meta: SnapshotMeta,
@@ -94,8 +98,9 @@ impl<W: Write> Write for Paced<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.writer.write(bytes)?;
         let worked = self.since.elapsed();
-        if worked >= WORK && !self.is_late.load(Ordering::Relaxed) {
-            thread::sleep(worked.min(MAX_PAUSE));
+        if worked >= WORK {
+            let divisor = if self.is_late.load(Ordering::Relaxed) { LATE_DIVISOR } else { 1 };
+            thread::sleep(worked.min(MAX_PAUSE) / divisor);
             self.since = Instant::now();
         }
         Ok(written)

@@ -18,7 +18,7 @@ const BUFFER_BYTES: usize = 256 << 10;
 /// A snapshot is synced each time so many bytes were written. If all were synced at the end, the
 /// log would wait meanwhile, because file systems write out one file before they record changes of
 /// another. The last chunk of a transfer would wait, too.
-pub(super) const SYNC_BYTES: u64 = 512 << 10;
+pub(super) const SYNC_BYTES: u64 = 256 << 10;
 
 /// Suffix of the names of files that are being received.
 pub(super) const PART: &str = ".part";

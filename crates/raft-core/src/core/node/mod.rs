@@ -402,6 +402,7 @@ impl Core {
     }
 
     fn tick(&mut self) {
+        self.log.free_some();
         self.commit_write_due = true;
         self.election_elapsed += 1;
         self.catch_up.tick(self.leader.is_some());
