@@ -145,7 +145,7 @@ settings! {
     stop_timeout_ms: Duration = "5000", "milliseconds, 0 to 600000", milliseconds(0, 600_000),
         "How long SIGTERM, SIGINT and SIGHUP let running requests finish before the process ends without them.";
     snapshot_log_bytes: usize = "64MiB", "bytes, 64KiB to 64GiB", bytes(64 << 10, 64 << 30),
-        "A snapshot is taken, and the log before it removed, when so many bytes of commands were written. While the data is small, that happens earlier: when they are eight times as many as the data has, but at least 16 MiB. Smaller saves disk space and memory and makes restarts faster, larger writes fewer snapshots. A node needs a disk of about twice its data, four times this value, and 64 MiB. When less is free than the next snapshot needs, it refuses writes that add data.";
+        "A snapshot is taken, and the log before it removed, when so many bytes of commands were written. While the data is small, that happens earlier: when they are eight times as many as the data has, but at least 8 MiB. Smaller saves disk space and memory and makes restarts faster, larger writes fewer snapshots. A node needs a disk of about twice its data, four times this value, and 64 MiB. When less is free than the next snapshot needs, it refuses writes that add data.";
     trailing_entries: usize = "10000", "entries, 0 to 10000000", count(0, 10_000_000),
         "Entries kept behind a snapshot, so that a follower that is a little behind gets entries and not a whole snapshot.";
     trailing_bytes: usize = "16MiB", "bytes, 0 to 16GiB", bytes(0, 16 << 30),
@@ -159,7 +159,7 @@ settings! {
     backup_keep: usize = "7", "files, 1 to 10000", count(1, 10_000),
         "Backups that stay in the directory. Older ones are removed when a new one is complete.";
     workers: usize = "0", "threads, 0 for one per core", count(0, 1_024),
-        "Threads that run fibers. Lower it to leave cores to other programs.";
+        "Threads that run fibers. Lower it to leave cores to other programs. With 0, the nodes of `kvserver cluster` share the cores.";
     stack_bytes: usize = "256KiB", "bytes, 64KiB to 8MiB", bytes(64 << 10, 8 << 20),
         "Address space of a fiber's stack. Memory is used only for the part that was touched.";
     max_connections: usize = "10000", "connections, 1 to 1000000", count(1, 1_000_000),

@@ -251,7 +251,7 @@ impl Node {
         term: Term,
     ) -> Result<Vec<Answer>, Trouble> {
         let reply_bytes = options.reply_bytes;
-        let mut answers: Vec<Answer> = Vec::with_capacity(batch.len());
+        let mut answers: Vec<Answer> = Vec::new();
         let mut bytes = 0;
         // Whether the local state is at least as new as the arrival of the batch. A barrier makes
         // it so, and so does an own write: its entry was appended after the batch arrived, so
@@ -268,6 +268,7 @@ impl Node {
                 Run::Writes(count) => self.write_run(&rest[..count], options, term),
             };
             match result {
+                Ok(all) if all.len() == batch.len() => return Ok(all),
                 Ok(more) => {
                     bytes += more.iter().map(answer_bytes).sum::<usize>();
                     answers.extend(more);

@@ -12,11 +12,10 @@ mod execute;
 
 mod send;
 
-use std::io::Read as _;
 use std::sync::Arc;
 use std::time::Instant;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use fiber_runtime::time;
 
 use super::access::{self, Login};
@@ -201,24 +200,22 @@ impl Serving<'_> {
             Some(since + config.partial_timeout + config.at_lowest_rate(bytes))
         };
         self.stream.set_read_deadline(deadline);
-        let before = self.buffer.len();
+        // A read into a `Vec` needs no zeros there first. An unshared buffer keeps its memory.
+        let mut buffer = Vec::from(std::mem::take(&mut self.buffer));
+        let before = buffer.len();
         let mut room = self.read_bytes;
         let announced = self.decoder.announced(before);
         if announced > 0 {
             // A buffer that grows in steps would copy a large argument several times. The next
             // request may begin in the same read.
             room = room.min(announced + MIN_READ);
-            if self.buffer.capacity() < before + room {
-                self.buffer.reserve((announced.min(RESERVED.max(before)) + MIN_READ).max(room));
+            if buffer.capacity() < before + room {
+                buffer.reserve((announced.min(RESERVED.max(before)) + MIN_READ).max(room));
             }
         }
-        self.buffer.resize(before + room, 0);
-        let read = (&*self.stream).read(&mut self.buffer[before..]).map_err(|_| Gone);
-        let read = match read {
-            Ok(0) | Err(Gone) => return Err(Gone),
-            Ok(read) => read,
-        };
-        self.buffer.truncate(before + read);
+        let read = self.stream.read_append(&mut buffer, room);
+        self.buffer = Bytes::from(buffer).into();
+        let Ok(read @ 1..) = read else { return Err(Gone) };
         if let Some((_, bytes)) = &mut self.partial {
             *bytes += read;
         }

@@ -46,7 +46,9 @@ fn a_cluster_names_nodes_that_died_and_stops_in_order() {
     signal(pid, "KILL");
     let line = log.wait_for("was killed by signal 9");
     assert!(line.contains(&format!("node 0 (pid {pid})")), "{line}");
-    log.wait_for("--id 0 -f ");
+    let share = std::thread::available_parallelism().unwrap().get().div_ceil(3);
+    let hint = log.wait_for("--id 0 -f ");
+    assert!(hint.contains(&format!("workers={share}")), "the nodes share the cores: {hint}");
     assert!(place.kvctl(&["put", "k", "w", "--timeout-ms", "20000"]).status.success());
 
     // Started by hand it takes part again.

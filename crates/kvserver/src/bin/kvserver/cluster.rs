@@ -56,6 +56,7 @@ pub(crate) fn run(
             file.display()
         ));
     }
+    let settings = &with_shared_cores(settings, &config);
     if let Some(dir) = &log_dir {
         std::fs::create_dir_all(dir)
             .map_err(|error| format!("cannot create log directory {}: {error}", dir.display()))?;
@@ -114,6 +115,18 @@ fn with_conf_file(settings: &SettingArguments, count: Option<usize>) -> Result<S
             .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
     }
     Ok(SettingArguments { file: Some(path), ..settings.clone() })
+}
+
+/// Gives each node its share of the cores, unless the number of workers is set. More workers than
+/// cores would only wake each other and wait for a processor.
+fn with_shared_cores(settings: &SettingArguments, config: &Config) -> SettingArguments {
+    let mut settings = settings.clone();
+    if config.settings.workers == 0 {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        settings.set.retain(|(key, _)| !key.eq_ignore_ascii_case("workers"));
+        settings.set.push(("workers".to_owned(), cores.div_ceil(config.nodes.len()).to_string()));
+    }
+    settings
 }
 
 /// The arguments with which one node is run, by this process or by hand.

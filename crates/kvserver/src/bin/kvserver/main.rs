@@ -200,6 +200,9 @@ fn main() -> ExitCode {
 }
 
 fn run_node(arguments: &NodeArguments) -> Result<(), String> {
+    // mimalloc asks for huge pages. With them a node takes 30 MB more, and a request may wait while
+    // the kernel clears 2 MiB. A sandbox may refuse the call; the node works all the same.
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
     let id = arguments.id.expect("clap demands the id");
     let config = arguments.settings.load()?;
     let mut options = node::Options::default();

@@ -3,7 +3,6 @@
 //! The requests become steps in their order: replies that are there already, and requests that the
 //! node executes together.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
@@ -57,6 +56,15 @@ struct Planned {
 }
 
 impl Planned {
+    /// Makes room for a batch without programs, the usual one.
+    fn with_capacity(requests: usize) -> Planned {
+        Planned {
+            steps: Vec::with_capacity(requests),
+            requests: Vec::with_capacity(requests),
+            programs: Vec::new(),
+        }
+    }
+
     /// Writes the reply to a request that needs no answer of the node. Before the first request for
     /// the node, it can go where it belongs at once.
     fn reply(&mut self, output: &mut Output, write: impl FnOnce(&mut Output)) {
@@ -107,7 +115,7 @@ impl Serving<'_> {
         self.wait_for_turn()?;
         self.follow_users()?;
         self.connection.data.note_input(batch.input_bytes());
-        let mut planned = Planned::default();
+        let mut planned = Planned::with_capacity(batch.len());
         let mut request = 0;
         self.only_programs = false;
         while request < batch.len() && !self.session.quit {
@@ -142,7 +150,7 @@ impl Serving<'_> {
     fn execute_planned(&mut self, batch: &Batch, planned: Planned, mode: ReadMode) -> Result<(), Gone> {
         let Planned { steps, requests, programs } = planned;
         let mut steps = steps.into_iter().peekable();
-        let backend = Arc::clone(&self.door.backend);
+        let backend = &self.door.backend;
         self.execute_all(batch, &mut steps, &requests, |requests, deadline| {
             backend.execute_some(requests, deadline, REPLY_BYTES, mode)
         })?;
