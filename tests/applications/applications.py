@@ -20,6 +20,9 @@ from django.core.cache import cache, caches
 from django.http import JsonResponse
 from django.test import Client
 from django.urls import path
+from redis.backoff import ConstantBackoff
+from redis.exceptions import ClusterDownError, TryAgainError
+from redis.retry import Retry
 
 URL = os.environ["REDIS_URL"]
 NODES = [node.split(":") for node in os.environ["NODES"].split(",")]
@@ -247,11 +250,18 @@ def main():
         ALLOWED_HOSTS=["testserver"],
         CACHES={
             "default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": URL},
+            # Django begins a new session after any failed read. These options are those of docs/operating.md.
+            "sessions": {
+                "BACKEND": "django.core.cache.backends.redis.RedisCache",
+                "LOCATION": URL,
+                "OPTIONS": {"retry": Retry(ConstantBackoff(0.2), 25), "retry_on_error": [ClusterDownError, TryAgainError]},
+            },
             "django-redis": {"BACKEND": "django_redis.cache.RedisCache", "LOCATION": URL, "KEY_PREFIX": "django-redis"},
         },
         MIDDLEWARE=["django.contrib.sessions.middleware.SessionMiddleware"],
         ROOT_URLCONF=__name__,
         SECRET_KEY="only for this test",
+        SESSION_CACHE_ALIAS="sessions",
         SESSION_ENGINE="django.contrib.sessions.backends.cache",
     )
     django.setup()
