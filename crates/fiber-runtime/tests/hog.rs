@@ -165,11 +165,14 @@ fn a_callback_that_panics_does_not_end_the_monitor() {
         .hog_limit(Duration::from_millis(2))
         .on_hog(move |_| {
             called.fetch_add(1, Ordering::Relaxed);
-            panic!("the callback's own");
+            // Without the panic hook: a backtrace would hold up the monitor of all tests.
+            std::panic::resume_unwind(Box::new("the callback's own"));
         })
         .build()
         .unwrap();
-    runtime.block_on(|| spins_until(|| calls.load(Ordering::Relaxed) >= 2));
+    for wanted in 1..=2 {
+        runtime.block_on(|| spins_until(|| calls.load(Ordering::Relaxed) >= wanted));
+    }
     assert!(calls.load(Ordering::Relaxed) >= 2);
 }
 

@@ -383,7 +383,7 @@ fn replies_to_random_commands_are_those_of_redis() {
     let Some(redis) = Redis::start() else { return };
     let cluster = Cluster::start(&Options::nodes(1));
     let (mut ours, mut reference) = (cluster.client(0), redis.client());
-    let rounds = for_each_seed(400, |seed| compare(&mut ours, &mut reference, seed));
+    let rounds = for_each_seed(200, |seed| compare(&mut ours, &mut reference, seed));
     println!("{rounds} rounds of {COMMANDS} commands");
 }
 

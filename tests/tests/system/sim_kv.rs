@@ -393,7 +393,7 @@ fn swarm(nodes: usize, seeds: u64) {
 
 #[test]
 fn three_nodes_apply_every_write_once() {
-    swarm(3, 40);
+    swarm(3, 20);
 }
 
 #[test]

@@ -422,8 +422,9 @@ fn channels_that_do_not_reconnect_are_given_up_while_others_work() {
         let limits = ServerLimits { max_connections: 1, ..ServerLimits::default() };
         let server = Server::builder().service(Any::default()).limits(limits).bind(address).unwrap().spawn();
         eventually("only what works is left", || {
-            let _ = pool.channel(address).call(ANY, "echo", Bytes::new(), soon());
-            pool.stats().channels == 1
+            // On a slow machine the idle channels go before the last one has connected again.
+            pool.channel(address).call(ANY, "echo", Bytes::new(), soon()).is_ok()
+                && pool.stats().channels == 1
         });
         for _ in 0..20 {
             pool.channel(address).call(ANY, "echo", Bytes::new(), soon()).unwrap();

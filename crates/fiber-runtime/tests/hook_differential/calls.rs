@@ -1,6 +1,7 @@
 //! The calls: what they are made on, what a seed makes of them, and what comes of each.
 
 use std::fmt::Write as _;
+use std::hash::BuildHasher;
 use std::io;
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::os::fd::{IntoRawFd, OwnedFd, RawFd};
@@ -356,7 +357,9 @@ pub(crate) fn perform(path: CallPath, fd: RawFd, call: &Call, stamp: u8) -> Stri
     let symbol = path == CallPath::Symbol;
     let buffers = |lengths: &[usize], fill: bool| -> Vec<Vec<u8>> {
         let byte = |at: usize| if fill { stamp.wrapping_add(at as u8) } else { 0xAA };
-        lengths.iter().map(|&length| (0..length).map(byte).collect()).collect()
+        // Copying is fast in an unoptimised build, too.
+        let period: Vec<u8> = (0..256).map(byte).collect();
+        lengths.iter().map(|&length| period.repeat(length.div_ceil(256))[..length].to_vec()).collect()
     };
     let vectors = |buffers: &mut [Vec<u8>]| -> Vec<libc::iovec> {
         buffers
@@ -589,7 +592,6 @@ pub(crate) fn perform(path: CallPath, fd: RawFd, call: &Call, stamp: u8) -> Stri
 
 /// The buffers' whole contents, also where nothing should have been written.
 pub(crate) fn note(text: &mut String, buffers: &[Vec<u8>]) {
-    let bytes = buffers.iter().flatten();
-    let sum = bytes.fold(17_u64, |sum, &byte| sum.wrapping_mul(31).wrapping_add(u64::from(byte)));
+    let sum = rustc_hash::FxBuildHasher.hash_one(buffers.concat());
     let _ = write!(text, " {sum:x}");
 }
