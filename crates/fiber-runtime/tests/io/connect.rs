@@ -20,9 +20,9 @@ fn listener() -> (TcpListener, SocketAddr) {
     (listener, address)
 }
 
-/// An address without a listener.
+/// An address without a listener. On 127.0.0.1 another test could get its port.
 fn refusing() -> SocketAddr {
-    StdListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
+    StdListener::bind("127.0.0.2:0").unwrap().local_addr().unwrap()
 }
 
 /// A listener whose queue is full, so that the kernel ignores further connections: an address that

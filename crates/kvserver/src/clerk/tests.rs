@@ -224,7 +224,7 @@ fn an_error_at_the_deadline_says_whether_the_outcome_is_unknown() {
 fn a_write_to_a_cluster_that_does_not_answer_is_not_done() {
     in_runtime(|| {
         // Bound and closed again: the port has no listener.
-        let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let free = std::net::TcpListener::bind("127.0.0.2:0").unwrap().local_addr().unwrap();
         let clerk = Clerk::new(vec![free], config(200)).unwrap();
         assert!(matches!(clerk.put("k", "a"), Err(ClerkError::NotAppended { .. })));
     });

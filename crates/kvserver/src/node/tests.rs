@@ -20,7 +20,7 @@ mod watches;
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -66,7 +66,7 @@ impl Cluster {
     /// As above, with this host in the conf file.
     fn prepare_on(host: &str, count: usize, settings: &[(&str, &str)]) -> Cluster {
         let data = tempfile::tempdir().unwrap();
-        let free: Vec<TcpListener> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+        let free: Vec<TcpListener> = (0..count).map(|_| free_listener()).collect();
         let mut text = format!("data={}\n", data.path().display());
         for (id, listener) in free.iter().enumerate() {
             let port = listener.local_addr().unwrap().port();
@@ -137,6 +137,16 @@ impl Drop for Cluster {
             node.stop(Duration::ZERO);
         }
     }
+}
+
+/// Listens on a port that stays free when the listener is dropped. The kernel gives ports from
+/// 32768 on to the sockets of other tests.
+fn free_listener() -> TcpListener {
+    static NEXT: AtomicU16 = AtomicU16::new(0);
+    let first = std::process::id() as u16 % 1000 * 10;
+    let mut ports =
+        std::iter::repeat_with(|| 20_000 + (first + NEXT.fetch_add(1, Ordering::Relaxed)) % 12_000);
+    ports.find_map(|port| TcpListener::bind(("127.0.0.1", port)).ok()).unwrap()
 }
 
 /// Looks again and again until there is something.
@@ -245,7 +255,7 @@ fn all_nodes_are_replaced_while_a_clerk_writes() {
         cluster.leader();
         // The new nodes have a conf file that names all, the others keep theirs.
         let mut all = cluster.config.clone();
-        let free: Vec<TcpListener> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+        let free: Vec<TcpListener> = (0..3).map(|_| free_listener()).collect();
         for (id, listener) in (3..).zip(&free) {
             let rpc = listener.local_addr().unwrap();
             all.nodes.insert(id, NodeAddresses { rpc, resp: None, http: None });

@@ -46,7 +46,7 @@ fn a_second_process_on_the_same_directory_is_refused() {
     let place = Place::new(1, "");
     let _first = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
     place.wait_until_served();
-    let other = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let other = free_listeners(1)[0].local_addr().unwrap().port();
     let port = format!("node0port={other}");
     let output = place.kvserver(&["--id", "0", "--set", &port]).output().unwrap();
     assert_eq!(output.status.code(), Some(1));

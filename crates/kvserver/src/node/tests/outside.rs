@@ -8,7 +8,7 @@ impl Cluster {
     /// file names all six.
     fn start_newcomers(&mut self) -> Config {
         let mut all = self.config.clone();
-        let free: Vec<TcpListener> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+        let free: Vec<TcpListener> = (0..3).map(|_| free_listener()).collect();
         for (id, listener) in (3..).zip(&free) {
             let rpc = listener.local_addr().unwrap();
             all.nodes.insert(id, NodeAddresses { rpc, resp: None, http: None });

@@ -106,7 +106,7 @@ fn a_second_process_on_the_same_directory_is_refused() {
     in_runtime(|| {
         let cluster = Cluster::start(1, &[]);
         let mut other = cluster.config.clone();
-        let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let free = free_listener().local_addr().unwrap();
         other.nodes.get_mut(&0).unwrap().rpc = free;
         let error = start(other, NodeId(0)).err().expect("the directory is in use");
         assert!(matches!(&error, NodeError::Recover { .. }), "{error}");

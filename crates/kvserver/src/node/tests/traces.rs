@@ -2,7 +2,6 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::sync::atomic::AtomicU16;
 
 use fiber_rpc::trace::TraceContext;
 
@@ -10,13 +9,8 @@ use super::*;
 use crate::traces::otlp::Span;
 use crate::traces::tests::{Collector, text};
 
-/// Ports for listeners. The system gives ports from 32768 on to connections.
 fn free_ports<const COUNT: usize>() -> [u16; COUNT] {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let first = std::process::id() as u16 % 1000 * 10;
-    let mut ports =
-        std::iter::repeat_with(|| 20_000 + (first + NEXT.fetch_add(1, Ordering::Relaxed)) % 12_000);
-    [(); COUNT].map(|()| ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).unwrap())
+    [(); COUNT].map(|()| free_listener().local_addr().unwrap().port())
 }
 
 /// The spans of a cluster, each with the id of its node.

@@ -43,7 +43,7 @@ impl Redis {
 }
 
 fn cluster(count: usize) -> (Cluster, Vec<u16>) {
-    let free: Vec<TcpListener> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+    let free: Vec<TcpListener> = (0..count).map(|_| free_listener()).collect();
     let ports: Vec<u16> = free.iter().map(|listener| listener.local_addr().unwrap().port()).collect();
     drop(free);
     let keys: Vec<(String, String)> =

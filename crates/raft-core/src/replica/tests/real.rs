@@ -95,10 +95,11 @@ fn a_panic_of_the_state_machine_stops_the_node() {
     });
 }
 
-/// Returns a free address. The listener that found it is closed, so another process could take the
-/// address, but that is unlikely in this short time.
+/// Returns a free port on a loopback address of its own, where no other test can take it.
 fn free_address() -> std::net::SocketAddr {
-    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
+    static HOST: AtomicU64 = AtomicU64::new(1);
+    let address = format!("127.0.2.{}:0", HOST.fetch_add(1, Ordering::Relaxed));
+    std::net::TcpListener::bind(address).unwrap().local_addr().unwrap()
 }
 
 const CLUSTER: u64 = 0xabc;
