@@ -407,6 +407,7 @@ impl<D: Disk> Wal<D> {
 
     fn append_checked(&mut self, writes: &[Write]) -> Result<(), WalError> {
         segment::begin_batch(&mut self.buffer);
+        self.buffer.reserve_exact(batch_bytes(writes).next_multiple_of(BUFFER_STEP) as usize);
         let mut records = 0;
         for write in writes {
             if let Some(hard_state) = write.hard_state {
@@ -524,8 +525,12 @@ impl<D: Disk> Wal<D> {
     }
 }
 
-/// Larger buffers are freed after use.
-const KEPT_BUFFER_BYTES: usize = 8 << 20;
+/// The buffer grows in multiples of the largest block, so that the padding of a batch fits.
+const BUFFER_STEP: u64 = 64 << 10;
+
+/// Larger buffers are freed after use. A full batch of the writer fits: fresh memory for each batch
+/// would take longer than its checksum and its copy together.
+const KEPT_BUFFER_BYTES: usize = 20 << 20;
 
 /// Upper bound of the bytes of a batch, before padding.
 fn batch_bytes(writes: &[Write]) -> u64 {
