@@ -38,9 +38,11 @@
 //! - [`diagnostics`]: what every fiber does and where, which fiber holds a worker, how deep stacks
 //!   are used; [`trace`]: `tracing` spans that belong to fibers.
 //! - [`exposition`]: metrics as text, for people and for Prometheus.
+//! - [`cache`]: a prefetch for code without `unsafe`.
 //! - [`sim`]: the same runtime on virtual time, from a seed.
 //! - [`soundness`]: why all this is safe, and which test shows it.
 
+pub mod cache;
 pub mod diagnostics;
 mod engine;
 pub mod exposition;

@@ -43,7 +43,11 @@ impl StateMachine for Machine {
     type Output = Outcome;
 
     fn apply(&mut self, id: EntryId, command: Bytes) -> Outcome {
-        self.0.apply(id, command)
+        self.0.try_apply(id, command).unwrap()
+    }
+
+    fn look_ahead(&mut self, entries: &[raft_core::core::Entry]) {
+        self.0.look_ahead(entries);
     }
 
     fn applied(&mut self, index: Index) {

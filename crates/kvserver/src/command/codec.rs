@@ -85,6 +85,52 @@ pub fn put_optional(out: &mut Vec<u8>, bytes: Option<&Bytes>) {
     }
 }
 
+/// As [`Reader::byte`], from a slice.
+#[inline]
+pub(crate) fn take_byte(rest: &mut &[u8]) -> Result<u8, DecodeError> {
+    rest.split_off_first().copied().ok_or(DecodeError::Truncated { need: 1, have: 0 })
+}
+
+/// As [`Reader::varint`], from a slice.
+#[inline]
+pub(crate) fn take_varint(rest: &mut &[u8]) -> Result<u64, DecodeError> {
+    let mut value = 0_u64;
+    for shift in (0..64).step_by(7) {
+        let byte = take_byte(rest)?;
+        let bits = u64::from(byte & 0x7f);
+        let overflows = shift == 63 && bits > 1;
+        let padded = byte == 0 && shift > 0;
+        if overflows || padded {
+            return Err(DecodeError::Varint);
+        }
+        value |= bits << shift;
+        if byte & 0x80 == 0 {
+            return Ok(value);
+        }
+    }
+    Err(DecodeError::Varint)
+}
+
+/// As [`Reader::bytes`], from a slice. No reference is counted.
+#[inline]
+pub(crate) fn take_bytes<'a>(
+    rest: &mut &'a [u8],
+    what: &'static str,
+    limit: usize,
+) -> Result<&'a [u8], DecodeError> {
+    let need = take_length(rest, what, limit)?;
+    rest.split_off(..need).ok_or(DecodeError::Truncated { need, have: rest.len() })
+}
+
+#[inline]
+fn take_length(rest: &mut &[u8], what: &'static str, limit: usize) -> Result<usize, DecodeError> {
+    let value = take_varint(rest)?;
+    match usize::try_from(value) {
+        Ok(length) if length <= limit => Ok(length),
+        _ => Err(DecodeError::TooLarge { what, value, limit: limit as u64 }),
+    }
+}
+
 /// Takes items off the front of encoded bytes.
 #[derive(Debug)]
 pub struct Reader {
@@ -139,21 +185,7 @@ impl Reader {
     /// # Errors
     /// [`DecodeError::Varint`] if it is not the shortest form of a 64-bit number.
     pub fn varint(&mut self) -> Result<u64, DecodeError> {
-        let mut value = 0_u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.byte()?;
-            let bits = u64::from(byte & 0x7f);
-            let overflows = shift == 63 && bits > 1;
-            let padded = byte == 0 && shift > 0;
-            if overflows || padded {
-                return Err(DecodeError::Varint);
-            }
-            value |= bits << shift;
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(DecodeError::Varint)
+        self.advance(take_varint)
     }
 
     /// Takes a number written by [`put_signed`].
@@ -228,12 +260,22 @@ impl Reader {
         if self.bytes.is_empty() { Ok(()) } else { Err(DecodeError::Trailing(self.bytes.len())) }
     }
 
+    /// Returns the bytes that are not read yet.
+    pub(crate) fn rest(&self) -> &[u8] {
+        &self.bytes
+    }
+
     fn length(&mut self, what: &'static str, limit: usize) -> Result<usize, DecodeError> {
-        let value = self.varint()?;
-        match usize::try_from(value) {
-            Ok(length) if length <= limit => Ok(length),
-            _ => Err(DecodeError::TooLarge { what, value, limit: limit as u64 }),
-        }
+        self.advance(|rest| take_length(rest, what, limit))
+    }
+
+    /// Moves past the bytes that `take` removes from a slice.
+    #[inline]
+    fn advance<T>(&mut self, take: impl FnOnce(&mut &[u8]) -> T) -> T {
+        let mut rest = &self.bytes[..];
+        let taken = take(&mut rest);
+        self.bytes.advance(self.bytes.len() - rest.len());
+        taken
     }
 
     fn need(&self, need: usize) -> Result<(), DecodeError> {

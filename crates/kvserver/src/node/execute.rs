@@ -330,8 +330,12 @@ impl Node {
         let view = self.store.view();
         let mut answers = Vec::with_capacity(reads.len());
         let mut bytes = 0;
-        for request in reads {
-            let Request::Read(read) = request else { unreachable!("a run of reads has no {request:?}") };
+        let reads = reads.iter().map(|request| match request {
+            Request::Read(read) => read,
+            Request::Write(_) => unreachable!("a run of reads has no {request:?}"),
+        });
+        view.prefetch(reads.clone());
+        for read in reads {
             let answer = self.bounded(view.read(read));
             bytes += answer_bytes(&answer);
             answers.push(answer);

@@ -26,6 +26,7 @@ use fiber_runtime::sync::Spin;
 use super::changes::Changes;
 use super::database::Database;
 use super::keyspace::{Keyspace, RESERVED_DATABASE, USERS};
+use super::page::HeldString;
 use super::pins::{Horizon, Pins, Reach};
 use super::removals::Removals;
 use super::sessions::SessionRecord;
@@ -305,6 +306,15 @@ impl View {
         self.get_from(0, key)
     }
 
+    /// Loads the keys of reads into the cache, which are about to be answered.
+    pub(crate) fn prefetch<'a>(&self, reads: impl Iterator<Item = &'a Read>) {
+        self.contents.database(0).prefetch(reads.flat_map(|read| match read {
+            Read::Get { key } | Read::Length { key } => std::slice::from_ref(key),
+            Read::MultiGet { keys } | Read::Exists { keys } => keys,
+            Read::Count | Read::Scan { .. } => &[],
+        }));
+    }
+
     /// The users that clients have made, in a binary form.
     pub fn users(&self) -> Option<Bytes> {
         self.get_from(RESERVED_DATABASE, &Bytes::from_static(USERS))
@@ -478,20 +488,21 @@ impl Pin {
         let mut page = ScanPage::default();
         let mut bytes = 0;
         let time = self.contents.time(self.revision);
-        self.contents.database(0).visit(from, self.revision, |key, _, datum| {
+        self.contents.database(0).visit(from, self.revision, |key, _, string| {
             if !key.starts_with(prefix) {
                 return false;
             }
-            if datum.item.has_ended(time) {
+            let item = string.datum().item;
+            if item.has_ended(time) {
                 return true;
             }
             if page.entries.len() >= limit || bytes >= MAX_SCAN_BYTES {
                 page.more = true;
                 return false;
             }
-            let value = values.then(|| datum.item.value.string().cloned().unwrap_or_default());
+            let value = values.then(|| item.value.string().cloned().unwrap_or_default());
             bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
-            page.entries.push((key, value));
+            page.entries.push((Bytes::copy_from_slice(key), value));
             true
         });
         page
@@ -512,13 +523,23 @@ impl Pin {
     ) -> Vec<(Bytes, u64, Item)> {
         let mut found = Vec::new();
         let mut gathered = 0;
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        self.contents.database(database).visit(from, self.revision, |key, revision, datum| {
-            gathered += key.len() + datum.item.value.len() + 32;
-            found.push((key, revision, datum.item));
+        self.visit_after(database, after, |key, revision, string| {
+            gathered += key.len() + string.value.len() + 32;
+            found.push((Bytes::copy_from_slice(key), revision, string.datum().item));
             gathered < bytes
         });
         found
+    }
+
+    /// As [`Pin::data_after`] without copies: calls `visit` for each key until it returns false.
+    pub(super) fn visit_after(
+        &self,
+        database: u8,
+        after: Option<&Bytes>,
+        visit: impl FnMut(&[u8], u64, HeldString<'_>) -> bool,
+    ) {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.contents.database(database).visit(from, self.revision, visit);
     }
 
     /// Sessions after `after` at this revision, until `count` of them are gathered.

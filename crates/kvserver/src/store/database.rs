@@ -12,7 +12,7 @@
 //! versions are useless. The others move to the past.
 
 use std::fmt;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -25,7 +25,7 @@ use super::page::{HeldString, Version};
 use super::past::Past;
 use super::pins::Horizon;
 use super::recent::{Moved, Recent};
-use super::table::{Records, Table};
+use super::table::{PREFETCH_KEYS, Records, Table};
 use crate::command::KeyPage;
 use crate::command::position::{POSITION_BITS, hash};
 use crate::command::read::KeyPageBuilder;
@@ -33,6 +33,9 @@ use crate::command::read::KeyPageBuilder;
 /// Other fibers of the worker get their turn after so many keys. Many of those that a removal of
 /// all keys has left in memory may lie between two others.
 const TURN_KEYS: usize = 4096;
+
+/// More keys are not prefetched at once: the first ones would leave the cache before their use.
+const MAX_PREFETCHED_KEYS: usize = 512;
 
 /// The keys of one database.
 ///
@@ -82,9 +85,35 @@ impl Load {
         Load { newest: Records::new(), keys: Keys::default() }
     }
 
-    pub(super) fn push(&mut self, key: &[u8], revision: u64, datum: Datum) {
-        self.newest.push(hash(key), key, revision, datum);
+    /// Adds a key with its `share` of the state hash.
+    pub(super) fn push(&mut self, key: &[u8], revision: u64, string: HeldString<'_>, share: u64) {
+        self.newest.push(hash(key), key, revision, string, share);
         self.keys.push(key);
+    }
+}
+
+/// The next keys of a walk, which are prefetched together.
+#[derive(Default)]
+struct Gathered {
+    bytes: Vec<u8>,
+    /// Where each key is in `bytes`.
+    keys: Vec<Range<usize>>,
+    hashes: Vec<u64>,
+}
+
+impl Gathered {
+    fn push(&mut self, key: &[u8]) {
+        self.keys.push(self.bytes.len()..self.bytes.len() + key.len());
+        self.bytes.extend_from_slice(key);
+        self.hashes.push(hash(key));
+    }
+
+    /// Removes all keys. Calls `visit` for each with its hash, until it returns false.
+    fn drain(&mut self, mut visit: impl FnMut(u64, &[u8]) -> bool) -> bool {
+        let mut all = self.hashes.drain(..).zip(self.keys.drain(..));
+        let goes_on = all.all(|(hash, key)| visit(hash, &self.bytes[key]));
+        self.bytes.clear();
+        goes_on
     }
 }
 
@@ -115,21 +144,43 @@ impl Database {
         }
     }
 
-    /// The newest version of a key that is not newer than `at`.
-    fn version(&self, key: &[u8], at: u64) -> Option<Version> {
+    /// Calls `read` with the value of a key at a revision, if it has one, and with the revision that
+    /// has set it.
+    fn read<T>(
+        &self,
+        hash: u64,
+        key: &[u8],
+        at: u64,
+        read: impl FnOnce(u64, HeldString<'_>) -> T,
+    ) -> Option<T> {
         // Without a record the key has no past either that could still be read.
-        let hash = hash(key);
-        let newest = self.newest.get(hash, key)?;
-        if newest.0 <= at {
-            return Some(newest);
-        }
-        self.recent.newest(hash, key, at).or_else(|| self.past.newest(hash, key, at))
+        self.newest.read(hash, key, |newest| {
+            let older;
+            let (revision, string) = if newest.revision <= at {
+                (newest.revision, newest.string?)
+            } else {
+                older = self.recent.newest(hash, key, at).or_else(|| self.past.newest(hash, key, at))?;
+                (older.0, HeldString::of(older.1.as_ref()?))
+            };
+            (revision >= self.emptied(at)).then(|| read(revision, string))
+        })?
     }
 
     /// What a key holds at a revision, with the revision that has set it.
     pub(super) fn get(&self, key: &[u8], at: u64) -> Option<(u64, Datum)> {
-        let (revision, datum) = self.version(key, at)?;
-        datum.filter(|_| revision >= self.emptied(at)).map(|datum| (revision, datum))
+        self.read(hash(key), key, at, |revision, string| (revision, string.datum()))
+    }
+
+    /// Loads the records of keys into the cache, which are about to be read or changed.
+    pub(super) fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a Bytes>) {
+        if self.newest.exceeds_cache() {
+            let hashes: Vec<u64> = keys.take(MAX_PREFETCHED_KEYS).map(|key| hash(key)).collect();
+            // The waits of a single key cannot overlap.
+            hashes
+                .chunks(PREFETCH_KEYS)
+                .filter(|some| some.len() > 1)
+                .for_each(|some| self.newest.prefetch(some));
+        }
     }
 
     /// Calls `visit` for the keys of a revision in ascending order, until it returns false.
@@ -137,19 +188,26 @@ impl Database {
         &self,
         from: Bound<&Bytes>,
         at: u64,
-        mut visit: impl FnMut(Bytes, u64, Datum) -> bool,
+        mut visit: impl FnMut(&[u8], u64, HeldString<'_>) -> bool,
     ) {
-        let mut visited = 0_usize;
+        let mut visit_all = |gathered: &mut Gathered| {
+            self.newest.prefetch(&gathered.hashes);
+            gathered.drain(|hash, key| {
+                self.read(hash, key, at, |revision, string| visit(key, revision, string)).unwrap_or(true)
+            })
+        };
+        let (mut gathered, mut visited) = (Gathered::default(), 0_usize);
         self.keys.visit(from.map(|key| &key[..]), |key| {
             visited += 1;
             if visited.is_multiple_of(TURN_KEYS) {
                 fiber_runtime::yield_now();
             }
-            match self.get(key, at) {
-                Some((revision, datum)) => visit(Bytes::copy_from_slice(key), revision, datum),
-                None => true,
-            }
+            gathered.push(key);
+            // The first groups are small, because many walks end early.
+            let is_due = visited.is_multiple_of(PREFETCH_KEYS) || visited.is_power_of_two();
+            !is_due || visit_all(&mut gathered)
         });
+        visit_all(&mut gathered);
     }
 
     /// Sets what a key holds since a revision, or marks it as removed. `share` computes the share

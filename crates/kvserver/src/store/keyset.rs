@@ -259,7 +259,9 @@ pub(super) fn varint(bytes: &[u8], mut at: usize) -> (usize, usize) {
 
 /// How many bytes two strings share at their beginning.
 fn common(a: &[u8], b: &[u8]) -> usize {
-    a.iter().zip(b).take_while(|(a, b)| a == b).count()
+    let words = a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0);
+    let whole = 8 * words.take_while(|(a, b)| a == b).count();
+    whole + a[whole..].iter().zip(&b[whole..]).take_while(|(a, b)| a == b).count()
 }
 
 /// Looks for a key without putting the others together. While `shared` is what `key` has in common

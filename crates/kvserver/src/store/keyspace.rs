@@ -462,10 +462,10 @@ impl<'a> Keyspace<'a> {
         let mut found = BTreeMap::new();
         if !self.emptied[usize::from(database)] {
             let keys = self.contents.database(database);
-            keys.visit(Bound::Included(&Bytes::from_static(RESERVED)), self.revision, |key, _, datum| {
+            keys.visit(Bound::Included(&Bytes::from_static(RESERVED)), self.revision, |key, _, string| {
                 let is_reserved = key.starts_with(RESERVED);
                 if is_reserved {
-                    found.insert(key, Some(datum.item));
+                    found.insert(Bytes::copy_from_slice(key), Some(string.datum().item));
                 }
                 is_reserved
             });
@@ -509,6 +509,7 @@ impl<'a> Keyspace<'a> {
         if !self.emptied[usize::from(self.database)] {
             let keys = self.contents.database(self.database);
             keys.visit(Bound::Included(prefix), self.revision, |key, _, _| {
+                let key = Bytes::copy_from_slice(key);
                 if is_candidate(&key) {
                     bytes += key.len() + 16;
                     found.push(key.clone());

@@ -14,6 +14,7 @@ use raft_core::core::{EntryId, Index};
 use raft_core::replica::{FrozenState, StateMachine};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::ahead::Ahead;
 use super::changes::Fresh;
 use super::commands::parse_integer;
 use super::contents::{Contents, Datum, Item, Pin, Store, Summary, Value};
@@ -24,7 +25,7 @@ use super::keyspace::{Changes, Keyspace};
 use super::page::{self, HeldString, own};
 use super::pins::Horizon;
 use super::sessions::{Admission, SessionTable};
-use super::snapshot::{Frozen, SnapshotError, SnapshotReader};
+use super::snapshot::{Frozen, SnapshotError, SnapshotReader, StoredKey};
 use crate::command::program::{Body, DATABASES, Entry, Program, encode_replies};
 use crate::command::write::{MAX_KEY_BYTES, MAX_KEYS_PER_COMMAND, MAX_VALUE_BYTES};
 use crate::command::{Command, CommandError, Condition, DatabaseCounts, Limits, Outcome, Write};
@@ -75,6 +76,7 @@ pub struct KvMachine {
     sweeps: VecDeque<Sweep>,
     /// What watches will be told.
     fresh: Fresh,
+    ahead: Ahead,
 }
 
 /// The writer's side of one database.
@@ -121,6 +123,7 @@ impl KvMachine {
             ended_keys: 0,
             sweeps: VecDeque::new(),
             fresh: Fresh::default(),
+            ahead: Ahead::default(),
         }
     }
 
@@ -351,25 +354,8 @@ impl KvMachine {
             fresh.time = reader.header().time;
         }
         let mut loads: Vec<(u8, Load, Ending)> = Vec::new();
-        while let Some(block) = reader.next_block()? {
+        while let Some(block) = reader.next_block(|stored| fresh.load(stored, &mut loads))? {
             fresh.contents.removals.restore(&block.removals);
-            if !block.data.is_empty() && loads.last().is_none_or(|(database, ..)| *database != block.database)
-            {
-                loads.push((block.database, Load::new(), Ending::default()));
-            }
-            for (key, revision, item) in block.data {
-                let (_, load, ending) = loads.last_mut().expect("there is one for each database");
-                if item.deadline != 0 {
-                    ending.push(item.deadline, &key);
-                    if ending.is_full() {
-                        let ending = std::mem::take(ending);
-                        fresh.databases[usize::from(block.database)].deadlines.insert_all(ending);
-                    }
-                }
-                let datum = datum(block.database, &key, item, revision);
-                fresh.count(block.database, &share(block.database, &key, revision, HeldString::of(&datum)));
-                load.push(&key, revision, datum);
-            }
             for (client_id, record) in block.sessions {
                 if !fresh.sessions.restore(client_id, &record) {
                     return Err(reader.damaged(format!("entry {} used two sessions", record.used)));
@@ -388,6 +374,24 @@ impl KvMachine {
         fresh.store = self.store.clone();
         *self = fresh;
         Ok(())
+    }
+
+    /// Counts a key of a snapshot, and adds it to the load of its database.
+    fn load(&mut self, stored: StoredKey<'_>, loads: &mut Vec<(u8, Load, Ending)>) {
+        let StoredKey { database, key, revision, string } = stored;
+        if loads.last().is_none_or(|(last, ..)| *last != database) {
+            loads.push((database, Load::new(), Ending::default()));
+        }
+        let (_, load, ending) = loads.last_mut().expect("there is one for each database");
+        if string.deadline != 0 {
+            ending.push(string.deadline, key);
+            if ending.is_full() {
+                self.databases[usize::from(database)].deadlines.insert_all(std::mem::take(ending));
+            }
+        }
+        let share = share(database, key, revision, string);
+        self.count(database, &share);
+        load.push(key, revision, string, share.hash);
     }
 
     /// Makes a change. Only a [`Choice`](crate::command::Choice) has a limit of its own for values.
@@ -581,11 +585,15 @@ impl StateMachine for KvMachine {
     /// To skip a command that another release knows would give this node another state than the
     /// others.
     fn try_apply(&mut self, id: EntryId, command: Bytes) -> io::Result<Outcome> {
-        let entry = Entry::decode(command).map_err(|error| {
+        let entry = self.ahead.decode(id, command).map_err(|error| {
             let advice = "A newer release wrote it. Start the node with that release: nothing is lost";
             io::Error::new(io::ErrorKind::Unsupported, format!("{error}. {advice}"))
         })?;
         Ok(self.apply_entry(id.index, entry))
+    }
+
+    fn look_ahead(&mut self, entries: &[raft_core::core::Entry]) {
+        self.ahead.look(entries, &self.contents);
     }
 
     fn applied(&mut self, index: Index) {
@@ -651,6 +659,7 @@ fn hash_string(database: u8, key: &[u8], value: &[u8], deadline: u64, revision: 
         // As in the first release, so that its nodes agree.
         return hash;
     }
-    let place = [&[database][..], &deadline.to_be_bytes()].concat();
+    let mut place = [database; 9];
+    place[1..].copy_from_slice(&deadline.to_be_bytes());
     xxh3_64_with_seed(&place, hash)
 }

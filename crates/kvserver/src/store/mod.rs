@@ -37,6 +37,8 @@ mod dump;
 
 mod garbage;
 
+mod ahead;
+
 mod machine;
 
 pub(crate) mod commands;

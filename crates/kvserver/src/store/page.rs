@@ -10,19 +10,21 @@
 //! body but its own allocation, so that neither a change nor a read copies the value. Values of
 //! other types than strings can be kept in the same way.
 
+mod loose;
+
 use std::cmp::Ordering;
 use std::ops::Range;
 
 use bytes::Bytes;
+use fiber_runtime::cache::prefetch;
 
 use super::contents::{Datum, Item, Value};
 use super::keyset::varint;
 
+pub(super) use loose::Loose;
+
 /// A page with more records is divided.
 const MAX_RECORDS: usize = 48;
-
-/// Records in a page that is made at once.
-const FILLED_RECORDS: usize = MAX_RECORDS * 3 / 4;
 
 /// A page with more bytes is divided, unless all its records have the same place.
 const MAX_BYTES: usize = 4 << 10;
@@ -67,6 +69,7 @@ pub(super) struct HeldString<'a> {
     pub(super) datum: Option<&'a Datum>,
 }
 
+#[cfg(test)]
 impl Held<'_> {
     /// A copy that lasts.
     pub(super) fn version(&self) -> Version {
@@ -80,7 +83,8 @@ impl<'a> HeldString<'a> {
         HeldString { value, deadline: *deadline, datum: Some(datum) }
     }
 
-    fn datum(&self) -> Datum {
+    /// A copy that lasts.
+    pub(super) fn datum(&self) -> Datum {
         self.datum.cloned().unwrap_or_else(|| {
             let value = Value::String(Bytes::copy_from_slice(self.value));
             Datum { item: Item { value, deadline: self.deadline }, hash: None }
@@ -181,17 +185,15 @@ struct Record<'a> {
 }
 
 impl<'a> Record<'a> {
-    fn new(place: u64, key: &'a [u8], revision: u64, datum: Option<&'a Datum>) -> Record<'a> {
+    fn new(place: u64, key: &'a [u8], revision: u64, string: Option<HeldString<'a>>) -> Record<'a> {
         let prefix = [0; MAX_PREFIX_BYTES];
-        if key.len() + datum.map_or(0, |datum| datum.item.value.len()) > MAX_PACKED_BYTES {
+        let (kind, deadline, value) = match string {
+            None => (REMOVED, 0, &[][..]),
+            Some(HeldString { value, deadline, .. }) => (STRING, deadline, value),
+        };
+        if key.len() + value.len() > MAX_PACKED_BYTES {
             return Record { place, prefix, prefix_bytes: 0, key: &[], value: &[] };
         }
-        let (kind, deadline, value) = match datum {
-            None => (REMOVED, 0, &[][..]),
-            Some(Datum { item: Item { value: Value::String(value), deadline }, .. }) => {
-                (STRING, *deadline, &value[..])
-            }
-        };
         let mut record = Record { place, prefix, prefix_bytes: 0, key, value };
         record.push(kind);
         [key.len() as u64, revision, deadline].into_iter().for_each(|number| record.push_varint(number));
@@ -227,8 +229,22 @@ impl<'a> Record<'a> {
 
 impl Page {
     /// What a key holds.
-    pub(super) fn get(&self, place: u64, key: &[u8]) -> Option<Version> {
-        self.find(place, key).ok().map(|spot| self.held(spot).version())
+    pub(super) fn get(&self, place: u64, key: &[u8]) -> Option<Held<'_>> {
+        self.find(place, key).ok().map(|spot| self.held(spot))
+    }
+
+    pub(super) fn prefetch_heads(&self) {
+        prefetch(&self.heads[..]);
+    }
+
+    /// Prefetches the first record that is not before `place`. Reads the heads.
+    pub(super) fn prefetch_record(&self, place: u64) {
+        let spot = self.first_at(place);
+        match self.heads.get(spot.index) {
+            Some(head) if head.is_large() => prefetch(&self.large[spot.large]),
+            Some(head) => prefetch(&self.bodies[spot.body..spot.body + head.bytes()]),
+            None => {}
+        }
     }
 
     /// What the record at `spot` says.
@@ -255,7 +271,7 @@ impl Page {
         (revision, datum): Version,
         keep: impl FnOnce(Held<'_>) -> T,
     ) -> Option<T> {
-        let record = Record::new(place, key, revision, datum.as_ref());
+        let record = Record::new(place, key, revision, datum.as_ref().map(HeldString::of));
         let (spot, kept) = match self.find(place, key) {
             Ok(spot) => {
                 let kept = keep(self.held(spot));
@@ -290,7 +306,7 @@ impl Page {
 
     /// Since when a key holds what it holds.
     pub(super) fn revision(&self, place: u64, key: &[u8]) -> Option<u64> {
-        self.find(place, key).ok().map(|spot| self.held(spot).revision)
+        self.get(place, key).map(|held| held.revision)
     }
 
     /// Calls `visit` with the place, the key and the revision of each record from `place` on, in
@@ -346,11 +362,6 @@ impl Page {
         self.bodies.truncate(body);
         self.shrink();
         Some((place, second))
-    }
-
-    /// Whether a page that is made at once gets no more records: the next ones find some room.
-    fn is_filled(&self) -> bool {
-        self.heads.len() >= FILLED_RECORDS || self.bytes() >= MAX_BYTES * 3 / 4
     }
 
     /// Whether the page is worth to be joined with another one.
@@ -436,75 +447,4 @@ impl Page {
         self.bodies.shrink_to(self.bodies.len() + self.bodies.len() / 16);
         self.large.shrink_to(self.large.len() + self.large.len() / 8);
     }
-}
-
-/// Records that come in any order of their places, until pages are made of all of them.
-///
-/// # Invariants
-/// `large` has one element for each record without a body, in the order of `records`.
-#[derive(Debug, Default)]
-pub(super) struct Loose {
-    /// Each body behind its head.
-    packed: Vec<u8>,
-    /// Offsets of the records. There may be millions, so they are short.
-    records: Vec<u32>,
-    large: Vec<(u32, Option<Large>)>,
-}
-
-impl Loose {
-    /// Adds a key. Keys of one place come in ascending order.
-    pub(super) fn push(&mut self, place: u64, key: &[u8], revision: u64, datum: Datum) {
-        let at = u32::try_from(self.packed.len()).expect("small values of a shard take less than 4 GiB");
-        let record = Record::new(place, key, revision, Some(&datum));
-        self.packed.extend_from_slice(&record.head().0.to_le_bytes());
-        record.body().iter().for_each(|part| self.packed.extend_from_slice(part));
-        self.records.push(at);
-        if record.is_large() {
-            self.large.push((at, Some(Large { key: key.into(), revision, datum: Some(datum) })));
-        }
-    }
-
-    pub(super) fn len(&self) -> usize {
-        self.records.len()
-    }
-
-    /// Pages with all records and their first places.
-    pub(super) fn into_pages(mut self) -> Vec<(u64, Page)> {
-        let head = |at: u32| head(&self.packed, at);
-        // Keys of one place stay in their order.
-        self.records.sort_by_cached_key(|at| head(*at).place());
-        let mut pages: Vec<(u64, Page)> = Vec::new();
-        for together in self.records.chunk_by(|first, second| head(*first).place() == head(*second).place()) {
-            if pages.last().is_none_or(|(_, page)| page.is_filled()) {
-                // The first page begins at 0.
-                let first = if pages.is_empty() { 0 } else { head(together[0]).place() };
-                pages.push((first, Page::default()));
-            }
-            let (_, page) = pages.last_mut().expect("there is one");
-            for at in together {
-                let (head, start) = (head(*at), *at as usize + size_of::<Head>());
-                if page.bodies.is_empty() {
-                    page.heads.reserve_exact(FILLED_RECORDS);
-                    page.bodies.reserve_exact(MAX_BYTES.min(FILLED_RECORDS * head.bytes()));
-                }
-                page.heads.push(head);
-                page.bodies.extend_from_slice(&self.packed[start..start + head.bytes()]);
-                if head.is_large() {
-                    let large = self.large.binary_search_by_key(at, |(at, _)| *at);
-                    page.large.extend(large.ok().and_then(|place| self.large[place].1.take()));
-                }
-            }
-            if page.is_filled() {
-                page.heads.shrink_to_fit();
-                page.bodies.shrink_to_fit();
-            }
-        }
-        pages
-    }
-}
-
-/// Reads the head that a record of [`Loose`] begins with.
-fn head(packed: &[u8], at: u32) -> Head {
-    let (bytes, _) = packed[at as usize..].split_first_chunk().expect("a record begins with its head");
-    Head(u64::from_le_bytes(*bytes))
 }

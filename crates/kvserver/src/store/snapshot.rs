@@ -24,12 +24,12 @@ use std::io;
 
 use bytes::Bytes;
 
-use super::contents::{Item, Pin, Summary, Value};
-use super::page::own;
+use super::contents::{Pin, Summary};
+use super::page::HeldString;
 use super::removals::PLACES;
 use super::sessions::SessionRecord;
 use crate::command::Outcome;
-use crate::command::codec::{DecodeError, Reader, put_bytes, put_varint};
+use crate::command::codec::{DecodeError, Reader, put_bytes, put_varint, take_byte, take_bytes, take_varint};
 use crate::command::program::DATABASES;
 use crate::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 
@@ -129,30 +129,7 @@ impl Frozen {
 
         let databases = if time == 0 { 1 } else { DATABASES };
         for database in 0..databases {
-            let mut after: Option<Bytes> = None;
-            loop {
-                let records = self.pin.data_after(database, after.as_ref(), BLOCK_BYTES);
-                let Some((last, ..)) = records.last() else { break };
-                after = Some(last.clone());
-                block.clear();
-                if time == 0 {
-                    block.push(KIND_DATA);
-                } else {
-                    block.extend([KIND_KEYS, database]);
-                }
-                for (key, revision, Item { value: Value::String(value), deadline }) in &records {
-                    if time > 0 {
-                        block.push(TYPE_STRING);
-                    }
-                    put_bytes(&mut block, key);
-                    put_varint(&mut block, *revision);
-                    if time > 0 {
-                        put_varint(&mut block, *deadline);
-                    }
-                    put_bytes(&mut block, value);
-                }
-                write_block(sink, &block)?;
-            }
+            self.write_keys(sink, database, time > 0)?;
         }
 
         let mut after: Option<u128> = None;
@@ -178,6 +155,34 @@ impl Frozen {
         }
         write_block(sink, &block)
     }
+
+    /// Writes the blocks of a database, in version 2 if the state `has_time`.
+    fn write_keys(&self, sink: &mut dyn io::Write, database: u8, has_time: bool) -> io::Result<()> {
+        let mut block = if has_time { vec![KIND_KEYS, database] } else { vec![KIND_DATA] };
+        let (empty, mut after) = (block.len(), None);
+        loop {
+            self.pin.visit_after(database, after.take().as_ref(), |key, revision, string| {
+                if has_time {
+                    block.push(TYPE_STRING);
+                }
+                put_bytes(&mut block, key);
+                put_varint(&mut block, revision);
+                if has_time {
+                    put_varint(&mut block, string.deadline);
+                }
+                put_bytes(&mut block, string.value);
+                after = (block.len() >= BLOCK_BYTES).then(|| Bytes::copy_from_slice(key));
+                after.is_none()
+            });
+            if block.len() > empty {
+                write_block(sink, &block)?;
+            }
+            if after.is_none() {
+                return Ok(());
+            }
+            block.truncate(empty);
+        }
+    }
 }
 
 /// What the trailer states.
@@ -201,13 +206,17 @@ pub(super) struct Header {
     pub(super) time: u64,
 }
 
-/// The records of one block. Short keys and values are slices of it; the others, and those of
-/// sessions, are copies of their own.
+/// A key of a snapshot, where it lies in its block.
+pub(super) struct StoredKey<'a> {
+    pub(super) database: u8,
+    pub(super) key: &'a [u8],
+    pub(super) revision: u64,
+    pub(super) string: HeldString<'a>,
+}
+
+/// The records of one block that are not keys.
 #[derive(Debug, Default)]
 pub(super) struct Block {
-    /// Of the keys.
-    pub(super) database: u8,
-    pub(super) data: Vec<(Bytes, u64, Item)>,
     /// The table of removals; empty in other blocks.
     pub(super) removals: Vec<u64>,
     pub(super) sessions: Vec<(u128, SessionRecord)>,
@@ -219,7 +228,7 @@ pub(super) struct SnapshotReader<'a> {
     header: Header,
     trailer: Option<[u64; 4]>,
     block: u64,
-    last_key: Option<(u8, Bytes)>,
+    last_key: Option<(u8, Vec<u8>)>,
     last_client: Option<u128>,
 }
 
@@ -256,8 +265,11 @@ impl<'a> SnapshotReader<'a> {
         self.header
     }
 
-    /// The next block of records, or nothing after the trailer.
-    pub(super) fn next_block(&mut self) -> Result<Option<Block>, SnapshotError> {
+    /// The next block of records, or nothing after the trailer. `load` gets the keys in it.
+    pub(super) fn next_block(
+        &mut self,
+        load: impl FnMut(StoredKey<'_>),
+    ) -> Result<Option<Block>, SnapshotError> {
         if self.trailer.is_some() {
             return Ok(None);
         }
@@ -265,23 +277,13 @@ impl<'a> SnapshotReader<'a> {
         let (kind, mut payload) = self.payload()?;
         let mut block = Block::default();
         match kind {
-            KIND_DATA => {
-                while payload.remaining() > 0 {
-                    let record = take_datum(&mut payload).map_err(|error| self.damaged(error))?;
-                    self.check_datum(0, &record)?;
-                    block.data.push(record);
-                }
-            }
+            KIND_DATA => self.read_keys(kind, 0, payload.rest(), load)?,
             KIND_KEYS if self.header.time > 0 => {
-                block.database = payload.byte().map_err(|error| self.damaged(error))?;
-                if block.database >= DATABASES {
-                    return Err(self.damaged(format!("database {}", block.database)));
+                let database = payload.byte().map_err(|error| self.damaged(error))?;
+                if database >= DATABASES {
+                    return Err(self.damaged(format!("database {database}")));
                 }
-                while payload.remaining() > 0 {
-                    let record = take_item(&mut payload).map_err(|error| self.damaged(error))?;
-                    self.check_datum(block.database, &record)?;
-                    block.data.push(record);
-                }
+                self.read_keys(kind, database, payload.rest(), load)?;
             }
             KIND_REMOVALS if self.header.time > 0 => {
                 while payload.remaining() > 0 {
@@ -352,19 +354,28 @@ impl<'a> SnapshotReader<'a> {
         Ok((kind, reader))
     }
 
-    fn check_datum(
+    /// Checks the keys of a block and passes them to `load`.
+    fn read_keys(
         &mut self,
+        kind: u8,
         database: u8,
-        (key, revision, _): &(Bytes, u64, Item),
+        mut rest: &[u8],
+        mut load: impl FnMut(StoredKey<'_>),
     ) -> Result<(), SnapshotError> {
-        if *revision == 0 || *revision > self.header.revision {
-            return Err(self.damaged(format!("revision {revision} is not in 1..={}", self.header.revision)));
+        let mut last = self.last_key.as_ref().map(|(database, key)| (*database, &key[..]));
+        while !rest.is_empty() {
+            let stored = take_key(kind, database, &mut rest).map_err(|error| self.damaged(error))?;
+            let (revision, newest) = (stored.revision, self.header.revision);
+            if revision == 0 || revision > newest {
+                return Err(self.damaged(format!("revision {revision} is not in 1..={newest}")));
+            }
+            if last >= Some((database, stored.key)) {
+                return Err(self.damaged("keys are not in ascending order"));
+            }
+            last = Some((database, stored.key));
+            load(stored);
         }
-        let place = (database, key.clone());
-        if self.last_key.as_ref().is_some_and(|last| *last >= place) {
-            return Err(self.damaged("keys are not in ascending order"));
-        }
-        self.last_key = Some(place);
+        self.last_key = last.map(|(database, key)| (database, key.to_vec()));
         Ok(())
     }
 
@@ -384,22 +395,17 @@ impl<'a> SnapshotReader<'a> {
     }
 }
 
-fn take_datum(payload: &mut Reader) -> Result<(Bytes, u64, Item), DecodeError> {
-    let key = payload.bytes("key", MAX_KEY_BYTES)?;
-    let revision = payload.varint()?;
-    let value = own(&key, payload.bytes("value", MAX_VALUE_BYTES)?);
-    Ok((key, revision, Item::lasting(value)))
-}
-
-fn take_item(payload: &mut Reader) -> Result<(Bytes, u64, Item), DecodeError> {
-    match payload.byte()? {
-        TYPE_STRING => {}
-        tag => return Err(DecodeError::Tag { what: "type", tag }),
+/// Takes a record of a block of this kind.
+fn take_key<'a>(kind: u8, database: u8, rest: &mut &'a [u8]) -> Result<StoredKey<'a>, DecodeError> {
+    let tag = if kind == KIND_KEYS { take_byte(rest)? } else { TYPE_STRING };
+    if tag != TYPE_STRING {
+        return Err(DecodeError::Tag { what: "type", tag });
     }
-    let key = payload.bytes("key", MAX_KEY_BYTES)?;
-    let (revision, deadline) = (payload.varint()?, payload.varint()?);
-    let value = Value::String(own(&key, payload.bytes("value", MAX_VALUE_BYTES)?));
-    Ok((key, revision, Item { value, deadline }))
+    let key = take_bytes(rest, "key", MAX_KEY_BYTES)?;
+    let revision = take_varint(rest)?;
+    let deadline = if kind == KIND_KEYS { take_varint(rest)? } else { 0 };
+    let value = take_bytes(rest, "value", MAX_VALUE_BYTES)?;
+    Ok(StoredKey { database, key, revision, string: HeldString { value, deadline, datum: None } })
 }
 
 fn take_session(payload: &mut Reader) -> Result<(u128, SessionRecord), DecodeError> {

@@ -13,10 +13,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use fiber_runtime::cache::prefetch;
 use fiber_runtime::sync::Spin;
 
-use super::contents::Datum;
-use super::page::{Held, Loose, Page, Version};
+use super::page::{Held, HeldString, Loose, Page, Version};
 
 const SHARD_BITS: u32 = 8;
 const PLACE_BITS: u32 = 48;
@@ -29,6 +29,12 @@ const TURN_RECORDS: usize = 4096;
 
 /// Pages that are tried one by one before a binary search. Clients can choose uneven hashes.
 const NEAR_PAGES: usize = 24;
+
+/// Keys that are prefetched together.
+pub(super) const PREFETCH_KEYS: usize = 32;
+
+/// A table with fewer records is likely to be in the cache.
+const MIN_PREFETCH_RECORDS: usize = if cfg!(test) { 0 } else { 8192 };
 
 /// Pages by their first places. The first page begins at 0.
 type Shard = Vec<(u64, Arc<Page>)>;
@@ -50,9 +56,9 @@ impl Records {
         Records { shards: (0..1 << SHARD_BITS).map(|_| Loose::default()).collect() }
     }
 
-    /// Adds a key. Keys with equal hashes come in ascending order.
-    pub(super) fn push(&mut self, hash: u64, key: &[u8], revision: u64, datum: Datum) {
-        self.shards[shard_index(hash)].push(place(hash), key, revision, datum);
+    /// Adds a key, see [`Loose::push`].
+    pub(super) fn push(&mut self, hash: u64, key: &[u8], revision: u64, string: HeldString<'_>, share: u64) {
+        self.shards[shard_index(hash)].push(place(hash), key, revision, string, share);
     }
 }
 
@@ -64,11 +70,15 @@ fn place(hash: u64) -> u64 {
     hash >> UNUSED_BITS & ((1 << PLACE_BITS) - 1)
 }
 
+/// Returns about where the page of a place is, because hashes are spread evenly.
+fn likely_index(shard: &Shard, place: u64) -> usize {
+    ((u128::from(place) * shard.len() as u128) >> PLACE_BITS) as usize
+}
+
 /// Returns the page of a place in a shard that is not empty.
 fn page_index(shard: &Shard, place: u64) -> usize {
-    // Hashes are spread evenly, so the place tells about where its page is. Neighbours share a
-    // cache line, while most steps of a binary search wait for memory.
-    let mut index = ((u128::from(place) * shard.len() as u128) >> PLACE_BITS) as usize;
+    // Neighbours share a cache line, while most steps of a binary search wait for memory.
+    let mut index = likely_index(shard, place);
     for _ in 0..NEAR_PAGES {
         if shard[index].0 > place {
             index -= 1;
@@ -98,13 +108,46 @@ impl Table {
         self.records.load(Ordering::Relaxed)
     }
 
-    /// What a key holds.
-    pub(super) fn get(&self, hash: u64, key: &[u8]) -> Option<Version> {
+    /// Calls `read` with the record of a key, if it has one. No lock is held meanwhile.
+    pub(super) fn read<T>(&self, hash: u64, key: &[u8], read: impl FnOnce(Held<'_>) -> T) -> Option<T> {
         let place = place(hash);
         let page = self
             .shard(hash)
             .lock(|shard| (!shard.is_empty()).then(|| Arc::clone(&shard[page_index(shard, place)].1)))?;
-        page.get(place, key)
+        page.get(place, key).map(read)
+    }
+
+    /// Whether [`Table::prefetch`] is worth its time.
+    pub(super) fn exceeds_cache(&self) -> bool {
+        self.len() > MIN_PREFETCH_RECORDS
+    }
+
+    /// Loads the records of up to [`PREFETCH_KEYS`] hashes into the cache.
+    ///
+    /// A lookup waits for memory four times, and each address comes from the step before. So each
+    /// step is started for all hashes before the next one.
+    pub(super) fn prefetch(&self, hashes: &[u64]) {
+        let mut indices = [0; PREFETCH_KEYS];
+        let mut step = |step: fn(&Shard, u64, &mut usize)| {
+            for (hash, index) in hashes.iter().zip(&mut indices) {
+                self.shard(*hash).lock(|shard| {
+                    // The writer may have joined pages since the last step.
+                    if *index < shard.len() {
+                        step(shard, place(*hash), index);
+                    }
+                });
+            }
+        };
+        step(|shard, place, _| {
+            let likely = likely_index(shard, place);
+            prefetch(&shard[likely.saturating_sub(4)..shard.len().min(likely + 4)]);
+        });
+        step(|shard, place, index| {
+            *index = page_index(shard, place);
+            prefetch::<Page>(&shard[*index].1);
+        });
+        step(|shard, _, index| shard[*index].1.prefetch_heads());
+        step(|shard, place, index| shard[*index].1.prefetch_record(place));
     }
 
     /// Sets what a key holds. `keep` gets what it held, before readers can find the new version.
@@ -227,6 +270,12 @@ mod tests {
     use crate::store::contents::{Datum, Item, Value};
     use crate::store::tests::Random;
 
+    impl Table {
+        fn get(&self, hash: u64, key: &[u8]) -> Option<Version> {
+            self.read(hash, key, |held| held.version())
+        }
+    }
+
     /// A version whose value tells its revision.
     fn version(revision: u64, length: usize) -> Version {
         let item = Item {
@@ -291,7 +340,8 @@ mod tests {
                 }));
                 let mut records = Records::new();
                 for ((hash, key), (revision, item)) in &model {
-                    records.push(*hash, key, *revision, Datum { item: item.clone().unwrap(), hash: None });
+                    let datum = Datum { item: item.clone().unwrap(), hash: None };
+                    records.push(*hash, key, *revision, HeldString::of(&datum), 0);
                 }
                 table.fill(records);
                 assert_equal(&table, &model, 0);
@@ -366,6 +416,7 @@ mod tests {
                     assert_eq!(lasting, 200);
                     for number in 0..200 {
                         let (hash, key) = key(number * 5);
+                        table.prefetch(&[hash, hash + 1, u64::MAX]);
                         let (revision, item) = plain(table.get(hash, &key).expect("it is never removed"));
                         assert_eq!(item.unwrap().value.string().unwrap()[..], [revision as u8; 8]);
                     }

@@ -37,9 +37,9 @@ pub(super) enum ApplyJob<O> {
 /// Entries applied before other fibers of the worker may run.
 const ENTRIES_PER_SLICE: usize = 32;
 
-/// Entries applied before readers see them. Until then a state machine may have to keep the old
-/// state beside the new one.
-const ENTRIES_PER_SHOW: usize = 1024;
+/// Bytes of entries that are applied before readers see them, rounded up to whole slices. Until
+/// then a state machine may have to keep the old state beside the new one.
+const BYTES_PER_SHOW: u64 = 64 << 10;
 
 /// A snapshot is due when the log since the last one is so many times as long. The log stays in
 /// memory, and would take more than a small state does.
@@ -121,15 +121,21 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
             self.waiting.begin(time::now());
         }
         let mut result = Ok(());
-        for (position, entry) in entries.into_iter().enumerate() {
-            // The owner may run on this worker. Thousands of entries at once, as after a restart,
-            // would keep it from its ticks, and the cluster could lose its leader.
-            if position % ENTRIES_PER_SLICE == ENTRIES_PER_SLICE - 1 {
-                fiber_runtime::yield_now();
+        let (mut entries, mut unshown) = (entries.into_iter(), 0);
+        for position in 0..entries.len() {
+            if position % ENTRIES_PER_SLICE == 0 {
+                if unshown >= BYTES_PER_SHOW {
+                    unshown = 0;
+                    self.show(machine);
+                }
+                // The owner may run on this worker. Thousands of entries at once, as after a
+                // restart, would keep it from its ticks, and the cluster could lose its leader.
+                if position > 0 {
+                    fiber_runtime::yield_now();
+                }
+                machine.look_ahead(&entries.as_slice()[..ENTRIES_PER_SLICE.min(entries.len())]);
             }
-            if position % ENTRIES_PER_SHOW == ENTRIES_PER_SHOW - 1 {
-                self.show(machine);
-            }
+            let entry = entries.next().expect("each position has an entry");
             assert_eq!(entry.id.index, self.last.index + 1, "entries are applied in order");
             let size = entry.size() as u64;
             let output = match entry.kind {
@@ -150,6 +156,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
             self.last = entry.id;
             self.entries_since += 1;
             self.bytes_since += size;
+            unshown += size;
             self.waiting.applied(entry.id, output, leader);
         }
         self.show(machine);

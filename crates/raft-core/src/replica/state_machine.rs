@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 
-use crate::core::{EntryId, Index};
+use crate::core::{Entry, EntryId, Index};
 
 /// A deterministic state machine (paper §2). One fiber, the apply fiber, owns it and calls it.
 ///
@@ -29,6 +29,13 @@ pub trait StateMachine: Send + 'static {
     /// command stays in the log, so the newer release can continue with it.
     fn try_apply(&mut self, id: EntryId, command: Bytes) -> io::Result<Self::Output> {
         Ok(self.apply(id, command))
+    }
+
+    /// Announces the next few committed entries, of all kinds, before they are applied. A large
+    /// state may prefetch memory for them. The state must not change: each node groups the entries
+    /// in its own way.
+    fn look_ahead(&mut self, entries: &[Entry]) {
+        let _ = entries;
     }
 
     /// Called after each batch, before its clients get their results: everything up to `index` is

@@ -54,6 +54,10 @@ impl<M: SimMachine> StateMachine for Watched<M> {
         (id, self.machine.apply(id, command))
     }
 
+    fn look_ahead(&mut self, entries: &[crate::core::Entry]) {
+        self.machine.look_ahead(entries);
+    }
+
     fn applied(&mut self, index: Index) {
         self.machine.applied(index);
         let digest = self.machine.digest();

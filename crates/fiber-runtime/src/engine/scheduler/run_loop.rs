@@ -12,6 +12,7 @@ use corosensei::CoroutineResult;
 
 use super::port::Control;
 use super::worker::Worker;
+use crate::cache::fetch;
 use crate::fiber::header::{FiberCoroutine, Header, Phase, Suspend};
 use crate::fiber::{Completed, content};
 
@@ -352,15 +353,3 @@ impl Worker {
 
 /// The fiber a coroutine belongs to.
 struct EntryPoint(NonNull<Header>);
-
-/// Asks for a cache line.
-#[inline(always)]
-fn fetch(address: *const u8) {
-    #[cfg(target_arch = "x86_64")]
-    // SAFETY: a prefetch is a hint and faults on no address.
-    unsafe {
-        std::arch::x86_64::_mm_prefetch::<{ std::arch::x86_64::_MM_HINT_T0 }>(address.cast());
-    }
-    #[cfg(not(target_arch = "x86_64"))]
-    let _ = address;
-}

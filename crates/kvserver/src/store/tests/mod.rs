@@ -1,5 +1,7 @@
 //! The state machine against a model, its snapshots, its sessions, and readers beside the writer.
 
+mod ahead;
+
 mod changes;
 
 mod choices;

@@ -68,11 +68,8 @@ fn a_missing_block_does_not_add_up() {
     let mut driver = Driver::new();
     driver.put("a", "1");
     let file = driver.snapshot();
-    // Magic, then the header block; drop the data block between header and trailer.
-    let block = |at: usize| 8 + u32::from_le_bytes(file[at..at + 4].try_into().unwrap()) as usize;
-    let data = 8 + block(8);
-    let trailer = data + block(data);
-    let cut = [&file[..data], &file[trailer..]].concat();
+    let data = first_keys(&file);
+    let cut = [&file[..data.start], &file[data.end..]].concat();
     let error = KvMachine::new().restore_from(&mut &cut[..]).unwrap_err();
     assert!(matches!(error, SnapshotError::Mismatch { .. }), "{error}");
 }
@@ -152,4 +149,34 @@ fn a_snapshot_that_is_written_keeps_one_old_version_of_a_key() {
     frozen.write(&mut file).unwrap();
     let value = Driver::restored(&file).machine.store().view().get(&bytes("key"));
     assert_eq!(value, Some(bytes("old")));
+}
+
+/// Keys are read in groups, and a block may end inside a group, at its end, or with the last key.
+#[test]
+fn a_snapshot_has_every_key_once_wherever_its_blocks_end() {
+    for length in [250, 500, 520, 4000, 17_000] {
+        let mut driver = Driver::new();
+        for keys in 1..=70 {
+            driver.put(&format!("key{keys}"), &"v".repeat(length));
+            let restored = Driver::restored(&driver.snapshot()).machine.summary();
+            assert_eq!((restored.keys, restored.state_hash), (keys, driver.machine.summary().state_hash));
+        }
+    }
+}
+
+#[test]
+fn a_repeated_block_is_refused() {
+    let mut driver = Driver::new();
+    driver.put("a", "1");
+    let file = driver.snapshot();
+    let data = first_keys(&file);
+    let twice = [&file[..data.end], &file[data.start..]].concat();
+    let error = KvMachine::new().restore_from(&mut &twice[..]).unwrap_err();
+    assert!(error.to_string().contains("keys are not in ascending order"), "{error}");
+}
+
+/// Returns where the block behind the magic and the header is.
+fn first_keys(file: &[u8]) -> std::ops::Range<usize> {
+    let end = |at: usize| at + 8 + u32::from_le_bytes(file[at..at + 4].try_into().unwrap()) as usize;
+    end(8)..end(end(8))
 }
