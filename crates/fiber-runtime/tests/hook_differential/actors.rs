@@ -116,6 +116,10 @@ impl Actor for ThreadActor {
     }
 }
 
+/// A fiber that has not ended after so many sleeps beside a ready descriptor waits for more. A
+/// limit in time could pass while the kernel runs other threads, before the worker has polled once.
+const POLLS: usize = 100;
+
 pub(crate) struct FiberActor {
     desk: Arc<Desk>,
     fiber: Option<fiber_runtime::JoinHandle<()>>,
@@ -152,17 +156,16 @@ impl Actor for FiberActor {
     }
 
     fn ended(&mut self) -> Option<String> {
-        // The worker takes events when it is idle, and has to be let. What its descriptor is ready
-        // for may still not be enough for it.
-        let patience = Instant::now() + Duration::from_millis(3);
-        loop {
+        // The worker polls for events while this fiber sleeps. A ready descriptor may still have
+        // too little for the call.
+        for _ in 0..POLLS {
             for _ in 0..8 {
                 if let Some(text) = self.desk.result.lock().unwrap().take() {
                     return Some(text);
                 }
                 yield_now();
             }
-            if !is_ready(self.waits_for.0, self.waits_for.1) || Instant::now() > patience {
+            if !is_ready(self.waits_for.0, self.waits_for.1) {
                 break;
             }
             fiber_runtime::time::sleep(Duration::from_micros(20));
