@@ -42,7 +42,6 @@
 //! - [`sim`]: the same runtime on virtual time, from a seed.
 //! - [`soundness`]: why all this is safe, and which test shows it.
 
-pub mod cache;
 pub mod diagnostics;
 mod engine;
 pub mod exposition;
@@ -75,6 +74,7 @@ use diagnostics::{dump, monitor};
 use engine::{blocking, clock, config, fiber, reactor, scheduler, stack, timer, waiter};
 
 pub use blocking::offload;
+pub use engine::cache;
 pub use fiber::{
     AccessError, Cancelled, Elapsed, Fiber, FiberLocal, JoinError, JoinHandle, Priority, Wake, current,
     current_deadline, in_fiber, no_yield, park, park_until, shielded, try_current, with_deadline,

@@ -14,9 +14,10 @@
 //!   is.
 //! - [`waiter`]: waits of a fiber or a thread, for locks and channels.
 //! - [`blocking`]: threads for calls that would block a worker.
-//! - [`config`]: the settings of a runtime.
+//! - [`config`]: the settings of a runtime. [`cache`]: hints for the processor.
 
 pub(crate) mod blocking;
+pub mod cache;
 pub(crate) mod clock;
 pub(crate) mod config;
 pub(crate) mod fiber;
