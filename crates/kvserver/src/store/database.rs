@@ -144,8 +144,8 @@ impl Database {
         }
     }
 
-    /// Calls `read` with the value of a key at a revision, if it has one, and with the revision that
-    /// has set it.
+    /// Calls `read` with the value of a key at a revision, if it has one, and with the revision
+    /// that has set it.
     fn read<T>(
         &self,
         hash: u64,
@@ -175,11 +175,7 @@ impl Database {
     pub(super) fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a Bytes>) {
         if self.newest.exceeds_cache() {
             let hashes: Vec<u64> = keys.take(MAX_PREFETCHED_KEYS).map(|key| hash(key)).collect();
-            // The waits of a single key cannot overlap.
-            hashes
-                .chunks(PREFETCH_KEYS)
-                .filter(|some| some.len() > 1)
-                .for_each(|some| self.newest.prefetch(some));
+            hashes.chunks(PREFETCH_KEYS).for_each(|some| self.newest.prefetch(some));
         }
     }
 

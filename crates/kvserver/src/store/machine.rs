@@ -44,6 +44,10 @@ const TURN_KEYS: usize = 4096;
 /// Versions of keys that are looked at after each batch when a database was emptied.
 const SWEEP_STEP: usize = 1024;
 
+/// Replaced values stay in memory until the next publication. Past so many bytes of them, it comes
+/// before the end of the batch: a thousand short appends may each replace a large value.
+const MAX_REPLACED_BYTES: u64 = 16 << 20;
+
 /// The bounds every replica shares, see [`MAX_KEY_BYTES`].
 const BOUNDS: Limits = Limits {
     key_bytes: MAX_KEY_BYTES,
@@ -65,6 +69,8 @@ pub struct KvMachine {
     garbage: Garbage,
     /// Keys that were removed since the last publication, with their databases and the revisions.
     tombstones: Vec<(u8, Arc<[u8]>, u64)>,
+    /// Bytes of the keys and values that were replaced or removed since the last publication.
+    replaced_bytes: u64,
     index: u64,
     revision: u64,
     databases: [Totals; DATABASES as usize],
@@ -116,6 +122,7 @@ impl KvMachine {
             sessions: SessionTable::default(),
             garbage: Garbage::default(),
             tombstones: Vec::new(),
+            replaced_bytes: 0,
             index: 0,
             revision: 0,
             databases: Default::default(),
@@ -275,6 +282,7 @@ impl KvMachine {
     /// its kind. Then removes some of the versions that no reader can see any more.
     pub fn publish(&mut self, index: u64) {
         self.index = self.index.max(index);
+        self.replaced_bytes = 0;
         self.contents.publish(self.summary());
         self.store.changes().publish(self.index, &mut self.fresh);
         let horizon = self.contents.advance_horizon();
@@ -567,6 +575,7 @@ impl KvMachine {
         let Totals { counts, hash, deadlines } = &mut self.databases[usize::from(database)];
         counts.keys -= 1;
         counts.bytes -= bytes;
+        self.replaced_bytes += bytes;
         if deadline != 0 {
             counts.ending -= 1;
             deadlines.remove(deadline, key);
@@ -589,6 +598,9 @@ impl StateMachine for KvMachine {
             let advice = "A newer release wrote it. Start the node with that release: nothing is lost";
             io::Error::new(io::ErrorKind::Unsupported, format!("{error}. {advice}"))
         })?;
+        if self.replaced_bytes >= MAX_REPLACED_BYTES {
+            self.publish(self.index);
+        }
         Ok(self.apply_entry(id.index, entry))
     }
 

@@ -43,7 +43,7 @@ const MAGIC_2: [u8; 8] = *b"MOONKV\x02\0";
 const TYPE_STRING: u8 = 1;
 
 /// A block ends after about so many bytes. It is gathered in one go, which must not take long.
-const BLOCK_BYTES: usize = 16 << 10;
+const BLOCK_BYTES: usize = 8 << 10;
 
 /// Sessions in one block; their outcomes may carry values.
 const BLOCK_SESSIONS: usize = 1024;

@@ -7,8 +7,8 @@
 //!   page             some dozens of records, see page.rs
 //! ```
 //!
-//! A reader holds the lock of a shard only while it looks for a page, and reads the page
-//! afterwards. If the writer changes this page meanwhile, it changes a copy.
+//! A reader holds the lock of a shard only while it looks for a page or starts a prefetch. It
+//! reads the page afterwards. If the writer changes this page meanwhile, it changes a copy.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -127,6 +127,10 @@ impl Table {
     /// A lookup waits for memory four times, and each address comes from the step before. So each
     /// step is started for all hashes before the next one.
     pub(super) fn prefetch(&self, hashes: &[u64]) {
+        // The waits of a single key cannot overlap.
+        if hashes.len() < 2 || !self.exceeds_cache() {
+            return;
+        }
         let mut indices = [0; PREFETCH_KEYS];
         let mut step = |step: fn(&Shard, u64, &mut usize)| {
             for (hash, index) in hashes.iter().zip(&mut indices) {

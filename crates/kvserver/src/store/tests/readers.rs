@@ -2,8 +2,11 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use raft_core::core::EntryId;
+use raft_core::replica::StateMachine;
+
 use super::{Driver, bytes};
-use crate::command::{Condition, Write};
+use crate::command::{Command, Condition, Write};
 
 #[test]
 fn the_versions_of_an_overwritten_key_stay_few() {
@@ -99,4 +102,17 @@ fn scans_and_reads_beside_the_writer_are_consistent() {
         driver.write(pairs(number));
     }
     assert!(driver.machine.summary().versions <= 8, "{} versions", driver.machine.summary().versions);
+}
+
+#[test]
+fn a_batch_of_appends_to_a_large_value_keeps_few_of_its_versions() {
+    let mut driver = Driver::new();
+    driver.put("large", &"v".repeat(2 << 20));
+    let append = Command::from(Write::Append { key: bytes("large"), value: bytes("!") }).encode();
+    for index in 2..22 {
+        driver.machine.try_apply(EntryId { term: 1, index }, append.clone()).unwrap();
+        assert!(driver.machine.summary().versions <= 9, "{:?}", driver.machine.summary());
+    }
+    driver.machine.applied(21);
+    assert_eq!(driver.get("large").unwrap().len(), (2 << 20) + 20);
 }
