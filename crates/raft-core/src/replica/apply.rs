@@ -212,7 +212,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         // The log cannot be shortened before the snapshot is complete that is being written.
         let (wal_bytes, max_wal_bytes) =
             (self.shared.wal_written() - self.wal_mark, self.config.snapshot_wal_bytes);
-        let is_late = self.bytes_since >= log_bytes / 4 || wal_bytes >= max_wal_bytes / 4;
+        let is_late = self.bytes_since >= log_bytes / 4 || wal_bytes >= max_wal_bytes / 2;
         self.is_late.store(is_late && self.is_saving.load(Ordering::SeqCst), Ordering::Relaxed);
         if self.entries_since >= self.config.snapshot_entries
             || self.bytes_since >= log_bytes

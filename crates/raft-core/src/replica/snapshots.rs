@@ -37,7 +37,7 @@ const RETRY_TICKS: u32 = 20;
 const SAVING_NICENESS: i32 = 5;
 
 /// The thread that saves a snapshot pauses when it has worked for so long.
-const WORK: Duration = Duration::from_micros(300);
+const WORK: Duration = Duration::from_micros(100);
 
 /// It pauses as long as it has worked, but not longer than this: the log grows meanwhile.
 const MAX_PAUSE: Duration = Duration::from_millis(3);

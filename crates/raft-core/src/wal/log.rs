@@ -528,7 +528,7 @@ impl<D: Disk> Wal<D> {
 /// The buffer grows in multiples of the largest block, so that the padding of a batch fits.
 const BUFFER_STEP: u64 = 64 << 10;
 
-/// Larger buffers are freed after use. A full batch of the writer fits: fresh memory for each batch
+/// Larger buffers are freed after use. Most full batches of the writer fit: fresh memory for each
 /// would take longer than its checksum and its copy together.
 const KEPT_BUFFER_BYTES: usize = 20 << 20;
 
