@@ -25,6 +25,7 @@ mod transport;
 
 mod apply;
 mod event;
+mod group;
 mod handle;
 mod members;
 mod owner;

@@ -8,10 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
-use fiber_rpc::trace::OpenSpan;
 use fiber_runtime::sync::channel::{Receiver, Sender};
-use fiber_runtime::{FiberBuilder, offload, time};
+use fiber_runtime::{FiberBuilder, offload, time, yield_last};
 
 use crate::core::{
     Core, Effect, EntryId, Event, Membership, Message, NodeId, PeerStatus, RejectReason, Restored, Role,
@@ -23,10 +21,11 @@ use crate::wal::{Disk, Identity, WalJob, Write};
 use super::apply::ApplyJob;
 use super::config::ReplicaConfig;
 use super::error::{ProposeError, ReadError, ReplicaError};
-use super::event::{Proposal, ProposalReply, ReadRequest, ReplicaEvent};
+use super::event::{Proposal, ReadRequest, ReplicaEvent};
+use super::group::{Client, Group};
 use super::members::Steward;
 use super::outbox::Outbox;
-use super::pending::{Admission, Expectation};
+use super::pending::Expectation;
 use super::shared::Shared;
 use super::snapshots::{Transfer, TransferEnd};
 use super::status::ReplicaCounters;
@@ -39,6 +38,10 @@ const MAX_HELD_BYTES: usize = 256 << 10;
 
 /// Events taken from the queue at once.
 const MAX_GATHERED_EVENTS: usize = 1024;
+
+/// With so many requests the owner does not wait for more. The ready queue of its worker is long
+/// then, and another turn in it would delay the heartbeats.
+const ENOUGH_REQUESTS: usize = 256;
 
 /// The parts of an owner.
 pub(super) struct Parts<O, D: Disk> {
@@ -164,6 +167,10 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         let mut gathered = Vec::new();
         while !self.shared.is_stopping() {
             self.wait(&mut gathered);
+            if self.expects_more_requests(&gathered) {
+                yield_last();
+                self.events.try_recv_many(&mut gathered, MAX_GATHERED_EVENTS);
+            }
             self.core.set_time(time::since_boot());
             let ticks = self.ticker.take_due(time::now());
             // All but the last tick passed before the events arrived.
@@ -205,6 +212,18 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         } else {
             self.events.try_recv_many(gathered, MAX_GATHERED_EVENTS);
         }
+    }
+
+    /// Whether the other fibers of the worker run before this round, because it may begin a write or
+    /// a round of heartbeats. Requests that are in their sockets already then take part in it.
+    /// Otherwise they would wait for its end, and cost a sync or a round of their own.
+    fn expects_more_requests(&self, gathered: &[ReplicaEvent<O>]) -> bool {
+        let proposes = !self.proposals.is_empty()
+            || gathered.iter().any(|event| matches!(event, ReplicaEvent::Propose(_)));
+        let reads = self.core.waiting_reads() > 0
+            || gathered.iter().any(|event| matches!(event, ReplicaEvent::Read(_)));
+        let may_write = self.writing <= self.shared.persisted();
+        (proposes && may_write || reads) && gathered.len() + self.proposals.len() < ENOUGH_REQUESTS
     }
 
     /// Reports the progress of storage and state machine to the core.
@@ -579,39 +598,5 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             let _ = read.reply.send(Err(ReadError::Stopped));
         }
         self.shared.end();
-    }
-}
-
-/// A client whose commands the core has.
-struct Client<O> {
-    count: u64,
-    reply: ProposalReply<O>,
-    admission: Admission,
-    span: Option<OpenSpan>,
-}
-
-/// Proposals that are merged into one.
-struct Group<O> {
-    clients: Vec<Client<O>>,
-    commands: Vec<Bytes>,
-    bytes: usize,
-}
-
-impl<O> Default for Group<O> {
-    fn default() -> Group<O> {
-        Group { clients: Vec::new(), commands: Vec::new(), bytes: 0 }
-    }
-}
-
-impl<O> Group<O> {
-    fn push(&mut self, proposal: Proposal<O>) {
-        self.bytes += proposal.bytes();
-        let Proposal { mut commands, reply, admission, span, .. } = proposal;
-        self.clients.push(Client { count: commands.len() as u64, reply, admission, span });
-        if self.commands.is_empty() {
-            self.commands = commands;
-        } else {
-            self.commands.append(&mut commands);
-        }
     }
 }

@@ -23,6 +23,21 @@ impl Transport for Nowhere {
     }
 }
 
+/// Starts a cluster of one node, and waits until it serves.
+fn leader_of_one(dir: &std::path::Path, ledger: Ledger) -> Replica<Ledger> {
+    let mut config = ReplicaConfig::new(NodeId(0), vec![NodeId(0)], dir);
+    config.segment_bytes = 1 << 20;
+    config.fill_bytes = 1 << 18;
+    config.snapshot_entries = 300;
+    let replica = Replica::start(config, ledger, Arc::new(RealDisk), Arc::new(Nowhere)).unwrap();
+    let deadline = soon();
+    while replica.read_barrier(deadline).is_err() {
+        assert!(time::now() < deadline, "never a leader: {:?}", replica.status());
+        time::sleep(Duration::from_millis(5));
+    }
+    replica
+}
+
 #[test]
 fn a_node_of_one_keeps_its_commands_on_the_real_disk() {
     let root = tempfile::tempdir().unwrap();
@@ -30,19 +45,9 @@ fn a_node_of_one_keeps_its_commands_on_the_real_disk() {
     let dir = root.path().to_owned();
     runtime.block_on(move || {
         let start = || {
-            let mut config = ReplicaConfig::new(NodeId(0), vec![NodeId(0)], &dir);
-            config.segment_bytes = 1 << 20;
-            config.fill_bytes = 1 << 18;
-            config.snapshot_entries = 300;
             let ledger = Ledger::default();
             let shown = ledger.shown.clone();
-            let replica = Replica::start(config, ledger, Arc::new(RealDisk), Arc::new(Nowhere)).unwrap();
-            let deadline = soon();
-            while replica.read_barrier(deadline).is_err() {
-                assert!(time::now() < deadline, "never a leader: {:?}", replica.status());
-                time::sleep(Duration::from_millis(5));
-            }
-            (replica, shown)
+            (leader_of_one(&dir, ledger), shown)
         };
         let (replica, _) = start();
         let clients: Vec<_> = (0..20u64)
@@ -73,22 +78,41 @@ fn a_node_of_one_keeps_its_commands_on_the_real_disk() {
 }
 
 #[test]
+fn a_client_that_is_ready_behind_the_owner_shares_the_write_of_the_first() {
+    const ROUNDS: u64 = 40;
+    let root = tempfile::tempdir().unwrap();
+    let runtime = Runtime::builder().workers(1).build().unwrap();
+    let dir = root.path().to_owned();
+    runtime.block_on(move || {
+        let replica = leader_of_one(&dir, Ledger::default());
+        for round in 0..ROUNDS {
+            let other = replica.clone();
+            let second = fiber_runtime::spawn(move || {
+                // The first client has woken the owner. This fiber goes behind it.
+                fiber_runtime::yield_now();
+                fiber_runtime::yield_now();
+                other.propose(vec![command(ROUNDS + round)], soon()).unwrap();
+            });
+            fiber_runtime::yield_now();
+            replica.propose(vec![command(round)], soon()).unwrap();
+            second.join().unwrap();
+        }
+        let counters = replica.status().counters;
+        assert_eq!(counters.proposed, 2 * ROUNDS);
+        // A tick may wake the owner between the two.
+        assert!(counters.proposals < ROUNDS * 3 / 2, "{} proposals", counters.proposals);
+        replica.stop();
+    });
+}
+
+#[test]
 fn a_panic_of_the_state_machine_stops_the_node() {
     // Not in a simulation: there, a panic of any fiber fails the run.
     let root = tempfile::tempdir().unwrap();
     let runtime = Runtime::builder().workers(1).build().unwrap();
     let dir = root.path().to_owned();
     runtime.block_on(move || {
-        let mut config = ReplicaConfig::new(NodeId(0), vec![NodeId(0)], dir);
-        config.segment_bytes = 1 << 20;
-        config.fill_bytes = 1 << 18;
-        let replica =
-            Replica::start(config, Ledger::default(), Arc::new(RealDisk), Arc::new(Nowhere)).unwrap();
-        let deadline = soon();
-        while replica.read_barrier(deadline).is_err() {
-            assert!(time::now() < deadline, "never a leader: {:?}", replica.status());
-            time::sleep(Duration::from_millis(5));
-        }
+        let replica = leader_of_one(&dir, Ledger::default());
         let result = replica.propose(vec![Bytes::from_static(b"panic")], soon());
         assert!(matches!(result, Err(ProposeError::OutcomeUnknown { .. })), "{result:?}");
         assert!(matches!(*replica.wait_fatal().unwrap(), ReplicaError::Panicked("apply")));
