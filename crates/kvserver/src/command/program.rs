@@ -499,7 +499,8 @@ pub fn bounded(time: u64, value_bytes: usize, command: &Command) -> Bytes {
 /// value becomes longer than `value_bytes`; the programs behind those whose replies have taken
 /// `reply_bytes` are not started.
 pub fn entry(time: u64, value_bytes: usize, reply_bytes: usize, programs: &[Program]) -> Bytes {
-    let mut out = vec![STAMPED];
+    let mut out = Vec::with_capacity(programs.iter().map(Program::payload_bytes).sum::<usize>() + 64);
+    out.push(STAMPED);
     put_varint(&mut out, time);
     out.push(1);
     put_varint(&mut out, value_bytes as u64);

@@ -37,7 +37,9 @@ struct Texts {
 
 /// The name of a script: 40 hexadecimal digits.
 pub(crate) fn digest(text: &[u8]) -> String {
-    Sha1::digest(text).iter().map(|byte| format!("{byte:02x}")).collect()
+    // Each `EVAL` needs it, and `format!` for each byte would take longer than the hash.
+    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);
+    Sha1::digest(text).iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
 }
 
 impl Library {

@@ -5,6 +5,7 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use super::keyset::{KeySet, Keys};
 
@@ -46,8 +47,11 @@ impl Ending {
     }
 }
 
-fn entry(deadline: u64, key: &[u8]) -> Vec<u8> {
-    [&deadline.to_be_bytes(), key].concat()
+fn entry(deadline: u64, key: &[u8]) -> SmallVec<[u8; 128]> {
+    let mut entry = SmallVec::from_elem(0, 8 + key.len());
+    entry[..8].copy_from_slice(&deadline.to_be_bytes());
+    entry[8..].copy_from_slice(key);
+    entry
 }
 
 impl Deadlines {

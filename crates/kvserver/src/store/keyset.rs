@@ -9,15 +9,16 @@
 //!   "b"        ──►  2 | 0 "banana" | 1 "erry"                   banana, berry
 //! ```
 //!
-//! One writer changes the set. A block is never changed but replaced, so readers hold the lock only
-//! while they look for a block, and read it afterwards.
+//! One writer changes the set. Readers hold the lock only while they copy a block, and read the
+//! copy afterwards.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::Arc;
 
+use fiber_runtime::cache::prefetch;
 use fiber_runtime::sync::Spin;
+use smallvec::SmallVec;
 
 use crate::command::codec::put_varint;
 
@@ -39,11 +40,14 @@ pub(super) struct KeySet {
     blocks: Spin<Blocks>,
 }
 
-/// A number of keys, and the keys. Shared with readers.
-type Block = Arc<[u8]>;
+/// A number of keys, and the keys.
+type Block = Vec<u8>;
+
+/// A lower bound. A short one lies in the tree itself, so a search follows no pointer to it.
+type Lower = SmallVec<[u8; 24]>;
 
 /// Blocks by their lower bounds.
-type Blocks = BTreeMap<Box<[u8]>, Block>;
+type Blocks = BTreeMap<Lower, Block>;
 
 impl std::fmt::Debug for KeySet {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -53,33 +57,28 @@ impl std::fmt::Debug for KeySet {
 
 impl KeySet {
     pub(super) fn new() -> KeySet {
-        KeySet { blocks: Spin::new(BTreeMap::from([(Box::default(), Arc::from([0]))])) }
+        KeySet { blocks: Spin::new(BTreeMap::from([(Lower::new(), vec![0])])) }
     }
 
     /// Adds a key. False if it was there.
     pub(super) fn insert(&self, key: &[u8]) -> bool {
         self.blocks.lock(|blocks| {
-            let (_, block) =
-                blocks.range_mut::<[u8], _>(up_to(key)).next_back().expect("every key has a block");
-            let place = match find(block, key) {
-                Ok(_) => return false,
-                Err(place) => place,
-            };
-            let is_full = |bytes: usize| usize::from(block[0]) == MAX_KEYS || bytes > MAX_BYTES;
-            if place.at == block.len() && block[0] > 0 && is_full(block.len() + key.len() - place.shared) {
+            let (_, block) = block_of(blocks, key);
+            let Err(place) = find(block, key) else { return false };
+            let keys = usize::from(block[0]);
+            let is_full = |bytes: usize| keys > 0 && (keys == MAX_KEYS || bytes > MAX_BYTES);
+            if place.at == block.len() && is_full(block.len() + key.len() - place.shared) {
                 // Ascending keys fill one block after the other.
-                let lower = key[..=place.shared].into();
-                blocks.insert(lower, Builder::of([key]).finish());
+                block.shrink_to_fit();
+                blocks.insert(key[..=place.shared].into(), Builder::of([key]).finish());
                 return true;
             }
-            let larger = with(block, &place, key);
-            if larger[0] == 1 || !is_full(larger.len()) {
-                *block = larger;
-                return true;
+            add(block, &place, key);
+            if is_full(block.len()) {
+                let (left, lower, right) = halves(block);
+                *block = left;
+                blocks.insert(lower, right);
             }
-            let (left, lower, right) = halves(&larger);
-            *block = left;
-            blocks.insert(lower, right);
             true
         })
     }
@@ -95,10 +94,9 @@ impl KeySet {
     /// Removes a key. False if it was not there.
     pub(super) fn remove(&self, key: &[u8]) -> bool {
         self.blocks.lock(|blocks| {
-            let (lower, block) =
-                blocks.range_mut::<[u8], _>(up_to(key)).next_back().expect("every key has a block");
+            let (lower, block) = block_of(blocks, key);
             let Ok(place) = find(block, key) else { return false };
-            *block = without(block, &place);
+            take(block, &place);
             if usize::from(block[0]) >= MIN_KEYS {
                 return true;
             }
@@ -129,16 +127,15 @@ impl KeySet {
     /// that is added or removed meanwhile may be visited or not; every other one is visited once.
     pub(super) fn visit(&self, from: Bound<&[u8]>, mut visit: impl FnMut(&[u8]) -> bool) {
         let (mut from, mut is_after) = match from {
-            Bound::Unbounded => (Box::default(), false),
-            Bound::Included(key) => (Box::from(key), false),
-            Bound::Excluded(key) => (Box::from(key), true),
+            Bound::Unbounded => (Lower::new(), false),
+            Bound::Included(key) => (Lower::from(key), false),
+            Bound::Excluded(key) => (Lower::from(key), true),
         };
+        let mut block = Block::new();
         loop {
-            let (block, next) = self.blocks.lock(|blocks| {
-                let block =
-                    blocks.range::<[u8], _>(up_to(&from)).next_back().expect("every key has a block").1;
-                let next = blocks.range::<[u8], _>(after(&from)).next();
-                (block.clone(), next.map(|(lower, _)| lower.clone()))
+            let next = self.blocks.lock(|blocks| {
+                block.clone_from(block_of(blocks, &from).1);
+                blocks.range::<[u8], _>(after(&from)).next().map(|(lower, _)| lower.clone())
             });
             let mut keys = Walk::new(&block);
             let mut is_inside = false;
@@ -159,9 +156,9 @@ impl KeySet {
 /// Ascending keys for [`KeySet::fill`].
 #[derive(Default)]
 pub(super) struct Keys {
-    blocks: Vec<(Box<[u8]>, Block)>,
+    blocks: Vec<(Lower, Block)>,
     /// The lower bound of the block that is being written.
-    lower: Box<[u8]>,
+    lower: Lower,
     last: Builder,
 }
 
@@ -180,6 +177,13 @@ impl Keys {
         self.blocks.push((self.lower, self.last.finish()));
         self.blocks.into_iter().collect()
     }
+}
+
+/// Returns the block that has a key or would have it, with its lower bound.
+fn block_of<'a>(blocks: &'a mut Blocks, key: &[u8]) -> (&'a Lower, &'a mut Block) {
+    let (lower, block) = blocks.range_mut::<[u8], _>(up_to(key)).next_back().expect("every key has a block");
+    prefetch(&block[..block.len().min(MAX_BYTES)]);
+    (lower, block)
 }
 
 /// Joins two neighbouring blocks if that leaves room for more keys.
@@ -234,6 +238,7 @@ struct Entry<'a> {
     end: usize,
 }
 
+#[inline(always)]
 fn entry(block: &[u8], at: usize) -> Option<Entry<'_>> {
     if at == block.len() {
         return None;
@@ -244,7 +249,11 @@ fn entry(block: &[u8], at: usize) -> Option<Entry<'_>> {
 }
 
 /// Reads a number that [`put_varint`] has written at `at`. Gives the offset behind it, too.
+#[inline]
 pub(super) fn varint(bytes: &[u8], mut at: usize) -> (usize, usize) {
+    if bytes[at] < 0x80 {
+        return (usize::from(bytes[at]), at + 1);
+    }
     let (mut value, mut shift) = (0, 0);
     loop {
         let byte = bytes[at];
@@ -294,42 +303,54 @@ fn put(out: &mut Vec<u8>, shared: usize, rest: [&[u8]; 2]) {
     out.extend_from_slice(rest[1]);
 }
 
-/// The block with `key` added at its place.
-fn with(block: &[u8], place: &Place, key: &[u8]) -> Block {
-    let mut out = Vec::with_capacity(block.len() + key.len() + 8);
-    out.push(block[0] + 1);
-    out.extend_from_slice(&block[1..place.at]);
-    put(&mut out, place.shared, [&key[place.shared..], &[]]);
+/// Adds `key` to a block, at its place.
+fn add(block: &mut Block, place: &Place, key: &[u8]) {
+    let mut new = Vec::with_capacity(key.len() + 8);
+    put(&mut new, place.shared, [&key[place.shared..], &[]]);
     let mut end = place.at;
     if let Some(next) = entry(block, place.at) {
-        put(&mut out, place.following, [&next.rest[place.following - next.shared..], &[]]);
-        end = next.end;
+        // The rest of the next key stays, without the bytes that it shares with the new one.
+        let kept = next.rest.len() - (place.following - next.shared);
+        put_varint(&mut new, place.following as u64);
+        put_varint(&mut new, kept as u64);
+        end = next.end - kept;
     }
-    out.extend_from_slice(&block[end..]);
-    out.into()
+    replace(block, place.at..end, &new);
+    block[0] += 1;
 }
 
-/// The block without the key at `place`.
-fn without(block: &[u8], place: &Place) -> Block {
+/// Removes the key at `place` from a block.
+fn take(block: &mut Block, place: &Place) {
     let removed = entry(block, place.at).expect("the key was found there");
-    let mut out = Vec::with_capacity(block.len() + 8);
-    out.push(block[0] - 1);
-    out.extend_from_slice(&block[1..place.at]);
-    let mut end = removed.end;
-    if let Some(next) = entry(block, removed.end) {
+    let (mut new, mut end) = (Vec::new(), removed.end);
+    if let Some(next) = entry(block, removed.end).filter(|next| next.shared > removed.shared) {
         // What it shared with the removed key alone is written out.
-        let shared = next.shared.min(removed.shared);
-        put(&mut out, shared, [&removed.rest[..next.shared - shared], next.rest]);
+        put(&mut new, removed.shared, [&removed.rest[..next.shared - removed.shared], next.rest]);
         end = next.end;
     }
-    out.extend_from_slice(&block[end..]);
-    out.into()
+    replace(block, place.at..end, &new);
+    block[0] -= 1;
+}
+
+/// Replaces a part of a block. The block keeps little unused memory.
+fn replace(block: &mut Block, old: std::ops::Range<usize>, new: &[u8]) {
+    let (before, after) = (block.len(), block.len() - old.len() + new.len());
+    if after > block.capacity() {
+        block.reserve_exact(after - before + after / 8);
+    }
+    block.resize(before.max(after), 0);
+    block.copy_within(old.end..before, old.start + new.len());
+    block[old.start..][..new.len()].copy_from_slice(new);
+    block.truncate(after);
+    if after < block.capacity() / 2 {
+        block.shrink_to(after + after / 8);
+    }
 }
 
 /// Two blocks of about the same size in bytes, and a lower bound of the second.
-fn halves(block: &[u8]) -> (Block, Box<[u8]>, Block) {
+fn halves(block: &[u8]) -> (Block, Lower, Block) {
     let (mut left, mut right) = (Builder::default(), Builder::default());
-    let mut lower = Box::default();
+    let mut lower = Lower::new();
     let mut keys = Walk::new(block);
     while keys.advance() {
         if left.keys == 0 || (right.keys == 0 && keys.at <= block.len() / 2) {
@@ -391,7 +412,7 @@ impl Builder {
     }
 
     fn finish(self) -> Block {
-        [&[self.keys], &self.entries[..]].concat().into()
+        [&[self.keys], &self.entries[..]].concat()
     }
 }
 
@@ -496,7 +517,7 @@ mod tests {
         let bytes = |set: &KeySet| {
             set.blocks.lock(|blocks| {
                 // What the allocator and the tree add to a block, about.
-                blocks.iter().map(|(lower, block)| lower.len() + block.len() + 100).sum::<usize>()
+                blocks.iter().map(|(lower, block)| lower.len() + block.capacity() + 100).sum::<usize>()
             })
         };
         let key = |number: u64| format!("user:{number:08}:name").into_bytes();

@@ -191,7 +191,9 @@ pub(super) fn writes_words(words: &[Bytes]) -> bool {
 
 /// Whether a command runs scripts or manages them. `words` begin with its name.
 pub(super) fn is_script(words: &[Bytes]) -> bool {
-    words.first().and_then(|name| find(name)).is_some_and(|spec| SCRIPTS.contains(&spec.name))
+    words
+        .first()
+        .is_some_and(|name| SCRIPTS.iter().any(|script| name.eq_ignore_ascii_case(script.as_bytes())))
 }
 
 /// Whether a program runs scripts: only its effects belong into the log.
