@@ -303,6 +303,8 @@ impl Decoder {
             self.state = State::Small { header, size };
             return Ok(None);
         }
+        // Large messages tend to follow each other. Their bytes in the read buffer are copied again.
+        self.read_size = MIN_READ;
         header.compact();
         let ahead = RESERVE_AHEAD / (1 + self.parts.len());
         let message = Message { header: header.clone(), total, ahead, body: Vec::new(), start: 0 };

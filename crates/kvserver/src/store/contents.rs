@@ -84,7 +84,7 @@ impl Item {
 #[derive(Clone, Debug)]
 pub(super) struct Datum {
     pub(super) item: Item,
-    /// Its share of the state hash. Small values do not keep it, because computing it takes less
+    /// Its share of the state hash. Short values do not keep it, because computing it takes less
     /// time than reading it from memory.
     pub(super) hash: Option<u64>,
 }

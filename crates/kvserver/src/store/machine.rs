@@ -657,9 +657,8 @@ fn share(
     database: u8,
     key: &[u8],
     revision: u64,
-    HeldString { value, deadline, datum }: HeldString<'_>,
+    HeldString { value, deadline, hash, .. }: HeldString<'_>,
 ) -> Share {
-    let hash = datum.and_then(|datum| datum.hash);
     let hash = hash.unwrap_or_else(|| hash_string(database, key, value, deadline, revision));
     Share { bytes: (key.len() + value.len()) as u64, deadline, hash }
 }

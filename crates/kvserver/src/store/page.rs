@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   heads     place 48 bits, bytes of the body 16 bits | the next one ...
-//!   bodies    kind | key length | revision | deadline | key | value | the next one ...
+//!   bodies    kind | key length | revision | deadline | (hash) | key | value | the next one ...
 //! ```
 //!
 //! Records lie in the order of their places and, at the same place, of their keys. A search looks
@@ -32,14 +32,18 @@ const MAX_BYTES: usize = 4 << 10;
 /// A key and a value that are longer together have their own allocations.
 const MAX_PACKED_BYTES: usize = 1 << 10;
 
-/// Most bytes of a body before its key: the kind, and three numbers of up to ten bytes.
-const MAX_PREFIX_BYTES: usize = 1 + 3 * 10;
+/// A longer value is stored with its hash. XXH3 has a slower method for these lengths.
+const MAX_REHASHED_BYTES: usize = 240;
+
+/// Most bytes of a body before its key: the kind, three numbers of up to ten bytes, and a hash.
+const MAX_PREFIX_BYTES: usize = 1 + 3 * 10 + 8;
 
 // The length of a body fits into its head.
 const _: () = assert!(MAX_PREFIX_BYTES + MAX_PACKED_BYTES <= u16::MAX as usize);
 
 const REMOVED: u8 = 0;
 const STRING: u8 = 1;
+const HASHED_STRING: u8 = 2;
 
 /// The value of a key, as it may be stored. The store copies a short one, and keeps a long one as
 /// it is: a slice of a log entry would keep the whole frame it came in alive.
@@ -65,6 +69,8 @@ pub(super) struct HeldString<'a> {
     pub(super) value: &'a [u8],
     /// See [`Item::deadline`].
     pub(super) deadline: u64,
+    /// See [`Datum::hash`].
+    pub(super) hash: Option<u64>,
     /// The same as a whole, if it has its own allocation.
     pub(super) datum: Option<&'a Datum>,
 }
@@ -80,14 +86,14 @@ impl Held<'_> {
 impl<'a> HeldString<'a> {
     pub(super) fn of(datum: &'a Datum) -> HeldString<'a> {
         let Item { value: Value::String(value), deadline } = &datum.item;
-        HeldString { value, deadline: *deadline, datum: Some(datum) }
+        HeldString { value, deadline: *deadline, hash: datum.hash, datum: Some(datum) }
     }
 
     /// A copy that lasts.
     pub(super) fn datum(&self) -> Datum {
         self.datum.cloned().unwrap_or_else(|| {
             let value = Value::String(Bytes::copy_from_slice(self.value));
-            Datum { item: Item { value, deadline: self.deadline }, hash: None }
+            Datum { item: Item { value, deadline: self.deadline }, hash: self.hash }
         })
     }
 }
@@ -160,6 +166,7 @@ struct Body<'a> {
     key: &'a [u8],
     revision: u64,
     deadline: u64,
+    hash: Option<u64>,
     value: &'a [u8],
 }
 
@@ -168,8 +175,13 @@ impl<'a> Body<'a> {
         let (key, at) = varint(bytes, 1);
         let (revision, at) = varint(bytes, at);
         let (deadline, at) = varint(bytes, at);
-        let (key, value) = bytes[at..].split_at(key);
-        Body { kind: bytes[0], key, revision: revision as u64, deadline: deadline as u64, value }
+        let kind = bytes[0];
+        let (hash, rest) = match bytes[at..].split_first_chunk() {
+            Some((hash, rest)) if kind == HASHED_STRING => (Some(u64::from_le_bytes(*hash)), rest),
+            _ => (None, &bytes[at..]),
+        };
+        let (key, value) = rest.split_at(key);
+        Body { kind, key, revision: revision as u64, deadline: deadline as u64, hash, value }
     }
 }
 
@@ -187,8 +199,10 @@ struct Record<'a> {
 impl<'a> Record<'a> {
     fn new(place: u64, key: &'a [u8], revision: u64, string: Option<HeldString<'a>>) -> Record<'a> {
         let prefix = [0; MAX_PREFIX_BYTES];
+        let hash = string.and_then(|string| string.hash.filter(|_| string.value.len() > MAX_REHASHED_BYTES));
         let (kind, deadline, value) = match string {
             None => (REMOVED, 0, &[][..]),
+            Some(HeldString { value, deadline, .. }) if hash.is_some() => (HASHED_STRING, deadline, value),
             Some(HeldString { value, deadline, .. }) => (STRING, deadline, value),
         };
         if key.len() + value.len() > MAX_PACKED_BYTES {
@@ -197,6 +211,9 @@ impl<'a> Record<'a> {
         let mut record = Record { place, prefix, prefix_bytes: 0, key, value };
         record.push(kind);
         [key.len() as u64, revision, deadline].into_iter().for_each(|number| record.push_varint(number));
+        if let Some(hash) = hash {
+            hash.to_le_bytes().into_iter().for_each(|byte| record.push(byte));
+        }
         record
     }
 
@@ -254,8 +271,8 @@ impl Page {
             let Large { revision, datum, .. } = &self.large[spot.large];
             return Held { revision: *revision, string: datum.as_ref().map(HeldString::of) };
         }
-        let Body { kind, revision, deadline, value, .. } = self.body(head, spot.body);
-        let string = (kind == STRING).then_some(HeldString { value, deadline, datum: None });
+        let Body { kind, revision, deadline, hash, value, .. } = self.body(head, spot.body);
+        let string = (kind != REMOVED).then_some(HeldString { value, deadline, hash, datum: None });
         Held { revision, string }
     }
 

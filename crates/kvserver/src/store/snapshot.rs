@@ -405,7 +405,7 @@ fn take_key<'a>(kind: u8, database: u8, rest: &mut &'a [u8]) -> Result<StoredKey
     let revision = take_varint(rest)?;
     let deadline = if kind == KIND_KEYS { take_varint(rest)? } else { 0 };
     let value = take_bytes(rest, "value", MAX_VALUE_BYTES)?;
-    Ok(StoredKey { database, key, revision, string: HeldString { value, deadline, datum: None } })
+    Ok(StoredKey { database, key, revision, string: HeldString { value, deadline, hash: None, datum: None } })
 }
 
 fn take_session(payload: &mut Reader) -> Result<(u128, SessionRecord), DecodeError> {

@@ -169,7 +169,7 @@ impl Log {
         let limit = self.end_of(first - 1).saturating_add(max_bytes as u64);
         let fitting = self.slots.partition_point(|slot| slot.end <= limit);
         let stop = fitting.clamp(start + 1, stop);
-        self.slots.range(start, stop).map(|slot| slot.entry.clone()).collect()
+        self.slots.entries(start, stop)
     }
 
     /// Appends one entry.

@@ -110,9 +110,17 @@ impl Slots {
         (full * BLOCK + rest).min(self.len() + self.removed) - self.removed
     }
 
-    /// The slots from `start` up to `end`.
-    pub(super) fn range(&self, start: usize, end: usize) -> impl Iterator<Item = &Slot> {
-        (start..end).map_while(|place| self.get(place))
+    /// Returns the entries from `start` up to `end`, which is at most the length.
+    pub(super) fn entries(&self, start: usize, end: usize) -> Vec<Entry> {
+        let mut entries = Vec::with_capacity(end.saturating_sub(start));
+        let (mut place, end) = (start + self.removed, end + self.removed);
+        while place < end {
+            let count = (end - place).min(BLOCK - place % BLOCK);
+            let slots = &self.blocks[place / BLOCK][place % BLOCK..][..count];
+            entries.extend(slots.iter().map(|slot| slot.entry.clone()));
+            place += count;
+        }
+        entries
     }
 }
 
@@ -179,7 +187,7 @@ mod tests {
                 assert_eq!(slots.partition_point(|slot| slot.end < value), expected, "step {step}");
             }
             let end = (place + below(2 * BLOCK)).min(model.len());
-            let found = slots.range(place, end).map(|slot| slot.end);
+            let found = slots.entries(place, end).into_iter().map(|entry| entry.id.index);
             assert!(found.eq(model.iter().copied().take(end).skip(place)), "step {step}");
             assert!(slots.blocks.iter().all(|block| !block.is_empty()), "step {step}");
         }

@@ -54,10 +54,8 @@ pub(super) const fn record_bytes(payload: usize) -> usize {
 
 fn push_head(out: &mut Vec<u8>, kind: u8, detail: u8, length: usize, id: EntryId) {
     let length = u32::try_from(length).expect("payload lengths are checked before encoding");
-    out.extend_from_slice(&[kind, detail, 0, 0]);
-    out.extend_from_slice(&length.to_le_bytes());
-    out.extend_from_slice(&id.term.to_le_bytes());
-    out.extend_from_slice(&id.index.to_le_bytes());
+    let first = u64::from(kind) | u64::from(detail) << 8 | u64::from(length) << 32;
+    out.extend_from_slice([first, id.term, id.index].map(u64::to_le_bytes).as_flattened());
 }
 
 fn pad(out: &mut Vec<u8>) {

@@ -67,7 +67,12 @@ impl Model {
 
 fn random_write(random: &mut Random) -> Write {
     let key = |random: &mut Random| bytes(&format!("key{}", random.below(40)));
-    let value = |random: &mut Random| bytes(&format!("{}", random.below(100)));
+    // A page holds a value in one of three ways, which change at about these lengths.
+    let value = |random: &mut Random| match random.below(8) {
+        0 => bytes(&"v".repeat(238 + random.below(5) as usize)),
+        1 => bytes(&"v".repeat(1017 + random.below(5) as usize)),
+        _ => bytes(&format!("{}", random.below(100))),
+    };
     match random.below(10) {
         0..=2 => Write::Put { key: key(random), value: value(random) },
         3 => Write::Append { key: key(random), value: bytes("x") },
