@@ -303,7 +303,7 @@ impl Decoder {
             self.state = State::Small { header, size };
             return Ok(None);
         }
-        // Large messages tend to follow each other. Their bytes in the read buffer are copied again.
+        // Large messages tend to follow each other. Bytes in the read buffer are copied again.
         self.read_size = MIN_READ;
         header.compact();
         let ahead = RESERVE_AHEAD / (1 + self.parts.len());

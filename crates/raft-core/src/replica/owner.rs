@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use fiber_runtime::sync::channel::{Receiver, Sender};
 use fiber_runtime::{FiberBuilder, offload, time, yield_last};
@@ -39,8 +40,7 @@ const MAX_HELD_BYTES: usize = 256 << 10;
 /// Events taken from the queue at once.
 const MAX_GATHERED_EVENTS: usize = 1024;
 
-/// With so many requests the owner does not wait for more. The ready queue of its worker is long
-/// then, and another turn in it would delay the heartbeats.
+/// With so many requests the owner does not wait for more: each has a small share of the sync.
 const ENOUGH_REQUESTS: usize = 256;
 
 /// The parts of an owner.
@@ -166,8 +166,9 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
     pub(super) fn run(mut self) {
         let mut gathered = Vec::new();
         while !self.shared.is_stopping() {
-            self.wait(&mut gathered);
-            if self.expects_more_requests(&gathered) {
+            let next_tick = self.wait(&mut gathered);
+            // On a busy worker a yield takes long. Heartbeats that are due must not wait for it.
+            if self.expects_more_requests(&gathered) && time::now() < next_tick {
                 yield_last();
                 self.events.try_recv_many(&mut gathered, MAX_GATHERED_EVENTS);
             }
@@ -202,8 +203,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
     }
 
     /// Takes the queued events. If there are none, waits for them until the next tick that has an
-    /// effect.
-    fn wait(&mut self, gathered: &mut Vec<ReplicaEvent<O>>) {
+    /// effect. Returns when that tick is due.
+    fn wait(&mut self, gathered: &mut Vec<ReplicaEvent<O>>) -> Instant {
         let until = self.ticker.plan(self.core.ticks_until_due().min(self.max_planned_ticks));
         if self.unreachable.is_empty() {
             // An error means that the tick is due, or that every handle is dropped; a nudge reports
@@ -212,10 +213,11 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         } else {
             self.events.try_recv_many(gathered, MAX_GATHERED_EVENTS);
         }
+        until
     }
 
-    /// Whether the other fibers of the worker run before this round, because it may begin a write or
-    /// a round of heartbeats. Requests that are in their sockets already then take part in it.
+    /// Whether the other fibers of the worker run before this round, because it may begin a write
+    /// or a round of heartbeats. Requests that are in their sockets already then take part in it.
     /// Otherwise they would wait for its end, and cost a sync or a round of their own.
     fn expects_more_requests(&self, gathered: &[ReplicaEvent<O>]) -> bool {
         let proposes = !self.proposals.is_empty()

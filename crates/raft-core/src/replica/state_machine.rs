@@ -38,8 +38,8 @@ pub trait StateMachine: Send + 'static {
         let _ = entries;
     }
 
-    /// Called after each batch, before its clients get their results: everything up to `index` is
-    /// applied, entries that are not commands included. Also called after
+    /// Called after each batch and within long ones, before clients get their results: everything
+    /// up to `index` is applied, entries that are not commands included. Also called after
     /// [`restore`](StateMachine::restore). Publish the new state to readers here.
     fn applied(&mut self, index: Index) {
         let _ = index;

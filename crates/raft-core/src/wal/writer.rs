@@ -46,7 +46,8 @@ pub enum WalEvent {
         /// Counters so far.
         stats: WalStats,
     },
-    /// The log names this snapshot now; older ones are not needed any more.
+    /// The log names this snapshot now; older ones are not needed any more. Repeated when the log
+    /// has removed spare files.
     Compacted {
         /// Its last entry.
         named: EntryId,
@@ -91,7 +92,7 @@ struct Writer<'a, D: Disk> {
 impl<D: Disk> Writer<'_, D> {
     fn work(&mut self, report: &mut impl FnMut(WalEvent)) -> Result<(), WalError> {
         let mut batch = Batch::default();
-        while self.gather() {
+        while self.gather(report) {
             self.queue.extend(self.gathered.drain(..));
             while let Some(job) = self.queue.pop_front() {
                 match job {
@@ -114,12 +115,16 @@ impl<D: Disk> Writer<'_, D> {
 
     /// Waits for jobs, or until the spare files are to be checked: a node with a full disk may get
     /// no job. Returns false when the queue is closed and empty.
-    fn gather(&mut self) -> bool {
+    fn gather(&mut self, report: &mut impl FnMut(WalEvent)) -> bool {
         if !self.wal.has_spares() {
             return self.jobs.recv_many(&mut self.gathered, MAX_GATHERED_JOBS).is_ok();
         }
         if time::now() >= self.pruned + PRUNE_PERIOD {
+            let before = self.wal.stats();
             self.wal.prune_spares();
+            if self.wal.stats() != before {
+                self.report_compacted(report);
+            }
             self.pruned = time::now();
         }
         let result =
@@ -183,9 +188,13 @@ impl<D: Disk> Writer<'_, D> {
                 return Ok(());
             }
         }
+        self.report_compacted(report);
+        Ok(())
+    }
+
+    fn report_compacted(&self, report: &mut impl FnMut(WalEvent)) {
         let named = self.wal.snapshot().map_or_else(EntryId::default, |meta| meta.last);
         report(WalEvent::Compacted { named, stats: self.wal.stats() });
-        Ok(())
     }
 }
 

@@ -277,8 +277,9 @@ pub fn yield_now() {
     park::yield_now();
 }
 
-/// Yields until this worker has no other ready fiber, but for at most a tenth of a millisecond.
-/// Fibers that become ready meanwhile run first, too, for instance because a socket is readable.
+/// Yields until this worker has no other ready fiber. Fibers that become ready meanwhile run first,
+/// too, for instance because a socket is readable. After a tenth of a millisecond the caller only
+/// waits for its turn, as with [`yield_now`].
 ///
 /// Use it in a fiber that collects the results of others and does something costly with all of them
 /// together, such as sending them. On an idle worker it costs very little, on a busy one it

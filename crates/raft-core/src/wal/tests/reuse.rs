@@ -134,16 +134,26 @@ fn spares_are_limited_and_a_start_removes_them() {
 #[test]
 fn an_idle_log_gives_its_spares_to_a_disk_without_room() {
     let (disk, log) = compacted(3);
-    disk.set_capacity(Some(log.wal.stats().disk_bytes));
+    let before = log.wal.stats().disk_bytes;
+    disk.set_capacity(Some(before));
     let (sender, jobs) = channel::bounded(1);
-    let writer = std::thread::spawn(move || crate::wal::run(log.wal, &jobs, drop));
+    let writer = std::thread::spawn(move || {
+        let mut events = Vec::new();
+        crate::wal::run(log.wal, &jobs, |event| events.push(event));
+        events
+    });
     let deadline = Instant::now() + Duration::from_secs(60);
     while spares(&disk) > 0 {
         assert!(Instant::now() < deadline, "the spares stay");
         std::thread::sleep(Duration::from_millis(10));
     }
     drop(sender);
-    writer.join().unwrap();
+    let events = writer.join().unwrap();
+    let is_smaller = |stats: &crate::wal::WalStats| stats.disk_bytes < before;
+    assert!(
+        matches!(&events[..], [crate::wal::WalEvent::Compacted { stats, .. }] if is_smaller(stats)),
+        "{events:?}"
+    );
 }
 
 #[test]
