@@ -15,6 +15,7 @@ mod around;
 mod dispatch;
 mod fairness;
 mod limits;
+mod overflow;
 mod own_services;
 mod reserved;
 mod running;
@@ -24,7 +25,7 @@ mod turns;
 
 use std::fmt;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -39,6 +40,7 @@ pub use self::server_stream::{Incoming, Outgoing};
 
 use self::dispatch::StartableCall;
 use self::fairness::Peers;
+use self::overflow::Overflow;
 use self::session::Connection;
 use self::turns::Turns;
 use crate::diagnostics::Diagnostics;
@@ -55,6 +57,7 @@ const LINGER: Duration = Duration::from_secs(1);
 pub struct ServerBuilder {
     services: FxHashMap<Box<[u8]>, Arc<dyn Service>>,
     limits: ServerLimits,
+    overflow: Option<Overflow>,
     interceptors: Vec<Box<dyn Interceptor>>,
     metrics: Option<CallMetrics>,
     reflection: bool,
@@ -68,6 +71,7 @@ impl Default for ServerBuilder {
         ServerBuilder {
             services: FxHashMap::default(),
             limits: ServerLimits::default(),
+            overflow: None,
             interceptors: Vec::new(),
             metrics: Some(CallMetrics::new()),
             reflection: false,
@@ -93,6 +97,18 @@ impl ServerBuilder {
     /// Replaces the default limits.
     pub fn limits(mut self, limits: ServerLimits) -> ServerBuilder {
         self.limits = limits;
+        self
+    }
+
+    /// Admits up to `places` connections beyond the limits, from addresses that `is_for` accepts.
+    /// So clients cannot keep the members of a cluster from reaching each other. If all places are
+    /// taken, a new connection replaces one that has not sent its greeting.
+    pub fn overflow(
+        mut self,
+        places: usize,
+        is_for: impl Fn(IpAddr) -> bool + Send + Sync + 'static,
+    ) -> ServerBuilder {
+        self.overflow = Some(Overflow { places, is_for: Box::new(is_for) });
         self
     }
 
@@ -144,6 +160,7 @@ impl ServerBuilder {
         let shared = Shared {
             services: builder.services,
             limits: builder.limits,
+            overflow: builder.overflow,
             interceptors: builder.interceptors,
             metrics: builder.metrics,
             tls: builder.tls,
@@ -152,6 +169,7 @@ impl ServerBuilder {
             state: Signalled::new(State {
                 connections: FxHashMap::default(),
                 peers: Peers::default(),
+                overflow: Vec::new(),
                 last_id: 0,
                 stage: Stage::Serving,
             }),
@@ -188,6 +206,7 @@ pub struct ServerHandle {
 struct Shared {
     services: FxHashMap<Box<[u8]>, Arc<dyn Service>>,
     limits: ServerLimits,
+    overflow: Option<Overflow>,
     interceptors: Vec<Box<dyn Interceptor>>,
     metrics: Option<CallMetrics>,
     tls: Option<ServerTls>,
@@ -206,6 +225,8 @@ struct Shared {
 struct State {
     connections: FxHashMap<u64, Arc<Connection>>,
     peers: Peers,
+    /// The connections beyond the limits, the oldest first.
+    overflow: Vec<u64>,
     last_id: u64,
     stage: Stage,
 }

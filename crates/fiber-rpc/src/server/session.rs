@@ -17,7 +17,7 @@ pub(super) use self::outbound::Outbound;
 
 use super::fairness::{PeerKey, Share, is_fair};
 use super::running::Running;
-use super::{Shared, Stage, accept};
+use super::{ServerLimits, Shared, Stage, accept};
 use crate::error::Disconnect;
 use crate::frame::{FrameLimits, LONG};
 use crate::frame_io::Sending;
@@ -79,20 +79,19 @@ pub(super) fn admit(
         "no TLS session for the connection"
     })?;
     let outbox = Outbox::new(limits.reply_queue_frames, limits.reply_queue_bytes, LONG);
+    let overflow = shared.overflow.as_ref().filter(|overflow| (overflow.is_for)(peer.ip().to_canonical()));
+    let (overflow_places, mut replaced) = (overflow.map(|overflow| overflow.places), None);
     let connection = shared.state.update_if(|state| {
         if state.stage != Stage::Serving {
             return (Err("the server is stopping"), false);
         }
         let key = PeerKey::of(peer.ip());
-        let (held, taken) = (state.peers.connections(key), state.connections.len());
-        if taken >= limits.max_connections {
-            return (Err("too many connections"), false);
-        }
-        if held >= limits.max_connections_per_peer {
-            return (Err("too many connections of this peer"), false);
-        }
-        if !is_fair(held, 1, taken, limits.max_connections) {
-            return (Err("this peer has more than its share of connections"), false);
+        let refusal = refusal(limits, state.peers.connections(key), state.connections.len());
+        if let Some(refusal) = refusal {
+            match overflow_places.and_then(|places| state.overflow_place(places, state.last_id + 1)) {
+                Some(place) => replaced = place.taken_from,
+                None => return (Err(refusal), false),
+            }
         }
         state.last_id += 1;
         let connection = Arc::new(Connection {
@@ -112,10 +111,26 @@ pub(super) fn admit(
         state.connections.insert(connection.id, Arc::clone(&connection));
         (Ok(connection), false)
     });
+    if let Some(replaced) = replaced {
+        replaced.close_now();
+    }
     let counters = &shared.counters;
     let counter = if connection.is_ok() { &counters.accepted } else { &counters.refused };
     counter.fetch_add(1, Ordering::Relaxed);
     Ok(Admitted { shared: Arc::clone(shared), connection: connection? })
+}
+
+/// Returns why a peer with `held` connections gets no further one, if all together have `taken`.
+fn refusal(limits: &ServerLimits, held: usize, taken: usize) -> Option<&'static str> {
+    if taken >= limits.max_connections {
+        Some("too many connections")
+    } else if held >= limits.max_connections_per_peer {
+        Some("too many connections of this peer")
+    } else if !is_fair(held, 1, taken, limits.max_connections) {
+        Some("this peer has more than its share of connections")
+    } else {
+        None
+    }
 }
 
 impl Drop for Admitted {
@@ -123,6 +138,7 @@ impl Drop for Admitted {
         self.connection.close_now();
         let gone = self.shared.state.update(|state| {
             state.peers.leave(self.connection.key);
+            state.overflow.retain(|id| *id != self.connection.id);
             state.connections.remove(&self.connection.id)
         });
         // The socket may close here, outside the lock.
@@ -212,6 +228,11 @@ impl Connection {
     /// The credit that its streams share.
     pub(super) fn flow(&self) -> &ConnectionFlow {
         &self.greeted().1
+    }
+
+    /// Whether the client's greeting has arrived.
+    pub(super) fn has_greeted(&self) -> bool {
+        self.client.get().is_some()
     }
 
     fn greeted(&self) -> &(Peer, ConnectionFlow) {

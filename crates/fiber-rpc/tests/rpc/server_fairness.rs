@@ -47,6 +47,28 @@ fn connections_of_one_address_have_a_limit_of_their_own() {
 }
 
 #[test]
+fn a_needed_peer_gets_a_place_beyond_the_limit_in_place_of_a_silent_one() {
+    run(1, || {
+        let limits = ServerLimits { max_connections: 1, ..ServerLimits::default() };
+        let builder = Server::builder().limits(limits).overflow(2, |address| address.to_string() == MODEST);
+        let server = builder.bind("127.0.0.1:0".parse().unwrap()).unwrap().spawn();
+        let address = server.local_addr();
+        let _client = RawPeer::connect_from(GREEDY, address);
+        is_refused(RawPeer::silent_from(GREEDY, address), "too many connections");
+        let first = RawPeer::connect_from(MODEST, address);
+        let mut silent = RawPeer::silent_from(MODEST, address);
+        let _second = RawPeer::connect_from(MODEST, address);
+        while silent.receive().is_some() {}
+        eventually("the silent peer is gone", || server.stats().connections == 3);
+        is_refused(RawPeer::silent_from(MODEST, address), "too many connections");
+        drop(first);
+        eventually("a place is free", || server.stats().connections == 2);
+        drop(RawPeer::connect_from(MODEST, address));
+        server.shutdown(soon());
+    });
+}
+
+#[test]
 fn one_peer_cannot_take_the_last_places() {
     run(1, || {
         let server = serve(ServerLimits { max_connections: 18, ..ServerLimits::default() });

@@ -22,6 +22,9 @@ const OWN_FILES: usize = 72;
 /// its way.
 const FILES_PER_PEER: usize = 8;
 
+/// Connections of other members that are admitted when clients have taken all of the RPC listener.
+pub(super) const MEMBER_CONNECTIONS: usize = 24;
+
 /// A listener serves at least so many connections, however low the limit is.
 const FEWEST_CONNECTIONS: usize = 4;
 
@@ -41,7 +44,7 @@ pub(super) fn limit_connections(settings: &Settings, peers: usize) -> Connection
         http: http::Config::default().max_connections,
         rpc: settings.max_connections,
     };
-    let reserved = open_files() + OWN_FILES + FILES_PER_PEER * peers;
+    let reserved = open_files() + OWN_FILES + MEMBER_CONNECTIONS + FILES_PER_PEER * peers;
     let files = raise(reserved + wanted.resp + wanted.http + wanted.rpc);
     let limits = share(files.saturating_sub(reserved), wanted);
     // Programs share their RPC connections, so half of them is plenty.

@@ -7,7 +7,7 @@
 //! Every change may be repeated, so a change whose answer is lost is made again by the present
 //! leader.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use fiber_rpc::intercept::Intercepted;
@@ -55,6 +55,16 @@ impl Failure {
 }
 
 impl Node {
+    /// Whether another member, or another node of the conf file, has this address.
+    pub(super) fn has_peer_at(&self, address: IpAddr) -> bool {
+        let members = self.replica.get().map(Replica::members).unwrap_or_default();
+        let configured = self.config.nodes.keys().map(|id| NodeId(*id));
+        let peers = members.members().iter().map(|member| member.id).chain(configured);
+        let mut addresses = peers.filter(|id| *id != self.id).filter_map(|id| self.address(id));
+        // Connections from any loopback address come from the first one.
+        addresses.any(|peer| peer.ip() == address || peer.ip().is_loopback() && address.is_loopback())
+    }
+
     /// Where a node listens for its peers and for clerks.
     pub(super) fn address(&self, id: NodeId) -> Option<SocketAddr> {
         #[cfg(test)]

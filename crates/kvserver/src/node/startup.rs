@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::arrival::{Recovery, check_directory, find_place, regain_vote};
 use super::backups::write_backups;
-use super::descriptors::{ConnectionLimits, limit_connections};
+use super::descriptors::{ConnectionLimits, MEMBER_CONNECTIONS, limit_connections};
 use super::formation::{self, Decision, Newcomer, decide};
 use super::names::{follow_names, listen_addresses};
 use super::numbering::number_cluster;
@@ -150,6 +150,7 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         }
     };
 
+    let member = Arc::clone(&node);
     let rpc = Server::builder()
         .reflection(true)
         .diagnostics(node.diagnostics().clone())
@@ -163,6 +164,7 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         .service(KvService::backups(Arc::clone(&node)))
         .service(KvService::watches(Arc::clone(&node)))
         .limits(server_limits(&settings, limits))
+        .overflow(MEMBER_CONNECTIONS, move |address| member.has_peer_at(address))
         .plaintext(settings.rpc_plaintext);
     let rpc = match &tls {
         None => rpc,

@@ -289,3 +289,17 @@ fn no_way_to_write_makes_a_value_longer_than_configured() {
         cluster.assert_equal_states();
     });
 }
+
+#[test]
+fn silent_clients_of_the_leader_keep_no_follower_from_it() {
+    in_runtime(|| {
+        let cluster = Cluster::start(3, &[("max_connections", "8")]);
+        let (leader, follower) = (cluster.endpoints()[cluster.leader()], cluster.follower());
+        let _silent: Vec<_> =
+            (0..60).map(|_| fiber_runtime::net::TcpStream::connect(leader).unwrap()).collect();
+        // The leader would close silent connections after ten seconds.
+        let answers =
+            cluster.node(follower).execute(vec![put("k", "v")], time::now() + Duration::from_secs(5));
+        assert!(answers[0].is_ok(), "{answers:?}");
+    });
+}
