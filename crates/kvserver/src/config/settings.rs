@@ -186,13 +186,13 @@ settings! {
         "Largest sum of keys and values in one command. A command is one log entry and one message.";
     log_level: String = "info", "off, error, warn, info, debug, trace, or a filter with =", logging::filter,
         "What is logged. A filter such as info,raft_core=debug looks closer at one part.";
-    log_file: Option<PathBuf> = "", "file, none for standard error", file,
+    log_file: Option<PathBuf> = "", "file, none for standard error", log_file,
         "Where log lines are written. SIGHUP makes the node open the file again, for programs that replace log files.";
     log_format: LogFormat = "text", "text or json", one_of(&[("text", LogFormat::Text), ("json", LogFormat::Json)]),
         "How log lines are written. JSON for machines that collect them.";
     traces_endpoint: Option<Endpoint> = "", "URL, none for no traces", parsed,
         "The collector that gets traces of commands: OpenTelemetry's OTLP over HTTP, such as `http://collector.example:4318`. Traces show the way of a command through the nodes, with its name and times, and without keys and values. Without this key, OTEL_EXPORTER_OTLP_ENDPOINT of the environment counts.";
-    traces_share: Option<Share> = "", "0 to 1 or percent, none for 1", parsed,
+    traces_share: Option<Share> = "", "0 to 1 or percent, empty for 1", share,
         "The share of commands that are traced. Set it to 1% or less on a busy cluster, because each traced command costs some processor time. Without this key, OTEL_TRACES_SAMPLER_ARG of the environment counts.";
     traces_ca: Option<PathBuf> = "", "file, none for those of the system", file,
         "Certificates of the authorities that the collector is trusted by, in PEM form, if traces_endpoint begins with https.";
@@ -284,13 +284,32 @@ fn path(text: &str) -> Result<PathBuf, String> {
     Ok(home.join(rest.trim_start_matches('/')))
 }
 
-/// As [`path`]; an empty text is none.
-fn file(text: &str) -> Result<Option<PathBuf>, String> {
-    if text.is_empty() { Ok(None) } else { path(text).map(Some) }
+/// Whether a value says that there is none. A file with such a name is written `./none`.
+fn is_none(text: &str) -> bool {
+    ["", "none", "null", "off", "no", "false", "disabled"].iter().any(|word| word.eq_ignore_ascii_case(text))
 }
 
-/// A value that reads itself; an empty text is none.
+/// As [`path`], or none.
+fn file(text: &str) -> Result<Option<PathBuf>, String> {
+    if is_none(text) { Ok(None) } else { path(text).map(Some) }
+}
+
+/// As [`file()`], with the usual names of standard error.
+fn log_file(text: &str) -> Result<Option<PathBuf>, String> {
+    match text.to_ascii_lowercase().as_str() {
+        "stderr" | "-" => Ok(None),
+        "stdout" => Err("stdout is written /dev/stdout, and a file of that name ./stdout".to_owned()),
+        _ => file(text),
+    }
+}
+
+/// A value that reads itself, or none.
 fn parsed<T: FromStr<Err = String>>(text: &str) -> Result<Option<T>, String> {
+    if is_none(text) { Ok(None) } else { text.parse().map(Some) }
+}
+
+/// Without a share all commands are traced, so `none` must not stand for that.
+fn share(text: &str) -> Result<Option<Share>, String> {
     if text.is_empty() { Ok(None) } else { text.parse().map(Some) }
 }
 

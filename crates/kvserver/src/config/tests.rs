@@ -404,6 +404,20 @@ fn a_word_that_is_no_level_is_refused() {
 }
 
 #[test]
+fn words_for_nothing_are_no_names_of_files_or_hosts() {
+    let settings = |line: &str| parse(&format!("{NODES}{line}\n")).map(|config| config.settings);
+    let usual = settings("").unwrap();
+    for key in ["log_file", "backup_dir", "traces_endpoint", "traces_ca", "tls_cert", "password_file"] {
+        for word in ["none", "None", "off", "\"none\""] {
+            assert_eq!(settings(&format!("{key}={word}")).unwrap(), usual, "{key}={word}");
+        }
+    }
+    assert_eq!(settings("log_file=stderr").unwrap(), usual);
+    assert_eq!(settings("backup_dir=./none").unwrap().backup_dir, Some("./none".into()));
+    assert!(settings("log_file=stdout").is_err() && settings("traces_share=none").is_err());
+}
+
+#[test]
 fn backups_have_a_directory_that_no_node_uses() {
     let set = |lines: &str| parse(&format!("{NODES}data=d\n{lines}"));
     let settings = set("backup_dir=d/backups\nbackup_interval_ms=6h\nbackup_keep=3\n").unwrap().settings;
