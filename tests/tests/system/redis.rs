@@ -179,6 +179,7 @@ const TEXTS: &[&str] = &[
     "redis.call('set', KEYS[1], ARGV[1] / 7) return redis.call('get', KEYS[1])",
     "return cjson.encode({KEYS, tonumber(ARGV[1]), {a = redis.call('get', KEYS[1])}})",
     "return cjson.decode(ARGV[1])",
+    "return cjson.new().encode({ARGV[1], cjson.new().null})",
     // The settings of cjson last in Redis, so the scripts set them back.
     "cjson.encode_number_precision(3) cjson.encode_invalid_numbers(true) \
      local text = cjson.encode({3.14159, 0/0, 1/0, -1/0}) \

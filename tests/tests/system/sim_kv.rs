@@ -193,7 +193,7 @@ impl Client {
         let clock = 1_700_000_000_000 + since + self.rng.below(500);
         let cluster = &self.run.cluster;
         if let Some(member) = cluster.leader().and_then(|leader| cluster.member(leader)) {
-            let entry = program::entry(clock, 1 << 20, 300, &[program]);
+            let entry = program::entry_with(program::Rules::Corrected, clock, 1 << 20, 300, &[program]);
             // Whether it is executed is not known, and does not matter.
             let _ = member.replica.propose(vec![entry], time::now() + Duration::from_millis(300));
         }

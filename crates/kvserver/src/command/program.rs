@@ -19,10 +19,11 @@
 //!   2 | time (ms) | 0 | session | write
 //!   2 | time (ms) | 2 | largest value | session | write                 for a `Choice`, since version 4 of the application
 //!   2 | time (ms) | 1 | largest value | largest reply | programs     answered by the encoded replies
+//!   2 | time (ms) | 3 | largest value | largest reply | programs     the same with corrected `Rules`, since version 6
 //! ```
 //!
 //! A command keeps its meaning for ever, because every node applies the same log. One that must
-//! change gets a new name here.
+//! change gets a new name, or new `Rules`.
 
 use std::borrow::Cow;
 
@@ -418,9 +419,21 @@ pub(crate) fn decode_answers(bytes: Bytes) -> Result<Vec<Result<Reply, KvError>>
     Ok(answers)
 }
 
+/// How the programs of an entry are executed. Old entries keep their outcomes for ever.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Rules {
+    /// A transaction that reaches a limit keeps its changes so far. `SCAN` and `RANDOMKEY` miss the
+    /// keys that the entry has added.
+    Original,
+    /// Such a transaction changes nothing, and these keys are found.
+    Corrected,
+}
+
 /// Programs as one entry of the log, with what the leader decides about them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Batch {
+    pub(crate) rules: Rules,
     /// No value becomes longer than this.
     pub(crate) value_bytes: usize,
     /// The programs behind those whose replies have taken so many bytes are not started.
@@ -457,7 +470,8 @@ impl Entry {
         let time = Some(reader.varint()?);
         let body = match reader.byte()? {
             0 => Body::Command(Command::take(&mut reader)?),
-            1 => Body::Programs(Batch {
+            tag @ (1 | 3) => Body::Programs(Batch {
+                rules: if tag == 1 { Rules::Original } else { Rules::Corrected },
                 value_bytes: usize::try_from(reader.varint()?).unwrap_or(usize::MAX),
                 reply_bytes: usize::try_from(reader.varint()?).unwrap_or(usize::MAX),
                 programs: reader.list(MAX_PROGRAMS, Program::take)?,
@@ -499,10 +513,21 @@ pub fn bounded(time: u64, value_bytes: usize, command: &Command) -> Bytes {
 /// value becomes longer than `value_bytes`; the programs behind those whose replies have taken
 /// `reply_bytes` are not started.
 pub fn entry(time: u64, value_bytes: usize, reply_bytes: usize, programs: &[Program]) -> Bytes {
+    entry_with(Rules::Original, time, value_bytes, reply_bytes, programs)
+}
+
+/// As [`entry`], with a choice of the rules. Only nodes that know them can read it.
+pub fn entry_with(
+    rules: Rules,
+    time: u64,
+    value_bytes: usize,
+    reply_bytes: usize,
+    programs: &[Program],
+) -> Bytes {
     let mut out = Vec::with_capacity(programs.iter().map(Program::payload_bytes).sum::<usize>() + 64);
     out.push(STAMPED);
     put_varint(&mut out, time);
-    out.push(1);
+    out.push(if rules == Rules::Original { 1 } else { 3 });
     put_varint(&mut out, value_bytes as u64);
     put_varint(&mut out, reply_bytes as u64);
     put_programs(&mut out, programs);
@@ -510,80 +535,4 @@ pub fn entry(time: u64, value_bytes: usize, reply_bytes: usize, programs: &[Prog
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::choice::{Compare, Relation, Test};
-    use super::super::write::Write;
-    use super::*;
-
-    fn call(database: u8, words: &[&'static str]) -> Call {
-        Call { database, words: words.iter().map(|word| Bytes::from_static(word.as_bytes())).collect() }
-    }
-
-    fn choice() -> Choice {
-        let tests = [
-            Test::Exists,
-            Test::Missing,
-            Test::Value(Relation::NotEqual, Bytes::from("v")),
-            Test::Number(Relation::GreaterOrEqual, i64::MIN),
-            Test::Revision(Relation::Less, u64::MAX),
-        ];
-        let compares = tests.map(|test| Compare { database: 3, key: Bytes::from("k"), test });
-        Choice::new(compares.to_vec(), vec![call(0, &["GET", "k"])], vec![call(1, &["DEL", "k"])])
-    }
-
-    fn programs() -> Vec<Program> {
-        let watched = vec![Watched { database: 15, key: Bytes::from("w"), revision: 300 }];
-        let calls = vec![call(1, &["SET", "k", "v", "EX", "10"]), call(0, &["get", ""])];
-        vec![
-            Program::Single(call(0, &["INCR", "n"])),
-            Program::Transaction { watched, calls },
-            Program::Transaction { watched: vec![], calls: vec![] },
-            Program::Choice(choice()),
-            Program::Limited {
-                user: Bytes::from("u"),
-                program: Box::new(Program::Single(call(0, &["EVAL", "", "0"]))),
-            },
-        ]
-    }
-
-    fn entries() -> Vec<Bytes> {
-        let command = Command::from(Write::Take { key: Bytes::from("k") });
-        let programs = entry(1_700_000_000_000, 5, 6, &programs());
-        let choice = bounded(7, 8, &Command::from(Write::Choose(choice())));
-        vec![command.encode(), stamped(u64::MAX, &command), programs, choice]
-    }
-
-    #[test]
-    fn entries_of_both_versions_are_read() {
-        let bodies: Vec<Entry> = entries().into_iter().map(|entry| Entry::decode(entry).unwrap()).collect();
-        assert_eq!(bodies[0].time, None);
-        assert_eq!(bodies[1].time, Some(u64::MAX));
-        assert_eq!(bodies[0].body, bodies[1].body);
-        let expected = Batch { value_bytes: 5, reply_bytes: 6, programs: programs() };
-        assert_eq!(bodies[2], Entry { time: Some(1_700_000_000_000), body: Body::Programs(expected) });
-        let command = Command::from(Write::Choose(choice()));
-        assert_eq!(bodies[3], Entry { time: Some(7), body: Body::Bounded { value_bytes: 8, command } });
-        assert_eq!(decode_programs(encode_programs(&programs())), Ok(programs()));
-    }
-
-    #[test]
-    fn truncated_and_longer_entries_are_errors() {
-        for entry in entries() {
-            for length in 0..entry.len() {
-                assert!(Entry::decode(entry.slice(..length)).is_err(), "{entry:?} cut to {length}");
-            }
-            let longer = [&entry[..], b"x"].concat();
-            assert!(Entry::decode(Bytes::from(longer)).is_err());
-        }
-    }
-
-    #[test]
-    fn replies_survive_a_round_trip() {
-        let inner = Reply::Array(vec![Reply::Null, Reply::Bulk(Bytes::from("b")), Reply::Integer(-5)]);
-        let replies = vec![Reply::OK, Reply::Error("ERR no".into()), Reply::NullArray, inner];
-        assert_eq!(decode_replies(encode_replies(&replies)), Ok(replies));
-        // An array in an array in an array, and so on.
-        let deep = [vec![1], [7, 1].repeat(100_000), vec![5]].concat();
-        assert!(decode_replies(Bytes::from(deep)).is_err());
-    }
-}
+mod tests;

@@ -18,7 +18,7 @@ use super::program::MAX_SHORT_CALLS;
 use super::{Program, Read, Request, Write};
 
 /// The version of this program.
-pub const APPLICATION_VERSION: u16 = 5;
+pub const APPLICATION_VERSION: u16 = 6;
 
 /// The version of programs that do not tell theirs.
 pub const FIRST_APPLICATION_VERSION: u16 = 1;
@@ -35,6 +35,9 @@ pub(crate) const USERS_SINCE: u16 = 4;
 
 /// The first version that reads transactions of more than [`MAX_SHORT_CALLS`] commands.
 const LONG_TRANSACTIONS_SINCE: u16 = 5;
+
+/// The first version that reads entries with [`Rules::Corrected`](super::program::Rules).
+pub(crate) const CORRECTED_SINCE: u16 = 6;
 
 impl Write {
     /// The first version of the application that understands this command.

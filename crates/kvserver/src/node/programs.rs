@@ -24,7 +24,8 @@ use raft_core::replica::Replica;
 use super::Node;
 use super::execute::{ExecuteOptions, Hop, NO_SCRIPTS};
 use super::routes::{Trouble, from_propose};
-use crate::command::program::{self, MAX_PROGRAMS, decode_replies};
+use crate::command::program::{self, MAX_PROGRAMS, Rules, decode_replies};
+use crate::command::since::CORRECTED_SINCE;
 use crate::command::{Command, KvError, Outcome, Program, ReadMode, Refusal, Reply, Request, Write};
 use crate::service::programs::{self, Failure};
 use crate::store::{Summary, commands};
@@ -217,15 +218,16 @@ impl Node {
         deadline: Instant,
         reply_bytes: usize,
     ) -> Result<Vec<Reply>, KvError> {
-        self.run_entry(self.programs_entry(self.clock_time(), batch, reply_bytes), deadline)
+        let rules =
+            if self.application_version() >= CORRECTED_SINCE { Rules::Corrected } else { Rules::Original };
+        let value_bytes = self.config.settings.max_value_bytes;
+        self.run_entry(
+            program::entry_with(rules, self.clock_time(), value_bytes, reply_bytes, batch),
+            deadline,
+        )
     }
 
-    /// The entry of the log for programs that are executed at `now`.
-    pub(super) fn programs_entry(&self, now: u64, batch: &[Program], reply_bytes: usize) -> Bytes {
-        program::entry(now, self.config.settings.max_value_bytes, reply_bytes, batch)
-    }
-
-    /// Appends such an entry and gives the replies to its programs.
+    /// Appends an entry with programs and gives their replies.
     pub(super) fn run_entry(&self, entry: Bytes, deadline: Instant) -> Result<Vec<Reply>, KvError> {
         let outcome = self.replica().propose(vec![entry], deadline).map_err(from_propose)?.pop();
         let replies = match outcome.expect("each proposed command has an outcome") {

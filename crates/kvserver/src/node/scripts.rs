@@ -25,7 +25,7 @@ use rustc_hash::FxHashMap;
 
 use super::Node;
 use super::execute::ExecuteOptions;
-use crate::command::program::Entry;
+use crate::command::program::{self, Entry};
 use crate::command::since::RESERVED_SINCE;
 use crate::command::{Call, KvError, Program, ReadMode, Refusal, Reply, Watched};
 use crate::resp::monitor::Monitors;
@@ -479,7 +479,8 @@ impl Node {
         let replies = if taken.iter().all(commands::only_reads) {
             self.run_reads(&taken, deadline, usize::MAX, ReadMode::Configured)?
         } else {
-            let entry = self.programs_entry(now, &taken, usize::MAX);
+            // The rules make no difference: scripts stay within the limits, and log no reads.
+            let entry = program::entry(now, self.config.settings.max_value_bytes, usize::MAX, &taken);
             // An entry that no node can read would stop all of them.
             if let Err(error) = Entry::decode(entry.clone()) {
                 return Err(KvError::Invalid {

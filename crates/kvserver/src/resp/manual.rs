@@ -41,6 +41,7 @@ clock that is ahead ends keys too early once its node leads.
   stopped, by its time, by a limit or by `SCRIPT KILL`, has changed nothing.
 - The reply of a script, and the result of one of its functions such as `string.rep` or `cjson.encode`, has at most 64 MiB. A pattern
   has at most 200 parts that depend on each other; beyond it the error is `pattern too complex`.
+- `cjson` takes 128 levels of nesting, and a reply has at most 24. Settings of `cjson` hold for one script, also those of `cjson.new()`.
 - `redis.call` takes the commands on keys, and `TIME`, `PING`, `ECHO` and `SELECT`.
 - `KEYS`, `SCAN`, `DBSIZE` and `RANDOMKEY` in a script that also changes keys may miss keys that others add or remove while it runs.
 - `SCRIPT LOAD` and `FUNCTION LOAD` keep scripts and functions with the data: every node has them, also after a failover or a restart. The
@@ -52,7 +53,7 @@ clock that is ahead ends keys too early once its node leads.
 ## During an upgrade
 
 Commands that the release before did not have, and `EX` and its like, are refused until all nodes run the new release. The error names the
-nodes that do not.
+nodes that do not. Until then, a transaction that is too large may keep its first changes, as in the release before.
 ";
 
 /// How a command differs from that of Redis 7.0.
@@ -68,16 +69,20 @@ const DIFFERENCES: &[(&str, &str)] = &[
     ("cas", "Not in Redis."),
     (
         "client",
-        "`TRACKING` is refused. `READ-MODE` is not in Redis: see [Faster reads with leases](operating.md#faster-reads-with-leases).",
+        "`TRACKING` is refused. `TRACKINGINFO` gives -1 in RESP2, as the first release did. `READ-MODE` is not in Redis: see [Faster reads with leases](operating.md#faster-reads-with-leases).",
     ),
     ("cluster", "One shard holds all slots. The leader is its master."),
     (
         "config",
-        "Shows the few settings that tools ask for. `SET` changes `maxmemory`, `slowlog-log-slower-than` and `slowlog-max-len` of one node until its next start; the others are in the conf file.",
+        "Shows the few settings that tools ask for. `SET` changes `maxmemory`, `slowlog-log-slower-than` and `slowlog-max-len` of one node until its next start; the others are in the conf file. Only the `maxmemory` of the leader counts.",
     ),
     ("delex", "As in Redis 8.4."),
     ("delifeq", "As in Valkey 9."),
     ("eval", "See [scripts](#scripts)."),
+    (
+        "exec",
+        "A transaction is discarded and changes nothing if its replies exceed 64 MiB, or if it copies more than 2 GiB. As in Redis, `max_memory` is checked before it begins.",
+    ),
     ("function", "`DUMP` and `RESTORE` exchange functions with Redis. `STATS` shows no running script."),
     ("info", "Has the fields that tools use, and a section `raft`."),
     (
@@ -89,12 +94,14 @@ const DIFFERENCES: &[(&str, &str)] = &[
         "monitor",
         "Shows a command when the node takes it, before its reply. The leader shows what scripts do, and shows it again when a script runs again.",
     ),
-    ("multi", "A wrong subcommand, as of `OBJECT`, fails at `EXEC` and not when it is queued."),
     ("object", "`IDLETIME` is 0, and `ENCODING` is that of a value that was set as a whole."),
-    ("once", "Not in Redis."),
+    (
+        "once",
+        "Not in Redis. A reply of more than 1 MiB is not kept: a repetition gets an error that says so.",
+    ),
     ("randomkey", "Prefers some keys to others."),
     ("save", "`SAVE` and `BGSAVE` write no file. `kvctl backup` does."),
-    ("scan", "A cursor works at every node, and after a restart."),
+    ("scan", "A cursor works at every node, and after a restart. Other numbers than cursors are refused."),
     ("script", "Scripts cannot be debugged."),
     ("set", "`IFEQ` as in Valkey 8.1, `IFNE` as in Redis 8.4."),
     ("wait", "Returns at once: an acknowledged write is on a majority."),

@@ -33,6 +33,8 @@ mod table;
 
 mod syntax;
 
+mod subcommand;
+
 mod data;
 
 mod local;

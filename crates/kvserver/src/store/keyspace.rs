@@ -10,6 +10,8 @@
 //! the end, so that each entry makes one version of a key. A read gets a past revision and makes no
 //! changes.
 
+mod scan;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -20,10 +22,10 @@ use super::attempt::Trace;
 use super::commands::{self, Failure};
 use super::contents::{Contents, Datum, Item, Value};
 use crate::command::choice::{Choice, Compare, MAX_CHOICE_REPLY_BYTES, Test};
-use crate::command::program::{Call, DATABASES, Program, Reply, Watched};
+use crate::command::program::{Batch, Call, DATABASES, Program, Reply, Rules, Watched};
 use crate::command::read::MAX_SCAN_KEYS;
 use crate::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
-use crate::command::{CommandError, DatabaseCounts, KeyPage};
+use crate::command::{CommandError, DatabaseCounts};
 
 /// Most bytes that the replies of one transaction take, but for the last of them. Part of the state
 /// machine: equal on every node.
@@ -78,6 +80,11 @@ pub(super) struct Keyspace<'a> {
     changes: BTreeMap<Place, Option<Item>>,
     /// Databases that were emptied before these changes.
     emptied: [bool; DATABASES as usize],
+    /// The keys of `changes` for `SCAN`, from its first use on.
+    by_position: RefCell<Option<scan::ByPosition>>,
+    rules: Rules,
+    /// Why the transaction under way was not executed to its end.
+    cut: Option<&'static str>,
     value_bytes: usize,
     /// See [`Keyspace::needs_time`].
     needs_time: Cell<bool>,
@@ -106,10 +113,10 @@ impl<'a> Keyspace<'a> {
         index: u64,
         time: u64,
         counts: [DatabaseCounts; DATABASES as usize],
-        value_bytes: usize,
+        &Batch { rules, value_bytes, .. }: &Batch,
     ) -> Keyspace<'a> {
         let newest = Keyspace::at(contents, u64::MAX, time, counts);
-        Keyspace { time, value_bytes, shown_revision: index, ..newest }
+        Keyspace { time, rules, value_bytes, shown_revision: index, ..newest }
     }
 
     /// A past state, for reads at a node whose clock shows `now`. `counts` are those of that state.
@@ -130,6 +137,9 @@ impl<'a> Keyspace<'a> {
             database: 0,
             changes: BTreeMap::new(),
             emptied: [false; DATABASES as usize],
+            by_position: RefCell::new(None),
+            rules: Rules::Corrected,
+            cut: None,
             value_bytes: MAX_VALUE_BYTES,
             needs_time: Cell::new(false),
             work: Cell::new(0),
@@ -172,6 +182,14 @@ impl<'a> Keyspace<'a> {
             } else {
                 self.execute(program)
             };
+            if let Some(reason) =
+                self.cut.take().filter(|_| self.is_newest() && self.rules == Rules::Corrected)
+            {
+                self.keep_changes_of(&programs[..replies.len()]);
+                replies
+                    .push(Reply::Error(format!("EXECABORT Transaction discarded because {reason}").into()));
+                break;
+            }
             bytes += reply.bytes();
             replies.push(reply);
             if bytes.saturating_add(self.work.get()) >= reply_bytes {
@@ -179,6 +197,19 @@ impl<'a> Keyspace<'a> {
             }
         }
         replies
+    }
+
+    /// Drops all changes, and executes the first programs of the entry again. This is rare, and
+    /// a copy of the changes before each transaction would cost all of them.
+    fn keep_changes_of(&mut self, programs: &[Program]) {
+        self.restore(BTreeMap::new(), Default::default());
+        self.work.set(0);
+        programs.iter().for_each(|program| drop(self.execute(program)));
+    }
+
+    fn restore(&mut self, changes: BTreeMap<Place, Option<Item>>, emptied: [bool; DATABASES as usize]) {
+        (self.changes, self.emptied) = (changes, emptied);
+        self.by_position.take();
     }
 
     pub(super) fn execute(&mut self, program: &Program) -> Reply {
@@ -219,7 +250,7 @@ impl<'a> Keyspace<'a> {
                 let (name, problem) = (shortened(&name), shortened(problem));
                 let message =
                     format!("ERR operation {number} ({name}) failed, nothing was changed: {problem}");
-                (self.changes, self.emptied) = before;
+                self.restore(before.0, before.1);
                 return Reply::Error(message.into());
             }
             replies.push(reply);
@@ -264,9 +295,11 @@ impl<'a> Keyspace<'a> {
         let mut bytes = 0;
         let replies = calls.iter().map(|call| {
             if bytes > MAX_REPLY_BYTES {
+                self.cut = Some("its replies are too large");
                 return self.refused("ERR not executed: the replies of the transaction are too large");
             }
             if self.work.get() > MAX_WORK {
+                self.cut = Some("it takes too long");
                 return self.refused("ERR not executed: the transaction takes too long");
             }
             let reply = self.call(call);
@@ -375,6 +408,9 @@ impl<'a> Keyspace<'a> {
         self.note_write(key, item.deadline);
         let item = Some(item).filter(|item| !item.has_ended(self.time));
         self.changes.insert((self.database, key.clone()), item);
+        if let Some(by_position) = self.by_position.get_mut() {
+            by_position.insert(self.database, key);
+        }
         Ok(())
     }
 
@@ -534,25 +570,6 @@ impl<'a> Keyspace<'a> {
             !is_hidden(key) && self.get(key).is_some() && is_wanted(key)
         });
         Some(found)
-    }
-
-    /// A page of keys for `SCAN`. Keys that the entry under way has added are left out.
-    pub(super) fn scan(&self, position: u64, limit: u32) -> KeyPage {
-        self.note_all();
-        if self.emptied[usize::from(self.database)] {
-            return KeyPage::default();
-        }
-        // An entry must have the same reply on every node: its size decides how many programs are
-        // executed. Which removed keys are still in memory differs.
-        let is_entry = self.revision == u64::MAX;
-        let is_hidden = |key: &Bytes| self.database == RESERVED_DATABASE && key.starts_with(RESERVED);
-        let exists = |key: &Bytes| {
-            !is_hidden(key) && self.stored(self.database, key).is_some() && self.get(key).is_some()
-        };
-        let page = self.contents.database(self.database).scan(position, limit, is_entry, exists);
-        self.count_work(page.keys.len() * KEY_WORK);
-        self.take_turn(limit as usize * KEY_WORK);
-        page
     }
 
     fn stored(&self, database: u8, key: &Bytes) -> Option<(u64, Item)> {

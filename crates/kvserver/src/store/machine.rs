@@ -26,7 +26,7 @@ use super::page::{self, HeldString, own};
 use super::pins::Horizon;
 use super::sessions::{Admission, SessionTable};
 use super::snapshot::{Frozen, SnapshotError, SnapshotReader, StoredKey};
-use crate::command::program::{Body, DATABASES, Entry, Program, encode_replies};
+use crate::command::program::{Batch, Body, DATABASES, Entry, Program, Rules, encode_replies};
 use crate::command::write::{MAX_KEY_BYTES, MAX_KEYS_PER_COMMAND, MAX_VALUE_BYTES};
 use crate::command::{Command, CommandError, Condition, DatabaseCounts, Limits, Outcome, Write};
 
@@ -177,9 +177,7 @@ impl KvMachine {
         let (value_bytes, Command { session, write }) = match body {
             Body::Command(command) => (MAX_VALUE_BYTES, command),
             Body::Bounded { value_bytes, command } => (value_bytes, command),
-            Body::Programs(batch) => {
-                return self.run(index, &batch.programs, batch.value_bytes, batch.reply_bytes);
-            }
+            Body::Programs(batch) => return self.run(index, &batch),
         };
         let Some(session) = session else {
             return self.change(index, write, value_bytes);
@@ -197,11 +195,11 @@ impl KvMachine {
     }
 
     /// Executes programs and stores their changes.
-    fn run(&mut self, index: u64, programs: &[Program], value_bytes: usize, reply_bytes: usize) -> Outcome {
+    fn run(&mut self, index: u64, batch: &Batch) -> Outcome {
         let contents = Arc::clone(&self.contents);
         let counts = self.counts();
-        let mut keyspace = Keyspace::newest(&contents, index, self.time, counts, value_bytes);
-        let replies = keyspace.run(programs, reply_bytes);
+        let mut keyspace = Keyspace::newest(&contents, index, self.time, counts, batch);
+        let replies = keyspace.run(&batch.programs, batch.reply_bytes);
         let Changes { keys, emptied } = keyspace.into_changes();
         for database in (0..DATABASES).filter(|database| emptied[usize::from(*database)]) {
             self.empty(index, database);
@@ -251,7 +249,8 @@ impl KvMachine {
         if totals.counts.keys == 0 {
             return;
         }
-        let Totals { deadlines, .. } = std::mem::take(totals);
+        let Totals { counts, deadlines, .. } = std::mem::take(totals);
+        self.replaced_bytes += counts.bytes;
         if database == 0 {
             // Naming each key would take longer the more of them are still in memory.
             self.fresh.note_all_removed(index);
@@ -278,7 +277,7 @@ impl KvMachine {
         }
     }
 
-    /// Shows readers everything applied so far; `index` is the last entry of the batch, whatever
+    /// Shows readers everything applied so far; `index` is the last applied entry, whatever
     /// its kind. Then removes some of the versions that no reader can see any more.
     pub fn publish(&mut self, index: u64) {
         self.index = self.index.max(index);
@@ -448,7 +447,13 @@ impl KvMachine {
                 Outcome::Stored { stored: previous.is_some(), previous }
             }
             Write::OpenSession => Outcome::Done { revision: index },
-            Write::Choose(choice) => self.run(index, &[Program::Choice(choice)], value_bytes, usize::MAX),
+            Write::Choose(choice) => {
+                let programs = vec![Program::Choice(choice)];
+                self.run(
+                    index,
+                    &Batch { rules: Rules::Original, value_bytes, reply_bytes: usize::MAX, programs },
+                )
+            }
         }
     }
 

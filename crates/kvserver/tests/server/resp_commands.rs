@@ -485,6 +485,41 @@ fn replies_of_the_state_machine_have_the_types_of_resp3() {
 
 /// `redis-cli` makes its hints of them.
 #[test]
+fn command_docs_have_the_subcommands() {
+    let node = Node::start();
+    let mut client = node.client();
+    let field = |fields: Value, name: &str| {
+        let fields = fields.array();
+        fields
+            .chunks(2)
+            .find(|pair| pair[0] == Value::bulk(name))
+            .unwrap_or_else(|| panic!("{name}: {fields:?}"))[1]
+            .clone()
+    };
+    let all = field(field(client.call("COMMAND DOCS config"), "config"), "subcommands");
+    let get = field(client.call("COMMAND DOCS CONFIG|GET"), "config|get");
+    assert_eq!(field(all, "config|get"), get);
+    assert_eq!(field(field(get, "arguments").array().remove(0), "name"), Value::bulk("pattern"));
+}
+
+#[test]
+fn a_wrong_subcommand_discards_its_transaction() {
+    let node = Node::start();
+    let mut client = node.client();
+    for (wrong, error) in [
+        ("CONFIG GET", "ERR wrong number of arguments for 'config|get' command"),
+        ("OBJECT ENCODING", "ERR wrong number of arguments for 'object|encoding' command"),
+        ("CLIENT foo", "ERR unknown subcommand 'foo'. Try CLIENT HELP."),
+        ("MEMORY foo k", "ERR unknown subcommand 'foo'. Try MEMORY HELP."),
+    ] {
+        client.call("MULTI");
+        assert_eq!(client.call("CLIENT GETNAME"), Value::Simple("QUEUED".into()));
+        assert_eq!(client.call(wrong), Value::Error(error.into()));
+        assert!(matches!(client.call("EXEC"), Value::Error(error) if error.starts_with("EXECABORT")));
+    }
+}
+
+#[test]
 fn command_docs_have_the_arguments() {
     let node = Node::start();
     let mut client = node.client();

@@ -70,3 +70,27 @@ fn a_node_that_understands_less_than_the_cluster_is_not_added() {
         assert_eq!(cluster.versions(), [7, 7]);
     });
 }
+
+#[test]
+fn entries_have_the_corrected_rules_when_every_member_knows_them() {
+    in_runtime(|| {
+        let mut cluster = Cluster::prepare(3, &[]);
+        (0..3).for_each(|id| cluster.start_of_version(id, if id == 2 { 5 } else { 6 }, false));
+        let finds_own_key = |cluster: &Cluster| {
+            let call =
+                |line: &'static str| Call { database: 0, words: line.split(' ').map(Bytes::from).collect() };
+            let calls = ["FLUSHDB", "SET k v", "RANDOMKEY"].map(call).to_vec();
+            let program = [Program::Transaction { watched: Vec::new(), calls }];
+            let run =
+                || cluster.node(0).run(&program, time::now() + PATIENCE, usize::MAX, ReadMode::Configured);
+            let reply = wait("a reply", || run().remove(0).ok());
+            matches!(reply, crate::command::Reply::Array(replies) if replies[2] != crate::command::Reply::Null)
+        };
+        assert!(!finds_own_key(&cluster));
+        cluster.stop(2);
+        cluster.start_of_version(2, 6, false);
+        wait("the version of the upgraded node", || (cluster.versions() == [6, 6, 6]).then_some(()));
+        assert!(finds_own_key(&cluster));
+        cluster.assert_equal_states();
+    });
+}

@@ -6,7 +6,8 @@ use crate::resp::decode::Arguments;
 use crate::resp::local;
 use crate::resp::reply;
 use crate::resp::server::Door;
-use crate::resp::table::{self, Run, Spec, fits};
+use crate::resp::subcommand;
+use crate::resp::table::{self, Run, Spec};
 use crate::resp::users::Words;
 
 impl Serving<'_> {
@@ -19,7 +20,7 @@ impl Serving<'_> {
     }
 
     /// Checks whether the client may make a request.
-    pub(super) fn permit(&mut self, spec: &Spec, words: Arguments<'_>) -> Result<(), String> {
+    pub(super) fn permit(&mut self, spec: &'static Spec, words: Arguments<'_>) -> Result<(), String> {
         if access::is_for_strangers(spec.name) {
             return Ok(());
         }
@@ -39,6 +40,9 @@ impl Serving<'_> {
             }
         }
         access::check_reserved(self.session.database, &words)?;
+        if self.session.is_in_transaction() {
+            subcommand::check(spec, &words)?;
+        }
         if self.session.is_in_transaction() && spec.flags.contains(&"no_multi") {
             return Err("ERR Command not allowed inside a transaction".to_owned());
         }
@@ -88,40 +92,12 @@ pub(super) fn find(door: &Door, words: Arguments<'_>) -> Result<(usize, &'static
 }
 
 /// Checks the number of words of a request, and its subcommand.
-pub(in crate::resp) fn check_count(spec: &Spec, words: &impl Words) -> Result<(), String> {
+pub(in crate::resp) fn check_count(spec: &'static Spec, words: &impl Words) -> Result<(), String> {
     if !spec.fits(words.count()) {
         return Err(format!("ERR wrong number of arguments for '{}' command", spec.name));
     }
-    if words.count() > 1 { check_subcommand(spec.name, words) } else { Ok(()) }
-}
-
-/// Checks the subcommand of a request and its number of words, as Redis does before it queues such
-/// a request in a transaction.
-fn check_subcommand(command: &str, words: &impl Words) -> Result<(), String> {
-    let known: &[(&str, i32)] = match command {
-        "script" => &[("debug", 3), ("help", 2), ("exists", -3), ("flush", -2), ("kill", 2), ("load", 3)],
-        "function" => &[
-            ("delete", 3),
-            ("help", 2),
-            ("dump", 2),
-            ("flush", -2),
-            ("kill", 2),
-            ("list", -2),
-            ("load", -3),
-            ("restore", -3),
-            ("stats", 2),
-        ],
-        _ => return Ok(()),
-    };
-    let subcommand = words.word(1);
-    match known.iter().find(|(name, _)| subcommand.eq_ignore_ascii_case(name.as_bytes())) {
-        Some((_, arity)) if fits(*arity, words.count()) => Ok(()),
-        Some((name, _)) => Err(format!("ERR wrong number of arguments for '{command}|{name}' command")),
-        None => {
-            let shown = String::from_utf8_lossy(&subcommand[..subcommand.len().min(128)]);
-            Err(format!("ERR unknown subcommand '{shown}'. Try {} HELP.", command.to_ascii_uppercase()))
-        }
-    }
+    // Other commands check their subcommands themselves, and explain those that are not supported.
+    if matches!(spec.name, "script" | "function") { subcommand::check(spec, words) } else { Ok(()) }
 }
 
 /// Redis' words for a command that is not there. Clients look for "unknown command" to learn what a

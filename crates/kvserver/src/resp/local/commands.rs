@@ -6,6 +6,7 @@ use super::{Context, lower, unknown_subcommand, wrong_arguments};
 use crate::command::glob;
 use crate::resp::decode::Arguments;
 use crate::resp::encode::{Output, Version};
+use crate::resp::subcommand::Subcommand;
 use crate::resp::syntax;
 use crate::resp::table::{self, Spec, TABLE};
 use crate::resp::users;
@@ -40,30 +41,20 @@ pub(in crate::resp) fn command(context: &mut Context<'_>, words: Arguments<'_>) 
         ("info", _) => {
             context.out.array(words.len() - 2);
             for name in words.tail(2) {
-                match (table::find(name), subcommand_of(name)) {
-                    (Some((_, spec)), _) => tell(context.out, version, spec, spec.name, spec.arity),
-                    (None, Some((spec, name, arity))) => tell(context.out, version, spec, name, arity),
-                    (None, None) => context.out.null(version),
+                match find(name) {
+                    Some((spec, name, arity)) => tell(context.out, version, spec, name, arity),
+                    None => context.out.null(version),
                 }
             }
         }
         ("docs", _) => {
-            let chosen: Vec<&Spec> = if words.len() == 2 {
-                TABLE.iter().collect()
+            let chosen: Vec<_> = if words.len() == 2 {
+                TABLE.iter().map(|spec| (spec, spec.name, spec.arity)).collect()
             } else {
-                words.tail(2).filter_map(|name| table::find(name).map(|(_, spec)| spec)).collect()
+                words.tail(2).filter_map(find).collect()
             };
             context.out.map(chosen.len(), version);
-            for spec in chosen {
-                context.out.bulk(spec.name.as_bytes());
-                context.out.map(4, version);
-                for (key, value) in [("summary", spec.summary), ("since", "1.0.0"), ("group", spec.group)] {
-                    context.out.bulk(key.as_bytes());
-                    context.out.bulk(value.as_bytes());
-                }
-                context.out.bulk(b"arguments");
-                syntax::encode(&syntax::parse(spec.syntax), context.out, version);
-            }
+            chosen.into_iter().for_each(|(spec, name, _)| document(context.out, version, spec, name));
         }
         ("getkeys" | "getkeysandflags", 3..) => keys(context, words, subcommand == "getkeysandflags"),
         ("count" | "getkeys" | "getkeysandflags", _) => wrong_arguments(context, "command", &subcommand),
@@ -114,23 +105,31 @@ fn tell_all(out: &mut Output, version: Version) {
     TABLE.iter().for_each(|spec| tell(out, version, spec, spec.name, spec.arity));
 }
 
-/// The subcommand that a name such as `config|get` stands for: its command, its name and its arity.
-fn subcommand_of(name: &[u8]) -> Option<(&'static Spec, &'static str, i32)> {
-    let border = name.iter().position(|byte| *byte == b'|')?;
-    let (_, spec) = table::find(&name[..border])?;
-    let known =
-        users::subcommands(spec).into_iter().find(|known| known.as_bytes().eq_ignore_ascii_case(name))?;
-    let is_it = |choice: &&str| {
-        let word = choice.split([' ', '[']).next().unwrap_or_default();
-        word.as_bytes().eq_ignore_ascii_case(&name[border + 1..])
-    };
-    let choice = syntax::choices(spec.syntax.trim_matches(['[', ']'])).into_iter().find(is_it);
-    Some((spec, known, plus_name(syntax::arity(choice.unwrap_or("HELP")))))
+/// Returns the row, the name and the arity of a command or subcommand.
+fn find(name: &[u8]) -> Option<(&'static Spec, &'static str, i32)> {
+    let command = table::find(name).map(|(_, spec)| (spec, spec.name, spec.arity));
+    command.or_else(|| Subcommand::find(name).map(|found| (found.spec, found.name, found.arity())))
 }
 
-/// An arity that also counts the name of the command.
-fn plus_name(arity: i32) -> i32 {
-    arity + arity.signum()
+/// Appends a name and its map for `COMMAND DOCS`.
+fn document(out: &mut Output, version: Version, spec: &'static Spec, name: &str) {
+    let (arguments, subcommands) = match Subcommand::find(name.as_bytes()) {
+        Some(subcommand) => (subcommand.syntax(), Vec::new()),
+        None => (spec.syntax, users::subcommands(spec)),
+    };
+    out.bulk(name.as_bytes());
+    out.map(4 + usize::from(!subcommands.is_empty()), version);
+    for (key, value) in [("summary", spec.summary), ("since", "1.0.0"), ("group", spec.group)] {
+        out.bulk(key.as_bytes());
+        out.bulk(value.as_bytes());
+    }
+    out.bulk(b"arguments");
+    syntax::encode(&syntax::parse(arguments), out, version);
+    if !subcommands.is_empty() {
+        out.bulk(b"subcommands");
+        out.map(subcommands.len(), version);
+        subcommands.iter().for_each(|name| document(out, version, spec, name));
+    }
 }
 
 /// One row, in the ten fields of Redis 7: name, arity, flags, first key, last key, step,
@@ -235,8 +234,7 @@ mod tests {
     #[test]
     fn key_specifications_are_those_of_redis() {
         let described = |name: &str| {
-            let found = table::find(name.as_bytes()).map(|(_, spec)| (spec, spec.name, spec.arity));
-            let (spec, name, arity) = found.or_else(|| subcommand_of(name.as_bytes())).unwrap();
+            let (spec, name, arity) = find(name.as_bytes()).unwrap();
             let text = |keys: &KeySpec| {
                 let [(_, a), (_, b), (_, c)] = keys.numbers;
                 format!("{} at {}, {} {a} {b} {c}", keys.flags.join(" "), keys.index, keys.method)

@@ -1,6 +1,8 @@
 //! Commands about the node: INFO and TIME.
 
 use std::fmt::Write as _;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::{COMPATIBLE_REDIS, Context, lower};
@@ -8,6 +10,7 @@ use crate::command::{DatabaseCounts, Role};
 use crate::metrics::process;
 use crate::resp::decode::Arguments;
 use crate::resp::table::TABLE;
+use crate::script::digest;
 
 pub(in crate::resp) fn time(context: &mut Context<'_>, _: Arguments<'_>) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -55,6 +58,9 @@ const SECTIONS: &[(&str, Section)] = &[
     ("Keyspace", keyspace_section),
 ];
 
+/// Forty hexadecimal digits that differ for each start of a node. Tools notice a restart by them.
+static RUN_ID: LazyLock<String> = LazyLock::new(|| digest(&RandomState::new().hash_one(0).to_le_bytes()));
+
 fn server_section(context: &Context<'_>, put: Put<'_>) {
     let status = context.door.backend.status();
     let uptime = status.uptime_ms / 1000;
@@ -64,6 +70,7 @@ fn server_section(context: &Context<'_>, put: Put<'_>) {
     put("os", &std::env::consts::OS);
     put("arch_bits", &usize::BITS);
     put("process_id", &std::process::id());
+    put("run_id", &*RUN_ID);
     put("tcp_port", &context.connection.local.port());
     put("uptime_in_seconds", &uptime);
     put("uptime_in_days", &(uptime / 86_400));
@@ -127,6 +134,8 @@ fn persistence_section(context: &Context<'_>, put: Put<'_>) {
     put("aof_last_write_status", &"ok");
     put("rdb_bgsave_in_progress", &0);
     put("rdb_changes_since_last_save", &status.applied_index.saturating_sub(status.snapshot_index));
+    // As `LASTSAVE`: every acknowledged write is on disk.
+    put("rdb_last_save_time", &SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
     put("rdb_last_bgsave_status", &"ok");
     put("wal_fsyncs", &status.fsyncs);
     put("wal_bytes", &status.wal_bytes);

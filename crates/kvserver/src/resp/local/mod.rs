@@ -29,7 +29,7 @@ use super::access::Login;
 use super::decode::Arguments;
 use super::encode::{Output, Version};
 use super::server::Door;
-use super::{syntax, table};
+use super::{subcommand, syntax, table};
 use crate::command::ReadMode;
 use crate::front::Connection;
 
@@ -218,8 +218,7 @@ fn unknown_subcommand(context: &mut Context<'_>, words: Arguments<'_>) {
         context.out.simple(&format!("{container} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"));
         return subcommands.iter().for_each(|subcommand| context.out.simple(subcommand));
     }
-    let subcommand = String::from_utf8_lossy(&words.get(1)[..words.get(1).len().min(128)]).into_owned();
-    context.out.error(&format!("ERR unknown subcommand '{subcommand}'. Try {container} HELP."));
+    context.out.error(&subcommand::unknown(&container, words.get(1)));
 }
 
 /// The answer to a subcommand with too few or too many words.

@@ -17,9 +17,10 @@ const PRECISION: usize = 14;
 /// A table is no array if it has holes, more of them than values, and more places than this.
 const SAFE_PLACES: i64 = 10;
 
-pub(super) const ALL: &[(&str, Function)] = &[
+const ALL: &[(&str, Function)] = &[
     ("encode", encode),
     ("decode", decode),
+    ("new", |call| Ok(vec![Value::Table(module(call.lua)?)])),
     ("encode_max_depth", |call| setting(call, i32::MAX as i64, |all| &mut all.encoded_depth)),
     ("decode_max_depth", |call| setting(call, i32::MAX as i64, |all| &mut all.decoded_depth)),
     ("encode_number_precision", |call| setting(call, PRECISION as i64, |all| &mut all.precision)),
@@ -61,6 +62,15 @@ impl Settings {
 
 thread_local! {
     static SETTINGS: Cell<Settings> = const { Cell::new(Settings::USUAL) };
+}
+
+/// Returns the table `cjson`.
+pub(super) fn module(lua: &Lua) -> mlua::Result<Table> {
+    let module = super::library(lua, ALL)?;
+    module.set("null", Value::NULL)?;
+    module.set("_NAME", "cjson")?;
+    module.set("_VERSION", "2.1.0")?;
+    Ok(module)
 }
 
 /// Called before each script.

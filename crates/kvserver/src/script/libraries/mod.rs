@@ -95,15 +95,10 @@ type Function = fn(&Arguments<'_>) -> Result;
 /// The libraries by their names.
 pub(super) fn all(lua: &Lua) -> mlua::Result<Table> {
     let libraries = lua.create_table()?;
-    for (name, functions) in
-        [("bit", bits::ALL), ("cjson", json::ALL), ("cmsgpack", message_pack::ALL), ("struct", structs::ALL)]
-    {
+    for (name, functions) in [("bit", bits::ALL), ("cmsgpack", message_pack::ALL), ("struct", structs::ALL)] {
         libraries.set(name, library(lua, functions)?)?;
     }
-    let json: Table = libraries.get("cjson")?;
-    json.set("null", Value::NULL)?;
-    json.set("_NAME", "cjson")?;
-    json.set("_VERSION", "2.1.0")?;
+    libraries.set("cjson", json::module(lua)?)?;
     let message_pack: Table = libraries.get("cmsgpack")?;
     message_pack.set("_NAME", "cmsgpack")?;
     Ok(libraries)

@@ -66,7 +66,9 @@ pub(super) fn set(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
     deadline_of(0)?;
     let needs_string = returns_old || matches!(condition, Condition::Equal(_) | Condition::Different(_));
     let before = if needs_string { string(space, key)?.map(|(value, _)| value) } else { None };
-    let needs_current = !matches!(condition, Condition::Always) || deadline == Deadline::Kept;
+    // The lookup makes a script watch the key. It may have found the key by `KEYS` or `SCAN`.
+    let needs_current =
+        !matches!(condition, Condition::Always) || deadline == Deadline::Kept || space.trace.is_some();
     let current = if needs_current { space.get(key) } else { None };
     let exists = current.as_ref().and_then(|item| item.value.string());
     let is_set = condition.holds(words, exists);

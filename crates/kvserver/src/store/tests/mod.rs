@@ -16,6 +16,8 @@ mod programs;
 
 mod readers;
 
+mod rules;
+
 mod scan;
 
 mod scripts;

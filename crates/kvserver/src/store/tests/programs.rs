@@ -9,7 +9,7 @@ use bytes::Bytes;
 use fiber_runtime::Runtime;
 
 use super::{Driver, Random, bytes};
-use crate::command::program::{DATABASES, Reply, decode_replies, entry, stamped};
+use crate::command::program::{DATABASES, Reply, Rules, decode_replies, entry, entry_with, stamped};
 use crate::command::write::MAX_KEY_BYTES;
 use crate::command::{Call, Command, Outcome, Program, Read, Watched, Write};
 use crate::store::KvMachine;
@@ -40,7 +40,11 @@ impl Driver {
 
     /// Executes programs in one entry.
     pub(super) fn run(&mut self, time: u64, programs: &[Program]) -> Vec<Reply> {
-        replies(self.apply(entry(time, 1 << 20, usize::MAX, programs)))
+        self.run_with(Rules::Corrected, time, programs)
+    }
+
+    pub(super) fn run_with(&mut self, rules: Rules, time: u64, programs: &[Program]) -> Vec<Reply> {
+        replies(self.apply(entry_with(rules, time, 1 << 20, usize::MAX, programs)))
     }
 
     /// Executes one command.

@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use raft_core::core::EntryId;
 use raft_core::replica::StateMachine;
 
+use super::programs::{START, single};
 use super::{Driver, bytes};
+use crate::command::program::entry;
 use crate::command::{Command, Condition, Write};
 
 #[test]
@@ -102,6 +104,17 @@ fn scans_and_reads_beside_the_writer_are_consistent() {
         driver.write(pairs(number));
     }
     assert!(driver.machine.summary().versions <= 8, "{} versions", driver.machine.summary().versions);
+}
+
+#[test]
+fn a_batch_that_flushes_and_sets_a_large_value_keeps_few_of_its_versions() {
+    let mut driver = Driver::new();
+    for index in 1..=40 {
+        let command = if index % 2 == 0 { "FLUSHDB" } else { "SETRANGE large 2097152 !" };
+        let entry = entry(START, 4 << 20, usize::MAX, &[single(command)]);
+        driver.machine.try_apply(EntryId { term: 1, index }, entry).unwrap();
+        assert!(driver.machine.summary().versions <= 9, "{:?}", driver.machine.summary());
+    }
 }
 
 #[test]

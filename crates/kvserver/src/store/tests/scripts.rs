@@ -98,6 +98,16 @@ fn a_script_has_no_effect_if_a_key_that_it_has_read_was_changed() {
     );
 }
 
+#[test]
+fn a_script_has_no_effect_if_a_key_that_it_sets_was_added() {
+    let mut driver = Driver::new();
+    driver.tell(START);
+    let (_, attempt) = attempt(&driver, START, &call(0, "SET lock a"));
+    driver.call(START, "SET lock b NX");
+    assert_eq!(driver.run(START, &[transaction(attempt)]), [Reply::NullArray]);
+    assert_eq!(driver.get("lock").unwrap(), "b");
+}
+
 /// The state machine stops a transaction whose replies are too long.
 #[test]
 fn scripts_with_long_replies_do_not_share_an_entry() {
