@@ -131,7 +131,7 @@ fn peer_that_becomes_slow_loses_its_calls_and_gets_them_back() {
         let balanced = Balanced::channels(addresses, patient(), config);
         let stop = Arc::default();
         let callers = load(balanced, &stop);
-        assert!(share(&nodes, 2, millis(500)) > 5.0);
+        eventually("it gets its part", || share(&nodes, 2, millis(500)) > 5.0);
         nodes[2].takes(50);
         let slow = share(&nodes, 2, millis(1500));
         assert!(slow < 5.0, "{slow} % of the calls go to the slow one");
@@ -150,7 +150,8 @@ fn no_call_fails_while_a_peer_leaves_and_returns() {
         let retry = Retry::new(balanced.clone(), RetryConfig { max_attempts: 5, ..RetryConfig::default() });
         let stop = Arc::default();
         let callers = load(retry, &stop);
-        assert!(share(&nodes, 0, millis(300)) > 5.0);
+        // A peer whose first call was slow by chance gets no others for a while.
+        eventually("it gets its part", || share(&nodes, 0, millis(300)) > 5.0);
         let mut successors = Vec::new();
         // First with an orderly shutdown, then with interrupted calls.
         for (away, grace) in [(0, millis(20_000)), (1, Duration::ZERO)] {
