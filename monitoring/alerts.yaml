@@ -18,6 +18,14 @@ groups:
           summary: "Node {{ $labels.instance }} knows no leader"
           description: "It serves no requests. Most nodes must run and reach each other. `kvctl status` shows all of them."
 
+      - alert: KvMemberDown
+        expr: kv_raft_peer_up == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Member {{ $labels.peer }} does not answer the leader"
+          description: "Start it, repair its network, or replace it. `kvctl status` shows all members."
+
       - alert: KvNodeBehind
         expr: max by (job) (kv_raft_commit_index) - on (job) group_right () kv_raft_applied_index > 50000
         for: 5m

@@ -11,11 +11,11 @@ use fiber_rpc::{CallError, Channel, ChannelConfig, Pool, PoolConfig};
 use fiber_runtime::sync::Spin;
 
 use super::{ClerkError, classify, is_refusal};
-use crate::command::{KvError, NodeStatus, Program, ReadMode, Refusal, Request, Response};
+use crate::command::{Health, KvError, NodeStatus, Program, ReadMode, Refusal, Request, Response};
 use crate::node::ProgramAnswer;
 use crate::service::client::{self, Answers, Failure, Options};
-use crate::service::programs;
 use crate::service::proto::{KvClient, StatusRequest};
+use crate::service::{health, programs};
 
 /// The default of `max_frame_bytes`: the size of the largest frame that nodes take and send.
 const FRAME_BYTES: usize = 64 << 20;
@@ -131,6 +131,11 @@ impl Endpoints {
         let response = self.client(node).status(&StatusRequest {}, deadline).map_err(lost)?;
         serde_json::from_str(&response.json)
             .map_err(|error| ClerkError::Invalid { message: format!("status cannot be decoded: {error}") })
+    }
+
+    pub(super) fn health(&self, node: SocketAddr, deadline: Instant) -> Result<Health, ClerkError> {
+        let lost = |error: CallError| ClerkError::NotAppended { reason: error.to_string() };
+        health::ask(self.pool.channel(node), deadline).map_err(lost)
     }
 
     fn choose(&self) -> SocketAddr {

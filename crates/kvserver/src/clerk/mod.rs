@@ -48,8 +48,8 @@ pub use transactions::{Lifetime, Operation, Transaction, TransactionOutcome};
 pub use watch::{Watch, WatchError};
 
 use crate::command::{
-    Command, CommandError, KvError, NodeStatus, Outcome, Read, ReadMode, ReadOutcome, Refusal, Request,
-    Response, ScanPage, Session, Write,
+    Command, CommandError, Health, KvError, NodeStatus, Outcome, Read, ReadMode, ReadOutcome, Refusal,
+    Request, Response, ScanPage, Session, Write,
 };
 use endpoints::{Attempt, Endpoints};
 use sessions::Sessions;
@@ -328,6 +328,15 @@ impl Clerk {
     pub fn status(&self, node: SocketAddr) -> Result<NodeStatus, ClerkError> {
         let deadline = time::now() + self.shared.config.attempt_timeout.min(self.shared.config.timeout);
         self.shared.endpoints.status(node, deadline)
+    }
+
+    /// Which members are up, as one node reports it. The leader has the newest report.
+    ///
+    /// # Errors
+    /// The node did not answer within an attempt's time, knows no leader, or is older than 0.3.0.
+    pub fn health(&self, node: SocketAddr) -> Result<Health, ClerkError> {
+        let deadline = time::now() + self.shared.config.attempt_timeout.min(self.shared.config.timeout);
+        self.shared.endpoints.health(node, deadline)
     }
 
     fn attempts(&self) -> Attempts {

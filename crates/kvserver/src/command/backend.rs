@@ -8,6 +8,7 @@ use raft_core::core::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::codec::{DecodeError, Reader, VERSION, put_varint};
+use super::health::{Health, MemberHealth};
 use super::position::position;
 use super::program::{Program, Reply};
 use super::read::{KeyPage, KeyPageBuilder, MAX_SCAN_KEYS, Read, ReadMode, ReadOutcome};
@@ -215,6 +216,19 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Where the node stands, without waiting for anything.
     fn status(&self) -> NodeStatus;
+
+    /// Which members are up, without waiting for anything. Unless it is implemented, all are.
+    fn health(&self) -> Health {
+        let status = self.status();
+        let match_index = status.commit_index;
+        let up = |member: &Member| MemberHealth { id: member.id, votes: true, is_up: true, match_index };
+        Health { is_cut_off: false, members: status.members.iter().map(up).collect() }
+    }
+
+    /// Whether requests are sent on to the leader. If not, clients are sent there.
+    fn forwards(&self) -> bool {
+        false
+    }
 
     /// The states of all members, this node first.
     fn cluster(&self) -> Vec<NodeStatus> {

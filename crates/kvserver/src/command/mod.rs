@@ -3,7 +3,8 @@
 //!
 //! - [`mod@write`]: requests that go through the log; [`read`]: those that do not; [`program`]: all
 //!   other commands of Redis; [`choice`]: transactions of clerks.
-//! - [`backend`]: the interface between the protocol servers and the node.
+//! - [`backend`]: the interface between the protocol servers and the node; [`health`]: which
+//!   members are up.
 //! - [`codec`]: the binary form of all of them: in log entries, in the session tables of snapshots,
 //!   and in the frames that followers forward to the leader.
 
@@ -12,6 +13,8 @@ pub mod write;
 pub mod read;
 
 pub mod backend;
+
+pub mod health;
 
 pub mod codec;
 
@@ -41,6 +44,7 @@ pub use backend::{
 pub use change::{Change, Event};
 pub use choice::{Choice, Compare, Relation, Test};
 pub use codec::DecodeError;
+pub use health::{Health, MemberHealth};
 pub use program::{Call, Program, Reply, Watched};
 pub use read::{KeyPage, Read, ReadMode, ReadOutcome, ScanPage};
 pub use since::{APPLICATION_VERSION, FIRST_APPLICATION_VERSION};

@@ -178,7 +178,7 @@ pub(super) enum Command {
         #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
         from: Option<u64>,
     },
-    /// Show role, term, leader and indices of each node
+    /// Show role, term, leader and indices of each member; fails unless all are up
     Status,
     /// Show again and again what each node does: requests, latency, writes, clients, processor and
     /// memory
@@ -205,7 +205,7 @@ pub(super) enum Command {
         /// The node that should lead
         #[arg(required_unless_present = "away")]
         node: Option<u64>,
-        /// Instead of a node: if the first node of --endpoints leads, have another one lead
+        /// Instead of a node: if the first node of --endpoints leads, have another one lead that is up
         #[arg(long, conflicts_with = "node")]
         away: bool,
     },

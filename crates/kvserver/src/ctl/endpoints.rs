@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use crate::clerk::BlockingClerk;
-use crate::command::NodeStatus;
+use crate::command::{Health, NodeStatus};
 use crate::config::{is_place, look_up};
 
 /// How long a port may take to show what it is for.
@@ -71,6 +71,11 @@ impl Endpoint {
             }
         }
         Err(self.foreign_port().unwrap_or(problem))
+    }
+
+    /// Which members are up, if the node reports that.
+    pub(super) fn health(&self, clerk: &BlockingClerk) -> Option<Health> {
+        self.found.iter().flatten().find_map(|&address| clerk.run(move |clerk| clerk.health(address)).ok())
     }
 
     /// Returns a message if the port is that for Redis or HTTP clients.

@@ -8,12 +8,14 @@ mod endpoints;
 mod export;
 mod import;
 mod load;
+mod members;
 mod operations;
 mod output;
 mod pages;
 mod progress;
 mod prompt;
 mod redis;
+mod survey;
 mod tls;
 mod top;
 
@@ -22,22 +24,19 @@ use std::io::{self, Read as _};
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::mpsc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::clerk::{BlockingClerk, Clerk, ClerkConfig, ClerkError, Lifetime, Watch, WatchError};
-use crate::command::{KvError, Limits, NodeStatus, Program, Reply};
+use crate::command::{KvError, Limits, Program, Reply};
 use crate::resp::users::record;
-use crate::service::proto::{ChangeMemberRequest, MemberChange, MemberEntry};
 use bytes::Bytes;
 use clap::{CommandFactory as _, Parser as _};
 
-use arguments::{Arguments, Command, MemberCommand};
+use arguments::{Arguments, Command};
 use endpoints::{Endpoint, addresses};
 use output::Output;
 pub use pages::Pages;
-
-/// Pause between two looks at the members.
-const PAUSE: Duration = Duration::from_millis(50);
+use survey::Survey;
 
 /// Exit status: done.
 const OK: u8 = 0;
@@ -237,20 +236,13 @@ impl Session {
                 scan(clerk, output, bytes(prefix), *limit, !keys_only)?;
                 Ok(OK)
             }
-            Command::Status => Ok(status(clerk, output, endpoints)),
-            Command::Member { action } => member(clerk, output, action, self.timeout),
-            Command::Transfer { node, .. } => {
-                let node = match node {
-                    Some(node) => *node,
-                    None => match heir(clerk, &endpoints[0])? {
-                        Some(heir) => heir,
-                        None => return Ok(OK),
-                    },
-                };
-                clerk.run(move |clerk| clerk.transfer_leadership(node))?;
-                output.is_done("leader", node);
-                Ok(OK)
+            Command::Status => {
+                let survey = Survey::take(clerk, endpoints);
+                output.nodes(&survey);
+                Ok(if survey.is_healthy() { OK } else { FAILED })
             }
+            Command::Member { action } => members::run(self, action),
+            Command::Transfer { node, .. } => members::transfer(self, *node),
             Command::Backup { file } => {
                 let totals = backup::backup(clerk, file).map_err(Failure::Start)?;
                 output.count("keys", totals.keys);
@@ -328,92 +320,6 @@ fn read_value(file: &Path) -> Result<Bytes, String> {
     Ok(Bytes::from(value))
 }
 
-/// Who should lead if `node` leads now: the voter of the highest priority. Nothing if it does not
-/// lead, or is alone.
-fn heir(clerk: &BlockingClerk, node: &Endpoint) -> Result<Option<u64>, Failure> {
-    let status = node.status(clerk).map_err(Failure::Start)?;
-    if status.leader_id != Some(status.id) {
-        return Ok(None);
-    }
-    let members = clerk.run(Clerk::members)?;
-    let others = members.iter().filter(|member| member.votes && member.id != status.id);
-    Ok(others.max_by_key(|member| member.priority).map(|member| member.id))
-}
-
-fn member(
-    clerk: &BlockingClerk,
-    output: &Output,
-    action: &MemberCommand,
-    timeout: Duration,
-) -> Result<u8, Failure> {
-    let end = Instant::now() + timeout;
-    let named = |id: u64| MemberEntry { id, ..MemberEntry::default() };
-    let voter = |id: u64, rpc: &String, resp: &Option<String>, http: &Option<String>| {
-        let (resp, http) = (resp.clone().unwrap_or_default(), http.clone().unwrap_or_default());
-        MemberEntry { rpc: rpc.clone(), resp, http, votes: true, ..named(id) }
-    };
-    let (change, entry, force) = match action {
-        MemberCommand::List => {
-            output.members(&clerk.run(Clerk::members)?);
-            return Ok(OK);
-        }
-        MemberCommand::Add { node, rpc, resp, http, learner } => {
-            (MemberChange::Add, MemberEntry { votes: !learner, ..voter(*node, rpc, resp, http) }, false)
-        }
-        MemberCommand::Replace { old, node, rpc, resp, http } => {
-            let members = clerk.run(Clerk::members)?;
-            if !members.iter().any(|member| [*old, *node].contains(&member.id)) {
-                output.error("no_member", &format!("node {old} is no member, so nothing can take its place"));
-                return Ok(FAILED);
-            }
-            if !change_member(clerk, output, MemberChange::Add, voter(*node, rpc, resp, http), false, end)? {
-                return Ok(FAILED);
-            }
-            (MemberChange::Remove, named(*old), false)
-        }
-        MemberCommand::Remove { node, force } => (MemberChange::Remove, named(*node), *force),
-        MemberCommand::Priority { node, priority } => {
-            let entry = MemberEntry { priority: (*priority).into(), ..named(*node) };
-            (MemberChange::Prioritize, entry, false)
-        }
-        MemberCommand::Promote { node } => (MemberChange::Promote, named(*node), false),
-        MemberCommand::Demote { node, force } => (MemberChange::Demote, named(*node), *force),
-    };
-    let id = if let MemberCommand::Replace { node, .. } = action { *node } else { entry.id };
-    if !change_member(clerk, output, change, entry, force, end)? {
-        return Ok(FAILED);
-    }
-    output.is_done("member", id);
-    Ok(OK)
-}
-
-/// Makes one change. A node that is to vote is waited for until it does; false if that took too
-/// long.
-fn change_member(
-    clerk: &BlockingClerk,
-    output: &Output,
-    change: MemberChange,
-    entry: MemberEntry,
-    force: bool,
-    end: Instant,
-) -> Result<bool, Failure> {
-    let id = entry.id;
-    let votes = change == MemberChange::Promote || (change == MemberChange::Add && entry.votes);
-    let request =
-        ChangeMemberRequest { change: change.into(), member: Some(entry), force, no_forward: false };
-    clerk.run(move |clerk| clerk.change_member(&request))?;
-    // It is a learner now, and the cluster makes it a voter.
-    while votes && !clerk.run(Clerk::members)?.iter().any(|member| member.id == id && member.votes) {
-        if Instant::now() >= end {
-            let message = format!("node {id} receives the data, and votes as soon as it has caught up");
-            output.error("catching_up", &message);
-            return Ok(false);
-        }
-        std::thread::sleep(PAUSE);
-    }
-    Ok(true)
-}
-
 fn scan(
     clerk: &BlockingClerk,
     output: &Output,
@@ -459,15 +365,4 @@ fn watch_keys(clerk: &BlockingClerk, output: Output, watch: Watch, from: Option<
         }
         Err(error) => Err(Failure::Start(error.to_string())),
     }
-}
-
-/// Shows every node, also those that do not answer. Fails unless all answer and agree on a leader.
-fn status(clerk: &BlockingClerk, output: &Output, endpoints: &[Endpoint]) -> u8 {
-    let nodes: Vec<(&str, Result<NodeStatus, String>)> =
-        endpoints.iter().map(|endpoint| (&*endpoint.place, endpoint.status(clerk))).collect();
-    output.nodes(&nodes);
-    let leaders: Vec<Option<u64>> =
-        nodes.iter().map(|(_, node)| node.as_ref().ok().and_then(|node| node.leader_id)).collect();
-    let agreed = leaders.iter().all(|leader| leader.is_some() && *leader == leaders[0]);
-    if agreed { OK } else { FAILED }
 }

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::ops::ControlFlow;
 
+use super::survey::{Look, Survey};
 use super::top::Figures;
 use crate::clerk::Lifetime;
-use crate::command::{Change, Event, NodeStatus, Reply};
+use crate::command::{Change, Event, Health, NodeStatus, Reply};
 use crate::service::proto::MemberEntry;
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
@@ -253,21 +254,19 @@ impl Output {
         }
     }
 
-    pub(super) fn nodes(&self, nodes: &[(&str, Result<NodeStatus, String>)]) {
+    pub(super) fn nodes(&self, survey: &Survey) {
         if self.json {
-            let nodes: Vec<Value> = nodes
-                .iter()
-                .map(|(address, node)| match node {
-                    Ok(node) => {
-                        let mut object = serde_json::to_value(node).unwrap_or_default();
-                        object["address"] = address.to_string().into();
-                        object
-                    }
-                    Err(error) => json!({ "address": address.to_string(), "error": error }),
-                })
-                .collect();
-            self.line(json!({ "nodes": nodes }).to_string().as_bytes());
-            return;
+            let node = |look: &Look| {
+                let mut object = match &look.status {
+                    Ok(status) => serde_json::to_value(status).unwrap_or_default(),
+                    Err(error) => json!({ "id": look.id, "error": error }),
+                };
+                object["address"] = look.place.clone().into();
+                object["up"] = look.status.as_ref().is_ok_and(|it| is_up(it, &survey.health)).into();
+                object
+            };
+            let nodes: Vec<Value> = survey.nodes.iter().map(node).collect();
+            return self.line(json!({ "nodes": nodes }).to_string().as_bytes());
         }
         let mut rows = vec![
             [
@@ -286,14 +285,19 @@ impl Output {
             .map(str::to_owned),
         ];
         let (mut silent, mut notes) = (Vec::new(), Vec::new());
-        for (address, node) in nodes {
-            let node = match node {
+        for Look { id, place: address, status, .. } in &survey.nodes {
+            let node = match status {
                 Ok(node) => node,
                 Err(error) => {
-                    silent.push(format!("kvctl: {address} does not answer: {error}"));
+                    let node = id.map(|id| format!("node {id} at ")).unwrap_or_default();
+                    silent.push(format!("kvctl: {node}{address} does not answer: {error}"));
+                    rows.push(silent_row(*id, address));
                     continue;
                 }
             };
+            if survey.health.is_down(node.id) {
+                notes.push(format!("node {}: down: it does not answer the leader", node.id));
+            }
             if !node.note.is_empty() {
                 notes.push(format!("node {}: {}", node.id, node.note));
             }
@@ -327,13 +331,14 @@ impl Output {
     ///
     /// # Errors
     /// Its reader has closed it.
-    pub(super) fn figures(&self, figures: &[Figures]) -> io::Result<()> {
+    pub(super) fn figures(&self, figures: &[Figures], health: &Health) -> io::Result<()> {
         if self.json {
             let node = |figures: &Figures| match &figures.status {
                 Ok(status) => json!({
                     "address": figures.place,
                     "id": status.id,
                     "role": status.role,
+                    "up": is_up(status, health),
                     "requests_per_second": figures.requests,
                     "request_us": figures.request_us,
                     "applied_per_second": figures.applied,
@@ -342,7 +347,9 @@ impl Output {
                     "memory_bytes": status.activity.memory_bytes,
                     "keys": status.keys,
                 }),
-                Err(error) => json!({ "address": figures.place, "error": error }),
+                Err(error) => {
+                    json!({ "address": figures.place, "id": figures.id, "up": false, "error": error })
+                }
             };
             let nodes: Vec<Value> = figures.iter().map(node).collect();
             return self.write(json!({ "nodes": nodes }).to_string().as_bytes());
@@ -363,15 +370,12 @@ impl Output {
         let newest =
             figures.iter().filter_map(|figures| Some(figures.status.as_ref().ok()?.commit_index)).max();
         let row = |figures: &Figures| {
-            let Ok(status) = &figures.status else {
-                let mut row = titles.map(|_| "-".to_owned());
-                (row[1], row[2]) = (figures.place.clone(), "no answer".to_owned());
-                return row;
-            };
+            let Ok(status) = &figures.status else { return silent_row(figures.id, &figures.place) };
+            let down = if is_up(status, health) { "" } else { " (down)" };
             [
                 status.id.to_string(),
                 figures.place.clone(),
-                status.role.as_str().to_owned(),
+                format!("{}{down}", status.role.as_str()),
                 format!("{:.0}", figures.requests),
                 format!("{:.0}", figures.request_us),
                 format!("{:.0}", figures.applied),
@@ -400,6 +404,21 @@ impl Output {
         let mut out = std::io::stdout().lock();
         out.write_all(bytes).and_then(|()| out.write_all(b"\n"))
     }
+}
+
+/// Whether a node that answers takes part: it knows a leader, and is not down for that leader.
+fn is_up(status: &NodeStatus, health: &Health) -> bool {
+    status.leader_id.is_some() && !health.is_down(status.id)
+}
+
+/// The row of a node that does not answer, in a table that begins with node, address and role.
+fn silent_row<const COLUMNS: usize>(id: Option<u64>, place: &str) -> [String; COLUMNS] {
+    std::array::from_fn(|column| match (column, id) {
+        (0, Some(id)) => id.to_string(),
+        (1, _) => place.to_owned(),
+        (2, _) => "no answer".to_owned(),
+        _ => "-".to_owned(),
+    })
 }
 
 /// The rows of a table with columns of equal width.

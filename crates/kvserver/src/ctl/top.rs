@@ -1,8 +1,9 @@
 //! `kvctl top`: what the nodes do now.
 
 use std::io::{self, IsTerminal as _, Write as _};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use super::survey::{Look, Survey};
 use super::{FAILED, Failure, OK, Session};
 use crate::command::NodeStatus;
 
@@ -15,54 +16,36 @@ const CLEAR: &str = "\x1b[H\x1b[J";
 /// Shows the nodes until there were enough tables, or nothing reads them any more.
 pub(super) fn show(session: &Session, interval: Duration, count: Option<u64>) -> Result<u8, Failure> {
     let clears = io::stdout().is_terminal() && !session.output.is_json();
-    let mut before = look(session);
+    let look = || Survey::take(&session.clerk, &session.endpoints);
+    let mut before = look();
     let mut tables = 0;
     loop {
         std::thread::sleep(interval);
-        let now = look(session);
+        let now = look();
         if clears {
             let _ = io::stdout().write_all(CLEAR.as_bytes()); // the table will fail as well
         }
-        let figures: Vec<Figures> =
-            before.iter().zip(&now).map(|(before, now)| Figures::new(before, now)).collect();
-        if session.output.figures(&figures).is_err() {
+        // A new member has done nothing so far.
+        let figures = |now: &Look| {
+            Figures::new(before.nodes.iter().find(|before| before.place == now.place).unwrap_or(now), now)
+        };
+        let figures: Vec<Figures> = now.nodes.iter().map(figures).collect();
+        if session.output.figures(&figures, &now.health).is_err() {
             return Ok(OK);
         }
         tables += 1;
         if count == Some(tables) {
-            let answers = now.iter().any(|look| look.status.is_ok());
+            let answers = now.nodes.iter().any(|look| look.status.is_ok());
             return Ok(if answers { OK } else { FAILED });
         }
         before = now;
     }
 }
 
-/// The state of a node at a time.
-struct Look {
-    place: String,
-    at: Instant,
-    status: Result<NodeStatus, String>,
-}
-
-fn look(session: &Session) -> Vec<Look> {
-    std::thread::scope(|scope| {
-        let asked: Vec<_> = session
-            .endpoints
-            .iter()
-            .map(|endpoint| {
-                scope.spawn(|| {
-                    let status = endpoint.status(&session.clerk);
-                    Look { place: endpoint.place.clone(), at: Instant::now(), status }
-                })
-            })
-            .collect();
-        asked.into_iter().map(|thread| thread.join().expect("asking a node does not panic")).collect()
-    })
-}
-
 /// The work of a node between two measurements.
 #[derive(Debug, PartialEq)]
 pub(super) struct Figures {
+    pub(super) id: Option<u64>,
     pub(super) place: String,
     pub(super) status: Result<NodeStatus, String>,
     /// Requests of Redis clients, a second.
@@ -87,6 +70,7 @@ impl Figures {
         let per_second = |grown: f64| if is_known { grown / seconds } else { 0.0 };
         let timed = grown(|status| status.activity.timed_requests);
         Figures {
+            id: now.id,
             place: now.place.clone(),
             status: now.status.clone(),
             requests: per_second(grown(|status| status.activity.requests)),
@@ -99,6 +83,8 @@ impl Figures {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Instant;
+
     use super::*;
     use crate::command::Activity;
 
@@ -110,7 +96,12 @@ mod tests {
             (activity.requests, activity.timed_requests, activity.request_us) =
                 (requests, requests, request_us);
             let status = NodeStatus { activity, applied_index: 10 * seconds, ..NodeStatus::default() };
-            Look { place: "a".to_owned(), at: start + Duration::from_secs(seconds), status: Ok(status) }
+            Look {
+                id: None,
+                place: "a".to_owned(),
+                at: start + Duration::from_secs(seconds),
+                status: Ok(status),
+            }
         };
         let figures = Figures::new(&look(1, 100, 5_000), &look(3, 500, 25_000));
         assert_eq!((figures.requests, figures.request_us, figures.applied), (200.0, 50.0, 10.0));

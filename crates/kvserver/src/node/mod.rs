@@ -24,6 +24,8 @@ mod formation;
 
 mod growth;
 
+mod health;
+
 mod manager;
 
 mod members;
@@ -106,7 +108,8 @@ pub use signals::stop_signals;
 
 use crate::command::since::USERS_SINCE;
 use crate::command::{
-    Backend, Call, DatabaseCounts, KeyPage, KvError, NodeStatus, Program, ReadMode, Reply, Request, Response,
+    Backend, Call, DatabaseCounts, Health, KeyPage, KvError, NodeStatus, Program, ReadMode, Reply, Request,
+    Response,
 };
 use crate::config::Config;
 use crate::metrics::Registry;
@@ -150,6 +153,7 @@ pub struct Node {
     backups: backups::Backups,
     forwards: vanished::Forwards,
     names: names::Names,
+    observations: health::Observations,
     /// Set when the node listens.
     openings: OnceLock<openings::Openings>,
     /// The members as another one tells them, if no leader talks to this node.
@@ -209,6 +213,7 @@ impl Node {
             backups: backups::Backups::default(),
             forwards: vanished::Forwards::default(),
             names: names::Names::default(),
+            observations: health::Observations::new(),
             openings: OnceLock::new(),
             report: Spin::new(None),
             misses_leader: AtomicBool::new(false),
@@ -304,11 +309,6 @@ impl Node {
         self.config.settings.max_frame_bytes - REPLY_OVERHEAD
     }
 
-    /// Whether this node sends requests on to the leader.
-    pub(crate) fn forwards(&self) -> bool {
-        self.config.settings.forward
-    }
-
     /// How far requests of this node's own clients may go.
     fn forwarding(&self) -> Forwarding {
         if self.forwards() { Forwarding::ThroughOthers } else { Forwarding::Off }
@@ -371,6 +371,14 @@ impl Backend for Node {
 
     fn status(&self) -> NodeStatus {
         self.status_now()
+    }
+
+    fn health(&self) -> Health {
+        self.health_now()
+    }
+
+    fn forwards(&self) -> bool {
+        self.config.settings.forward
     }
 
     fn cluster(&self) -> Vec<NodeStatus> {

@@ -20,6 +20,7 @@ use super::arrival::{Recovery, check_directory, find_place, regain_vote};
 use super::backups::write_backups;
 use super::descriptors::{ConnectionLimits, MEMBER_CONNECTIONS, limit_connections};
 use super::formation::{self, Decision, Newcomer, decide};
+use super::health::observe_members;
 use super::names::{follow_names, listen_addresses};
 use super::numbering::number_cluster;
 use super::openings::Openings;
@@ -161,6 +162,7 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         .service(KvService::streams(Arc::clone(&node)))
         .service(KvService::programs(Arc::clone(&node)))
         .service(KvService::members(Arc::clone(&node)))
+        .service(KvService::health(Arc::clone(&node)))
         .service(KvService::backups(Arc::clone(&node)))
         .service(KvService::watches(Arc::clone(&node)))
         .limits(server_limits(&settings, limits))
@@ -220,6 +222,8 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
     FiberBuilder::new().name("follow-members").spawn(move || follow_members(&member)).detach();
     let (member, to_peers) = (Arc::clone(&node), Arc::clone(&transport));
     FiberBuilder::new().name("number-cluster").spawn(move || number_cluster(&member, &to_peers)).detach();
+    let member = Arc::clone(&node);
+    FiberBuilder::new().name("observe-members").spawn(move || observe_members(&member)).detach();
     let member = Arc::clone(&node);
     FiberBuilder::new().name("record-versions").spawn(move || record_versions(&member)).detach();
     let member = Arc::clone(&node);

@@ -141,6 +141,7 @@ impl Node {
         if let Some(replica) = self.replica.get() {
             write_replica(&mut text, &replica.status());
         }
+        self.write_health(&mut text);
         if let Some(runtime) = Handle::try_current() {
             write_runtime(&mut text, &runtime.metrics());
         }
@@ -173,14 +174,6 @@ fn write_replica(text: &mut Text<'_>, status: &ReplicaStatus) {
     text.counter("kv_wal_written_bytes_total", "Bytes written to the write-ahead log.", wal.bytes);
     text.gauge("kv_wal_segments", "Segments of the write-ahead log.", wal.segments);
     text.gauge("kv_wal_disk_bytes", "Size of the segments and spare files on disk.", wal.disk_bytes);
-    if status.peers.is_empty() {
-        return;
-    }
-    text.family("kv_raft_peer_match_index", "As a leader: how far a peer's log agrees.", "gauge");
-    for peer in &status.peers {
-        let peer_id = peer.id.to_string();
-        text.sample("kv_raft_peer_match_index", &labels(&[("peer", &peer_id)]), peer.match_index);
-    }
 }
 
 fn write_runtime(text: &mut Text<'_>, metrics: &Metrics) {

@@ -71,7 +71,10 @@ const DIFFERENCES: &[(&str, &str)] = &[
         "client",
         "`TRACKING` is refused. `TRACKINGINFO` gives -1 in RESP2, as the first release did. `READ-MODE` is not in Redis: see [Faster reads with leases](operating.md#faster-reads-with-leases).",
     ),
-    ("cluster", "One shard holds all slots. The leader is its master."),
+    (
+        "cluster",
+        "One shard holds all slots. The leader is its master. See [health](operating.md#health-of-the-members).",
+    ),
     (
         "config",
         "Shows the few settings that tools ask for. `SET` changes `maxmemory`, `slowlog-log-slower-than` and `slowlog-max-len` of one node until its next start; the others are in the conf file. Only the `maxmemory` of the leader counts.",
@@ -104,7 +107,7 @@ const DIFFERENCES: &[(&str, &str)] = &[
     ("scan", "A cursor works at every node, and after a restart. Other numbers than cursors are refused."),
     ("script", "Scripts cannot be debugged."),
     ("set", "`IFEQ` as in Valkey 8.1, `IFNE` as in Redis 8.4."),
-    ("wait", "Returns at once: an acknowledged write is on a majority."),
+    ("wait", "Returns at once: an acknowledged write is on a majority. Members that are down do not count."),
     ("watch", "A key that does not exist may count as changed when other keys are removed."),
 ];
 

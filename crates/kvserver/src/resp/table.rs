@@ -211,7 +211,7 @@ pub(super) static TABLE: &[Spec] = table! {
     "bgsave"    -1  BACKGROUND_SAVE NO_KEY "server"   L(local::bgsave),    "[SCHEDULE]", "Accepted: every acknowledged write is on disk.";
     "lastsave"   1  CONNECTION NO_KEY   "server"      L(local::lastsave),  "", "Returns this node's clock: every acknowledged write is on disk.";
     "shutdown"  -1  SHUTDOWN   NO_KEY   "server"      L(local::shutdown),  "[NOSAVE|SAVE] [NOW] [FORCE] [ABORT]", "Refused: the service manager or a signal stops a node.";
-    "role"       1  ADMIN      NO_KEY   "server"      L(local::role),      "", "Tells that this node takes writes, and names the others.";
+    "role"       1  ADMIN      NO_KEY   "server"      L(local::role),      "", "Returns whether this node takes writes, and the other members that are up.";
     "info"      -1  ADMIN      NO_KEY   "server"      L(local::info),      "[section...]", "Tells how the server and its cluster are.";
     "time"       1  CONNECTION NO_KEY   "server"      L(local::time),      "", "Returns this node's clock.";
     "wait"       3  CONNECTION NO_KEY   "generic"     L(local::wait),      "replicas timeout", "Returns how many other nodes hold every acknowledged write at least.";

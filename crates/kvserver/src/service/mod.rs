@@ -5,6 +5,7 @@ mod members;
 mod server;
 
 pub(crate) mod client;
+pub(crate) mod health;
 pub(crate) mod programs;
 pub(crate) mod watch;
 

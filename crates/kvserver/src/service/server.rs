@@ -12,7 +12,9 @@ use fiber_runtime::time;
 
 use super::proto::{self, ExecuteRequest, ExecuteResponse};
 use crate::command::backend::{answer_bytes, encode_answers_in_parts};
-use crate::command::{KvError, NodeStatus, ReadMode, Request, Response, decode_requests, encode_answers};
+use crate::command::{
+    Backend as _, KvError, NodeStatus, ReadMode, Request, Response, decode_requests, encode_answers,
+};
 use crate::node::{Answer, ExecuteOptions, Forwarding, Node};
 use crate::traces::{Traces, names};
 

@@ -15,7 +15,7 @@ fn kvctl_replaces_a_node_by_another() {
     let conf = std::fs::read_to_string(both.conf()).unwrap();
     let lines: Vec<&str> = conf.lines().collect();
     let one = Place::new(0, &(lines[..2].join("\n") + "\n"));
-    let _old = Guard::start(&mut one.kvserver(&["--id", "0"]));
+    let old = Guard::start(&mut one.kvserver(&["--id", "0"]));
     one.wait_until_served();
     let _new = Guard::start(&mut both.kvserver(&["--id", "1", "--join"]));
     let address = lines[3].replace("node1port=", "127.0.0.1:");
@@ -24,11 +24,17 @@ fn kvctl_replaces_a_node_by_another() {
     };
 
     assert_fails(&replace("7", "8"), 1, "node 7 is no member");
+    assert_fails(&replace("7", "0"), 1, "node 7 is no member");
+    assert_fails(&replace("0", "0"), 2, "node 0 cannot replace itself");
+    assert_fails(&both.kvctl(&["member", "remove", "9"]), 1, "node 9 is no member");
     let output = replace("0", "1");
     assert!(output.status.success(), "{}", text(&output));
     let members = text(&both.kvctl(&["--json", "member", "list"]));
     assert!(members.contains("\"id\":1") && !members.contains("\"id\":0"), "{members}");
     assert_eq!(text(&both.kvctl(&["get", "ready"])), "yes\n");
+    drop(old);
+    let status = both.kvctl(&["status"]);
+    assert!(status.status.success(), "a removed node is not missed: {}", text(&status));
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod cluster;
 mod console;
 mod data;
 mod exchange;
+mod health;
 mod kvctl;
 mod limits;
 mod members;

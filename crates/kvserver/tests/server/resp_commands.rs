@@ -561,4 +561,7 @@ fn a_node_without_leader_answers_with_codes_that_invite_a_retry() {
         other => panic!("{other:?}"),
     };
     assert_eq!(client.call("GET fate:elsewhere").error(), format!("MOVED {slot} 127.0.0.1:7102"));
+    // Clients of a node that forwards need not know MOVED.
+    node.backend.forwards.store(true, Ordering::Relaxed);
+    assert_eq!(client.call("GET fate:elsewhere").error(), "CLUSTERDOWN not the leader");
 }

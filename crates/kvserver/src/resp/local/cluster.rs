@@ -1,11 +1,11 @@
 //! Commands about the cluster, for clients that speak Redis Cluster: one shard that holds every
-//! slot.
+//! slot. Which nodes are up comes from [`Health`].
 
 use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr};
 
 use super::{Client, Context, lower, unknown_subcommand, wrong_arguments};
-use crate::command::{KvError, Member, NodeStatus, Refusal, Role};
+use crate::command::{Health, KvError, Member, NodeStatus, Refusal, Role};
 use crate::front::Connection;
 use crate::resp::decode::Arguments;
 use crate::resp::reply::error_text;
@@ -16,7 +16,7 @@ use crate::resp::table;
 const SLOTS: u16 = 16_384;
 
 /// `WAIT replicas timeout`: an acknowledged write is on a majority, so there is nothing to wait
-/// for.
+/// for. Of that majority, no more nodes count than are up.
 pub(in crate::resp) fn wait(context: &mut Context<'_>, words: Arguments<'_>) {
     let integer = super::super::data::integer;
     let timeout = integer(words.get(2));
@@ -24,7 +24,12 @@ pub(in crate::resp) fn wait(context: &mut Context<'_>, words: Arguments<'_>) {
         (Err(error), _) => context.out.error(&error),
         (_, Err(_)) => context.out.error("ERR timeout is not an integer or out of range"),
         (_, Ok(..0)) => context.out.error("ERR timeout is negative"),
-        _ => context.out.count(context.door.backend.status().members.len() as u64 / 2),
+        _ => {
+            let (id, health) = (context.door.backend.status().id, context.door.backend.health());
+            let voters = health.members.iter().filter(|member| member.votes).count();
+            let up = health.up_except(id).filter(|member| member.votes).count();
+            context.out.count(up.min(voters / 2) as u64);
+        }
     }
 }
 
@@ -52,10 +57,11 @@ pub(in crate::resp) fn cluster(context: &mut Context<'_>, words: Arguments<'_>) 
 fn info(context: &mut Context<'_>) {
     let status = context.door.backend.status();
     let mut text = String::new();
-    let state = if status.leader_id.is_some() { "ok" } else { "fail" };
+    let (state, served) = if status.leader_id.is_some() { ("ok", SLOTS) } else { ("fail", 0) };
     for (key, value) in [
         ("cluster_slots_assigned", u64::from(SLOTS)),
-        ("cluster_slots_ok", u64::from(SLOTS)),
+        ("cluster_slots_ok", u64::from(served)),
+        ("cluster_slots_fail", u64::from(SLOTS - served)),
         ("cluster_known_nodes", status.members.len() as u64),
         ("cluster_size", 1),
         ("cluster_current_epoch", status.term),
@@ -67,7 +73,7 @@ fn info(context: &mut Context<'_>) {
 
 /// One line per node, as Redis writes its `nodes.conf`.
 fn nodes(context: &mut Context<'_>) {
-    let status = context.door.backend.status();
+    let (status, health) = (context.door.backend.status(), context.door.backend.health());
     let nodes = Endpoint::list(context.connection, &status);
     let master = nodes.first().map(|node| node_name(node.id)).unwrap_or_default();
     let mut text = String::new();
@@ -78,9 +84,10 @@ fn nodes(context: &mut Context<'_>) {
         } else {
             ("slave", master.as_str(), String::new())
         };
+        let (fail, link) = if health.is_down(*id) { (",fail", "disconnected") } else { ("", "connected") };
         writeln!(
             text,
-            "{} {host}:{port}@{port} {myself}{role} {of} 0 0 {} connected{slots}",
+            "{} {host}:{port}@{port} {myself}{role}{fail} {of} 0 0 {} {link}{slots}",
             node_name(*id),
             status.term,
         )
@@ -89,15 +96,16 @@ fn nodes(context: &mut Context<'_>) {
     context.out.verbatim(&text, context.session.version);
 }
 
-/// All slots at the leader, the other nodes as its replicas: a client that loses the leader asks
-/// these. A node that is recovering and knows no leader lists no slots, so that clients ask another
-/// node.
+/// All slots at the leader, the other nodes that are up as its replicas: a client that loses the
+/// leader asks these. A node that is cut off, or is recovering and knows no leader, lists no slots,
+/// so that clients ask another node.
 fn slots(context: &mut Context<'_>) {
-    let status = context.door.backend.status();
-    if status.role == Role::Starting && status.leader_id.is_none() {
+    let (status, health) = (context.door.backend.status(), context.door.backend.health());
+    if health.is_cut_off || status.role == Role::Starting && status.leader_id.is_none() {
         return context.out.array(0);
     }
-    let nodes = Endpoint::list(context.connection, &status);
+    let mut nodes = Endpoint::list(context.connection, &status);
+    nodes.retain(|node| !health.is_down(node.id));
     context.out.array(1);
     context.out.array(2 + nodes.len());
     context.out.integer(0);
@@ -111,7 +119,7 @@ fn slots(context: &mut Context<'_>) {
 }
 
 fn shards(context: &mut Context<'_>) {
-    let status = context.door.backend.status();
+    let (status, health) = (context.door.backend.status(), context.door.backend.health());
     let version = context.session.version;
     let nodes = Endpoint::list(context.connection, &status);
     let out = &mut *context.out;
@@ -136,10 +144,42 @@ fn shards(context: &mut Context<'_>) {
         out.bulk(b"role");
         out.bulk(if place == 0 { b"master" } else { b"replica" });
         out.bulk(b"replication-offset");
-        out.count(status.commit_index);
+        out.count(offset(&health, id));
         out.bulk(b"health");
-        out.bulk(b"online");
+        out.bulk(if health.is_down(id) { b"fail" } else { b"online" });
     }
+}
+
+/// `ROLE`: a node that takes commands is a master to its clients, and the other members that are up
+/// are its replicas. A node that is cut off answers as a replica that has lost its master.
+pub(in crate::resp) fn role(context: &mut Context<'_>, _: Arguments<'_>) {
+    let (status, health) = (context.door.backend.status(), context.door.backend.health());
+    let mut replicas = Endpoint::list(context.connection, &status);
+    replicas.retain(|node| node.id != status.id && !health.is_down(node.id));
+    let out = &mut *context.out;
+    if health.is_cut_off {
+        out.array(5);
+        out.bulk(b"slave");
+        out.bulk(b"?");
+        out.integer(0);
+        out.bulk(b"connect");
+        return out.integer(-1);
+    }
+    out.array(3);
+    out.bulk(b"master");
+    out.count(status.commit_index);
+    out.array(replicas.len());
+    for Endpoint { id, host, port } in replicas {
+        out.array(3);
+        out.bulk(host.as_bytes());
+        out.bulk(port.to_string().as_bytes());
+        out.bulk(offset(&health, id).to_string().as_bytes());
+    }
+}
+
+/// The replication offset of a node.
+fn offset(health: &Health, id: u64) -> u64 {
+    health.get(id).map_or(0, |member| member.match_index)
 }
 
 /// A better error than `error`, if there is one. A client of a node that does not lead and does not
@@ -152,7 +192,11 @@ pub(in crate::resp) fn moved(
     error: &KvError,
 ) -> Option<String> {
     let leader = match error {
-        KvError::NotAppended { reason: Refusal::NotLeader, leader: Some(leader) } => leader,
+        KvError::NotAppended { reason: Refusal::NotLeader, leader: Some(leader) }
+            if !door.backend.forwards() =>
+        {
+            leader
+        }
         KvError::NotAppended { reason: Refusal::NoLeader, .. } => {
             let note = door.backend.status().note;
             return (!note.is_empty()).then(|| format!("{}: {note}", error_text(error)));

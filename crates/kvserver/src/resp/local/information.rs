@@ -158,10 +158,17 @@ fn stats_section(context: &Context<'_>, put: Put<'_>) {
 }
 
 fn replication_section(context: &Context<'_>, put: Put<'_>) {
-    // Every node takes every command; who leads is the raft section's matter.
-    put("role", &"master");
-    let status = context.door.backend.status();
-    put("connected_slaves", &status.members.len().saturating_sub(1));
+    let (status, health) = (context.door.backend.status(), context.door.backend.health());
+    // As `ROLE`. Who leads is the raft section's matter.
+    if health.is_cut_off {
+        put("role", &"slave");
+        put("master_host", &"?");
+        put("master_port", &0);
+        put("master_link_status", &"down");
+    } else {
+        put("role", &"master");
+    }
+    put("connected_slaves", &health.up_except(status.id).count());
     put("master_repl_offset", &status.commit_index);
 }
 

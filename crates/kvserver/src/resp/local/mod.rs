@@ -37,11 +37,11 @@ pub(super) use acl::{NOT_IN_TRANSACTION, acl, changes_users, note_refusal};
 pub(super) use client::{
     NO_REPLY_IN_TRANSACTION, auth, changes_replies, client, echo, hello, monitor, ping, quit, reset, select,
 };
-pub(super) use cluster::{cluster, moved, wait};
+pub(super) use cluster::{cluster, moved, role, wait};
 pub(super) use commands::command;
 pub(super) use config::config;
 pub(super) use information::{info, time};
-pub(super) use tools::{bgsave, lastsave, latency, module, role, shutdown, slowlog};
+pub(super) use tools::{bgsave, lastsave, latency, module, shutdown, slowlog};
 pub(super) use transaction::{Taken, call, discard, multi, unwatch};
 
 /// The Redis whose commands and words this door follows, told where clients look for features.

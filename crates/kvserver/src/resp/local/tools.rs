@@ -1,12 +1,10 @@
-//! What tools ask of a server beside its data: MODULE, SLOWLOG, LATENCY, SAVE and ROLE.
+//! What tools ask of a server beside its data: MODULE, SLOWLOG, LATENCY and SAVE.
 //!
 //! There are no modules: the answers are those of a Redis without them.
 
-use std::net::SocketAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::{Context, lower, unknown_subcommand, wrong_arguments};
-use crate::command::Role;
 use crate::resp::decode::Arguments;
 
 /// `MODULE subcommand ...`
@@ -97,27 +95,4 @@ pub(in crate::resp) fn shutdown(context: &mut Context<'_>, _: Arguments<'_>) {
     context
         .out
         .error("ERR SHUTDOWN is not supported: stop the node with its service manager or with SIGTERM");
-}
-
-/// `ROLE`: every node takes every command, so to a client each of them is a master. The others are
-/// its replicas.
-pub(in crate::resp) fn role(context: &mut Context<'_>, _: Arguments<'_>) {
-    let status = context.door.backend.status();
-    let offset = status.commit_index;
-    let others = status.members.iter().filter(|member| member.id != status.id);
-    let others: Vec<SocketAddr> = others.filter_map(|member| member.resp.parse().ok()).collect();
-    let out = &mut *context.out;
-    out.array(3);
-    out.bulk(b"master");
-    out.count(offset);
-    out.array(if status.role == Role::Starting { 0 } else { others.len() });
-    if status.role == Role::Starting {
-        return;
-    }
-    for address in others {
-        out.array(3);
-        out.bulk(address.ip().to_string().as_bytes());
-        out.bulk(address.port().to_string().as_bytes());
-        out.bulk(offset.to_string().as_bytes());
-    }
 }

@@ -36,6 +36,8 @@ pub(crate) struct Memory {
     pub(crate) leaderless: AtomicBool,
     /// Answers requests through the others, and does not have the users itself.
     pub(crate) is_behind: AtomicBool,
+    /// Runs with `forward=on`.
+    pub(crate) forwards: AtomicBool,
     /// Refuses programs, as a node does while another member runs the first release.
     pub(crate) refuses_programs: AtomicBool,
 }
@@ -138,6 +140,10 @@ impl Backend for Memory {
 
     fn knows_users(&self) -> bool {
         !self.is_behind.load(Ordering::Relaxed)
+    }
+
+    fn forwards(&self) -> bool {
+        self.forwards.load(Ordering::Relaxed)
     }
 
     fn status(&self) -> NodeStatus {

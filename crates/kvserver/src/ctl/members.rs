@@ -1,0 +1,138 @@
+//! `kvctl member` and `kvctl transfer`: each step is checked against the present members.
+
+use std::time::{Duration, Instant};
+
+use super::arguments::MemberCommand;
+use super::survey::Survey;
+use super::{FAILED, Failure, OK, Session};
+use crate::clerk::Clerk;
+use crate::service::proto::{ChangeMemberRequest, MemberChange, MemberEntry};
+
+/// Pause between two looks at the members.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// Executes `kvctl member`, and returns its exit status.
+pub(super) fn run(session: &Session, action: &MemberCommand) -> Result<u8, Failure> {
+    let Session { clerk, output, .. } = session;
+    let end = Instant::now() + session.timeout;
+    let named = |id: u64| MemberEntry { id, ..MemberEntry::default() };
+    let voter = |id: u64, rpc: &String, resp: &Option<String>, http: &Option<String>| {
+        let (resp, http) = (resp.clone().unwrap_or_default(), http.clone().unwrap_or_default());
+        MemberEntry { rpc: rpc.clone(), resp, http, votes: true, ..named(id) }
+    };
+    let (change, entry, force) = match action {
+        MemberCommand::List => {
+            output.members(&clerk.run(Clerk::members)?);
+            return Ok(OK);
+        }
+        MemberCommand::Add { node, rpc, resp, http, learner } => {
+            (MemberChange::Add, MemberEntry { votes: !learner, ..voter(*node, rpc, resp, http) }, false)
+        }
+        MemberCommand::Replace { old, node, rpc, .. } if old == node => {
+            return Err(Failure::Usage(format!(
+                "node {node} cannot replace itself. To give it a new address: kvctl member add {node} {rpc}"
+            )));
+        }
+        MemberCommand::Replace { old, node, rpc, resp, http } => {
+            let members = clerk.run(Clerk::members)?;
+            if !is_member(session, &members, *old) {
+                output.error("no_member", &format!("node {old} is no member, so nothing can take its place"));
+                return Ok(FAILED);
+            }
+            // At the same address it is what an interrupted replacement has left.
+            if let Some(other) = members.iter().find(|member| member.id == *node && member.rpc != *rpc) {
+                let message = format!("node {node} is a member already, at {}. Choose a new id", other.rpc);
+                output.error("is_member", &message);
+                return Ok(FAILED);
+            }
+            if !change_member(session, MemberChange::Add, voter(*node, rpc, resp, http), false, end)? {
+                return Ok(FAILED);
+            }
+            (MemberChange::Remove, named(*old), false)
+        }
+        MemberCommand::Remove { node, force } => {
+            // The leader accepts the removal of any node, because a request may arrive twice.
+            if !is_member(session, &clerk.run(Clerk::members)?, *node) {
+                output.error("no_member", &format!("node {node} is no member of this cluster"));
+                return Ok(FAILED);
+            }
+            (MemberChange::Remove, named(*node), *force)
+        }
+        MemberCommand::Priority { node, priority } => {
+            let entry = MemberEntry { priority: (*priority).into(), ..named(*node) };
+            (MemberChange::Prioritize, entry, false)
+        }
+        MemberCommand::Promote { node } => (MemberChange::Promote, named(*node), false),
+        MemberCommand::Demote { node, force } => (MemberChange::Demote, named(*node), *force),
+    };
+    let id = if let MemberCommand::Replace { node, .. } = action { *node } else { entry.id };
+    if !change_member(session, change, entry, force, end)? {
+        return Ok(FAILED);
+    }
+    output.is_done("member", id);
+    Ok(OK)
+}
+
+/// Executes `kvctl transfer`; without a node, `kvctl transfer --away`.
+pub(super) fn transfer(session: &Session, to: Option<u64>) -> Result<u8, Failure> {
+    let Some(to) = to.map_or_else(|| heir(session), |to| Ok(Some(to)))? else { return Ok(OK) };
+    session.clerk.run(move |clerk| clerk.transfer_leadership(to))?;
+    session.output.is_done("leader", to);
+    Ok(OK)
+}
+
+/// Returns who should lead if the node at the first address leads now: of the voters that are up,
+/// one of the highest priority. `None` if that node does not lead, or is the only voter.
+fn heir(Session { clerk, endpoints, .. }: &Session) -> Result<Option<u64>, Failure> {
+    let leader = endpoints[0].status(clerk).map_err(Failure::Start)?;
+    if leader.leader_id != Some(leader.id) {
+        return Ok(None);
+    }
+    let mut voters = clerk.run(Clerk::members)?;
+    voters.retain(|member| member.votes && member.id != leader.id);
+    if voters.is_empty() {
+        return Ok(None);
+    }
+    let survey = Survey::take(clerk, endpoints);
+    // The leader needs a moment to notice a failure, so a node that answers here comes first.
+    let rank = |voter: &&MemberEntry| {
+        let match_index = survey.health.get(voter.id).map(|health| health.match_index);
+        (survey.follows(voter.id, leader.id), voter.priority, match_index)
+    };
+    let heir = voters.iter().filter(|voter| !survey.health.is_down(voter.id)).max_by_key(rank);
+    let heir = heir.ok_or_else(|| Failure::Start("no other voter is up".to_owned()))?;
+    Ok(Some(heir.id))
+}
+
+/// Whether node `id` is a member. The list `known` may come from a node that lags.
+fn is_member(session: &Session, known: &[MemberEntry], id: u64) -> bool {
+    known.iter().any(|member| member.id == id)
+        || Survey::take(&session.clerk, &session.endpoints).members.contains(&id)
+}
+
+/// Makes one change. A node that is to vote is waited for until it does; false if that took too
+/// long.
+fn change_member(
+    Session { clerk, output, .. }: &Session,
+    change: MemberChange,
+    entry: MemberEntry,
+    force: bool,
+    end: Instant,
+) -> Result<bool, Failure> {
+    let id = entry.id;
+    let votes = change == MemberChange::Promote || (change == MemberChange::Add && entry.votes);
+    let request =
+        ChangeMemberRequest { change: change.into(), member: Some(entry), force, no_forward: false };
+    clerk.run(move |clerk| clerk.change_member(&request))?;
+    // It is a learner now, and the cluster makes it a voter.
+    while votes && !clerk.run(Clerk::members)?.iter().any(|member| member.id == id && member.votes) {
+        if Instant::now() >= end {
+            let message =
+                format!("node {id} does not vote yet. It will as soon as it is up and has caught up");
+            output.error("catching_up", &message);
+            return Ok(false);
+        }
+        std::thread::sleep(PAUSE);
+    }
+    Ok(true)
+}

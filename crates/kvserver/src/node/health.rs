@@ -1,0 +1,241 @@
+//! Which members are up: the one source for `CLUSTER`, `INFO`, `ROLE`, `WAIT`, `kvctl` and metrics.
+//!
+//! ```text
+//!   the leader               a member is down when it has answered no Raft message for the limit
+//!   a follower               asks the leader, twice a second
+//!   a node without a leader  keeps what it knew; after the limit it is cut off, and no member is up
+//! ```
+//!
+//! The limit is the election timeout, and at least [`SHORTEST_LIMIT`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use fiber_rpc::intercept::Intercepted;
+use fiber_rpc::{CallError, Code};
+use fiber_runtime::sync::Spin;
+use fiber_runtime::time;
+use raft_core::core::{NodeId, PeerStatus, Role};
+use raft_core::replica::Replica;
+
+use super::Node;
+use crate::command::{Health, MemberHealth, NodeStatus};
+use crate::metrics::Text;
+use crate::metrics::text::labels;
+use crate::service::health;
+use crate::service::proto::MemberEntry;
+
+/// Pause between two looks at the members.
+const PERIOD: Duration = Duration::from_millis(500);
+
+/// A shorter silence is a busy machine, or an election.
+const SHORTEST_LIMIT: Duration = Duration::from_secs(1);
+
+/// What a node knows about the health of the members.
+pub(super) struct Observations(Spin<Observed>);
+
+struct Observed {
+    /// A member without an entry is new, and counts as up.
+    peers: BTreeMap<u64, Peer>,
+    /// When this node last led, heard a leader, or got a report.
+    last_contact: Instant,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Peer {
+    is_up: bool,
+    match_index: u64,
+    /// On the leader: the first look after its last answer.
+    silent_since: Option<Instant>,
+}
+
+impl Observations {
+    pub(super) fn new() -> Observations {
+        Observations(Spin::new(Observed { peers: BTreeMap::new(), last_contact: time::now() }))
+    }
+}
+
+impl Observed {
+    /// Takes a look of the leader. A member that was down under the former leader stays down until
+    /// it answers.
+    fn note_progress(&mut self, peers: &[PeerStatus], now: Instant, limit: Duration) {
+        let observe = |peer: &PeerStatus| {
+            let before = self.peers.get(&peer.id.0);
+            let silent_since =
+                (!peer.recent_active).then(|| before.and_then(|before| before.silent_since).unwrap_or(now));
+            let was_up = before.is_none_or(|before| before.is_up);
+            let is_up = silent_since.is_none_or(|since| was_up && now < since + limit);
+            (peer.id.0, Peer { is_up, match_index: peer.match_index, silent_since })
+        };
+        self.peers = peers.iter().map(observe).collect();
+    }
+
+    fn note_report(&mut self, members: &[MemberHealth]) {
+        let peer = |member: &MemberHealth| {
+            (member.id, Peer { is_up: member.is_up, match_index: member.match_index, silent_since: None })
+        };
+        self.peers = members.iter().map(peer).collect();
+    }
+}
+
+impl Node {
+    /// Returns which members are up, without waiting for anything.
+    pub(crate) fn health_now(&self) -> Health {
+        let (now, limit) = (time::now(), self.silence_limit());
+        let raft = self.replica.get().map(Replica::status);
+        let leader = raft.as_ref().and_then(|raft| raft.leader);
+        let (peers, last_contact) = self.observations.0.lock(|observed| {
+            if let Some(raft) = raft.as_ref().filter(|raft| raft.role == Role::Leader) {
+                observed.note_progress(&raft.peers, now, limit);
+            }
+            (observed.peers.clone(), observed.last_contact)
+        });
+        let is_cut_off = leader.is_none() && now >= last_contact + limit;
+        let member = |&MemberEntry { id, votes, .. }: &MemberEntry| {
+            let (is_up, match_index) = match (peers.get(&id), &raft) {
+                (_, Some(raft)) if id == self.id.0 => (true, raft.persisted_index),
+                (Some(peer), _) => (peer.is_up || leader == Some(NodeId(id)), peer.match_index),
+                (None, _) => (true, 0),
+            };
+            MemberHealth { id, votes, is_up: is_up && !is_cut_off, match_index }
+        };
+        let mut members: Vec<MemberHealth> = self.member_entries().iter().map(member).collect();
+        if members.is_empty() {
+            // The node is no member yet, and has heard none.
+            let unheard = |id: &u64| MemberHealth { id: *id, ..MemberHealth::default() };
+            members = self.config.nodes.keys().map(unheard).collect();
+        }
+        Health { is_cut_off, members }
+    }
+
+    /// Whether this node leads, or gets messages from a leader.
+    pub(crate) fn hears_leader(&self) -> bool {
+        self.replica.get().is_some_and(|replica| replica.standing().2.is_some())
+    }
+
+    /// Writes what the leader knows about each other member. Other nodes write no samples.
+    pub(super) fn write_health(&self, text: &mut Text<'_>) {
+        let leads = self.replica.get().map(Replica::status).filter(|raft| raft.role == Role::Leader);
+        let (peers, last_index) = leads.map_or((Vec::new(), 0), |raft| (raft.peers, raft.last_log_index));
+        let health = self.health_now();
+        let mut family = |name: &str, help: &str, value: &dyn Fn(&PeerStatus) -> u64| {
+            text.family(name, help, "gauge");
+            for peer in &peers {
+                text.sample(name, &labels(&[("peer", &peer.id.to_string())]), value(peer));
+            }
+        };
+        family("kv_raft_peer_up", "As a leader: 1 if a peer answers.", &|peer| {
+            u64::from(!health.is_down(peer.id.0))
+        });
+        family("kv_raft_peer_lag_entries", "As a leader: entries of the log that a peer lacks.", &|peer| {
+            last_index.saturating_sub(peer.match_index)
+        });
+        family("kv_raft_peer_match_index", "As a leader: how far a peer's log agrees.", &|peer| {
+            peer.match_index
+        });
+    }
+
+    fn silence_limit(&self) -> Duration {
+        self.config.settings.election_ms.max(SHORTEST_LIMIT)
+    }
+
+    /// Takes a look as the leader, and logs the changes against `gone`. Returns the pause until the
+    /// next look.
+    fn observe_peers(&self, peers: &[PeerStatus], gone: &mut BTreeSet<u64>) -> Duration {
+        let (now, limit) = (time::now(), self.silence_limit());
+        let peers = self.observations.0.lock(|observed| {
+            observed.note_progress(peers, now, limit);
+            observed.peers.clone()
+        });
+        gone.retain(|id| peers.contains_key(id));
+        let mut pause = PERIOD;
+        for (id, peer) in peers {
+            match peer.silent_since {
+                None if gone.remove(&id) => tracing::info!(member = id, "a member is up again"),
+                None => {}
+                // Raft forgets who has answered once in each election timeout. A look after the
+                // next heartbeat distinguishes that from silence.
+                Some(since) if now < since + limit => pause = pause.min(self.config.settings.heartbeat_ms),
+                Some(_) if gone.insert(id) => {
+                    tracing::warn!(member = id, "a member is down: it does not answer the leader");
+                }
+                Some(_) => {}
+            }
+        }
+        pause
+    }
+
+    /// Asks the leader which members are up, through another member if this node does not hear it.
+    fn ask_for_health(&self, leader: Option<NodeId>) -> Option<Vec<MemberHealth>> {
+        let asked = self.leader_now(leader).or_else(|| self.detour().map(|hop| hop.to))?;
+        let channel = Intercepted::new(self.pool.channel(self.address(asked)?), self.calls.clone());
+        match health::ask(channel, time::now() + PERIOD) {
+            Ok(health) => Some(health.members),
+            // Before 0.3.0 a leader does not report. The members say whether they follow one.
+            Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
+                let member = |status: &NodeStatus| MemberHealth {
+                    id: status.id,
+                    is_up: status.leader_id.is_some(),
+                    match_index: status.last_log_index,
+                    ..MemberHealth::default()
+                };
+                let members: Vec<MemberHealth> = self.overview().iter().map(member).collect();
+                members.iter().any(|member| member.id == asked.0 && member.is_up).then_some(members)
+            }
+            Err(_) => None,
+        }
+    }
+}
+
+/// Keeps the observations up to date. Returns when the node stops.
+pub(super) fn observe_members(node: &Node) {
+    let mut gone = BTreeSet::new();
+    while !node.is_stopping() {
+        let raft = node.replica.get().map(Replica::status);
+        let leader = raft.as_ref().and_then(|raft| raft.leader);
+        let (pause, report) = match raft.filter(|raft| raft.role == Role::Leader) {
+            Some(raft) => (node.observe_peers(&raft.peers, &mut gone), None),
+            None => {
+                gone.clear();
+                let forget = |peer: &mut Peer| peer.silent_since = None;
+                node.observations.0.lock(|observed| observed.peers.values_mut().for_each(forget));
+                (PERIOD, node.ask_for_health(leader))
+            }
+        };
+        node.observations.0.lock(|observed| {
+            if let Some(members) = &report {
+                observed.note_report(members);
+            }
+            if leader.is_some() || report.is_some() {
+                // The leader may be heard until the next look.
+                observed.last_contact = time::now() + pause;
+            }
+        });
+        node.pause(pause);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::core::ReplicationState;
+
+    use super::*;
+
+    #[test]
+    fn a_member_is_down_after_the_limit_and_up_with_its_next_answer() {
+        let start = Instant::now();
+        let mut observed = Observed { peers: BTreeMap::new(), last_contact: start };
+        let look = |observed: &mut Observed, milliseconds, recent_active| {
+            let (id, state) = (NodeId(1), ReplicationState::Replicate);
+            let peer = PeerStatus { id, match_index: 0, next_index: 1, state, inflight: 0, recent_active };
+            observed.note_progress(&[peer], start + Duration::from_millis(milliseconds), SHORTEST_LIMIT);
+            observed.peers[&1].is_up
+        };
+        let looks = [(0, false), (50, true), (5000, false), (5999, false), (6000, false), (6050, true)];
+        let verdicts = looks.map(|(at, has_answered)| look(&mut observed, at, has_answered));
+        assert_eq!(verdicts, [true, true, true, true, false, true]);
+
+        observed.note_report(&[MemberHealth { id: 1, ..MemberHealth::default() }]);
+        assert!(!look(&mut observed, 7000, false), "a new leader does not revive a member");
+    }
+}

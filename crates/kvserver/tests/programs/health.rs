@@ -1,0 +1,87 @@
+//! Members that are down, as Redis clients, `kvctl`, metrics and the log show them.
+
+use super::*;
+
+/// The whole reply to a command.
+fn reply(port: u16, command: &str) -> String {
+    let mut stream = connect(port);
+    write!(stream, "{command}\r\nQUIT\r\n").unwrap();
+    let mut text = String::new();
+    stream.read_to_string(&mut text).unwrap();
+    text.strip_suffix("+OK\r\n").unwrap().to_owned()
+}
+
+#[track_caller]
+fn wait_until(what: &str, is_so: impl Fn() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !is_so() {
+        assert!(Instant::now() < deadline, "timed out: {what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+#[test]
+fn a_dead_member_is_down_everywhere() {
+    let free = free_listeners(9);
+    let ports: Vec<u16> = free.iter().map(|listener| listener.local_addr().unwrap().port()).collect();
+    drop(free);
+    let (rpc, resp, http) = (&ports[..3], &ports[3..6], &ports[6..]);
+    let keys = |id: usize| {
+        let (rpc, resp, http) = (rpc[id], resp[id], http[id]);
+        format!("node{id}ip=127.0.0.1\nnode{id}port={rpc}\nnode{id}resp={resp}\nnode{id}http={http}\n")
+    };
+    let place = Place::new(0, &format!("election_ms=1000\n{}", (0..3).map(keys).collect::<String>()));
+    let start = |id: usize| {
+        let mut node = Guard::start(&mut place.kvserver(&["--id", &id.to_string()]));
+        let log = Lines::of(node.0.stderr.take().unwrap());
+        (node, log)
+    };
+    let [(_leader, mut log), follower, doomed] = [0, 1, 2].map(start);
+    place.wait_until_served();
+    // Node 0 leads, and `transfer --away` would choose node 2.
+    for (id, priority) in [("0", "2"), ("2", "1")] {
+        assert!(place.kvctl(&["member", "priority", id, priority, "--timeout-ms", "30000"]).status.success());
+    }
+    let leads = || reply(resp[0], "INFO raft").contains("raft_role:leader");
+    wait_until("node 0 leads all", || leads() && place.kvctl(&["status"]).status.success());
+    let elsewhere = place.kvctl(&["member", "replace", "1", "2", "127.0.0.1:1"]);
+    assert_fails(&elsewhere, 1, "node 2 is a member already");
+
+    drop(doomed);
+    log.wait_for("a member is down: it does not answer the leader member=2");
+    for port in &resp[..2] {
+        wait_until("one replica", || reply(*port, "INFO replication").contains("connected_slaves:1"));
+        let (dead, nodes) = (resp[2], reply(*port, "CLUSTER NODES"));
+        assert!(nodes.contains(&format!("@{dead} slave,fail ")), "{nodes}");
+        assert_eq!(reply(*port, "CLUSTER SHARDS").matches("\r\nfail\r\n").count(), 1);
+        assert!(!reply(*port, "CLUSTER SLOTS").contains(&format!(":{dead}\r\n")));
+        assert!(!reply(*port, "ROLE").contains(&format!("\r\n{dead}\r\n")));
+        assert_eq!(reply(*port, "WAIT 2 1"), ":1\r\n");
+    }
+    place.wait_until_served();
+    let metrics = http_get(http[0], "/metrics");
+    assert!(metrics.contains("kv_raft_peer_up{peer=\"2\"} 0\n"), "{metrics}");
+    let lag = metrics.lines().find_map(|line| line.strip_prefix("kv_raft_peer_lag_entries{peer=\"2\"} "));
+    assert!(lag.unwrap().parse::<u64>().unwrap() > 0);
+    // One address is enough to find all members.
+    let through_leader = |arguments: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kvctl"));
+        command.args(["-e", &format!("127.0.0.1:{}", rpc[0])]).args(arguments).output().unwrap()
+    };
+    assert_fails(&through_leader(&["status"]), 1, &format!("node 2 at 127.0.0.1:{} does not answer", rpc[2]));
+    let top = text(&through_leader(&["top", "--count", "1", "--interval", "1ms"]));
+    assert!(top.lines().any(|row| row.starts_with('2') && row.contains("no answer")), "{top}");
+
+    let doomed = start(2);
+    log.wait_for("a member is up again member=2");
+    wait_until("two replicas", || reply(resp[1], "INFO replication").contains("connected_slaves:2"));
+    drop(doomed);
+    assert_eq!(text(&through_leader(&["--json", "transfer", "--away"])), "{\"leader\":1}\n");
+
+    drop(follower);
+    wait_until("node 0 is cut off", || reply(resp[0], "INFO replication").contains("role:slave"));
+    assert!(reply(resp[0], "INFO replication").contains("connected_slaves:0"));
+    assert!(reply(resp[0], "ROLE").contains("slave"));
+    assert_eq!(reply(resp[0], "WAIT 1 1"), ":0\r\n");
+    assert_eq!(reply(resp[0], "CLUSTER SLOTS"), "*0\r\n");
+}
