@@ -205,7 +205,7 @@ pub(super) enum Command {
         /// The node that should lead
         #[arg(required_unless_present = "away")]
         node: Option<u64>,
-        /// Instead of a node: if the first node of --endpoints leads, have another one lead that is up
+        /// Instead of a node: if the first node of --endpoints leads, transfer to one that is up
         #[arg(long, conflicts_with = "node")]
         away: bool,
     },
