@@ -3,6 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use rustix::io::Errno;
+
 use crate::core::NodeId;
 
 /// An error of the write-ahead log.
@@ -110,7 +112,30 @@ impl WalError {
     }
 }
 
-/// Whether there is no room on the disk.
-pub(super) fn is_full(error: &io::Error) -> bool {
+/// Whether an operation failed for lack of room: the disk has no free blocks or inodes (`ENOSPC`),
+/// or a quota is used up (`EDQUOT`). It may succeed later.
+pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// Whether a *read* failed because the stored bytes are damaged.
+///
+/// An unreadable sector gives `EIO`, and so does a wrong checksum on btrfs and ZFS. Damaged metadata
+/// gives `EBADMSG` or `EUCLEAN` on ext4 and XFS. A device may give `EIO` just once, so read again
+/// before you act on it. The same errors of a write or a sync are a failed disk, not damage.
+pub fn is_damage(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_of_the_system_are_damage_or_a_full_disk_or_neither() {
+        let kinds = |errno: Errno| (is_damage(&errno.into()), is_full(&errno.into()));
+        assert_eq!([Errno::IO, Errno::BADMSG, Errno::UCLEAN].map(kinds), [(true, false); 3]);
+        assert_eq!([Errno::NOSPC, Errno::DQUOT].map(kinds), [(false, true); 2]);
+        assert_eq!([Errno::ACCESS, Errno::MFILE, Errno::ROFS].map(kinds), [(false, false); 3]);
+    }
 }

@@ -118,7 +118,7 @@ mod tests;
 
 pub use config::{Beginning, WalConfig};
 pub use disk::{Disk, DiskFile, RealDisk};
-pub use error::WalError;
+pub use error::{WalError, is_damage, is_full};
 pub use identity::Identity;
 pub use log::{Wal, WalStats, Write};
 pub(crate) use record::{entry_kind, entry_kind_byte};
