@@ -7,6 +7,7 @@
 
 mod bitfield;
 mod bits;
+#[path = "../../rdb/functions.rs"]
 mod dump;
 mod expiry;
 mod float;
