@@ -219,8 +219,8 @@ impl<S: StateMachine> Replica<S> {
     /// The state then has every command that was acknowledged before this call. Another node may
     /// have applied more, so its state must not be shown before this node has applied as much.
     ///
-    /// This depends on clocks: none may run 5 % faster or slower than real time, and the clock of a
-    /// virtual machine must continue while the machine is paused.
+    /// This depends on clocks: none may run more than 10 % faster or slower than real time, and the
+    /// clock of a virtual machine must continue while the machine is paused.
     pub fn has_lease(&self) -> bool {
         self.shared.has_lease()
     }

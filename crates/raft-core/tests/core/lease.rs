@@ -64,11 +64,22 @@ fn a_lease_begins_with_the_round_that_a_majority_has_answered() {
     let answers = [answer(&mut follower, first), answer(&mut follower, second)];
     leader.core.set_time(ms(1_050));
     leader.step(Event::Message(answers[0].clone()));
-    assert_eq!(leader.core.lease_until(), Some(ms(1_090)), "nine tenths of the election timeout");
+    assert_eq!(leader.core.lease_until(), Some(ms(1_080)), "four fifths of the election timeout");
     leader.step(Event::Message(answers[1].clone()));
-    assert_eq!(leader.core.lease_until(), Some(ms(1_120)));
-    leader.core.set_time(ms(1_120));
+    assert_eq!(leader.core.lease_until(), Some(ms(1_110)));
+    leader.core.set_time(ms(1_110));
     assert_eq!(leader.core.lease_until(), None);
+}
+
+#[test]
+fn the_lease_of_a_slow_leader_ends_before_the_promise_of_a_fast_follower() {
+    let (mut leader, mut follower) = (leader(), follower());
+    let promise = answer(&mut follower, heartbeat(&mut leader));
+    leader.step(Event::Message(promise));
+    let lease = leader.core.lease_until().unwrap() - ms(1_000);
+    // The clock of the leader is slewed by -10 %, that of the follower by +10 %.
+    follower.core.set_time(ms(1_000) + lease * 11 / 9);
+    assert_eq!(follower.answer(3, 2, ask_vote(at(9, 9))), []);
 }
 
 #[test]

@@ -2,16 +2,17 @@
 //! has promised to elect no other one for a while.
 //!
 //! ```text
-//!   leader     round 7 begins at 10.00 s ──► answers of a majority ──► lease until 10.00 s + 9/10 of 300 ms
+//!   leader     round 7 begins at 10.00 s ──► answers of a majority ──► lease until 10.00 s + 4/5 of 300 ms
 //!                          │                        ▲
 //!   follower               └► promises at 10.01 s ──┘ gives no vote before 10.31 s
 //! ```
 //!
 //! A heartbeat asks for the promise, and its answer says whether it was given; followers of earlier
 //! releases never give it. The lease counts from the beginning of the round, which is before any
-//! promise was given. It ends a tenth earlier than the promises, so it holds as long as no clock
-//! runs 5 % faster or slower than real time. Times are measured since the boot of the machine, on a
-//! clock that continues while the process is stopped or the machine is suspended.
+//! promise was given. It ends a fifth earlier than the promises, so it holds as long as no clock
+//! runs more than 10 % faster or slower than real time. That is the most by which Linux lets a time
+//! service slew a clock. Times are measured since the boot of the machine, on a clock that
+//! continues while the process is stopped or the machine is suspended.
 //!
 //! These events could break a promise:
 //!
@@ -138,7 +139,7 @@ impl Core {
         if !leader.has_committed() || self.log.applied() < leader.first_index {
             return None;
         }
-        let length = Duration::from_millis(self.promise.longest_ms) * 9 / 10;
+        let length = Duration::from_millis(self.promise.longest_ms) * 4 / 5;
         leader.lease.since.map(|since| since + length).filter(|until| *until > self.promise.now)
     }
 

@@ -1,4 +1,4 @@
-//! Leases, on half of the seeds. The clocks of the nodes run up to 5 % too fast or too slow. After
+//! Leases, on half of the seeds. The clocks of the nodes run up to 10 % too fast or too slow. After
 //! each event, every leader with a lease must have applied all state that clients were shown. Some
 //! nodes restart within a lease.
 
@@ -9,7 +9,7 @@ use super::super::rng::Rng;
 use super::{Cluster, TICK};
 
 /// Largest error of a clock, in either direction.
-const CLOCK_ERROR: f64 = 0.05;
+const CLOCK_ERROR: f64 = 0.1;
 
 /// Share of the restarts that come within a lease.
 const QUICK_RESTARTS: f64 = 0.5;
