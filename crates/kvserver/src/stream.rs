@@ -12,6 +12,12 @@ use fiber_runtime::time;
 /// How long a client may take to agree on keys.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 
+/// Most bytes of one read with TLS. Their room is filled with zeros first.
+const TLS_READ_BYTES: usize = 64 * 1024;
+
+/// A shorter read with TLS counts as all that has arrived, which saves a system call.
+const SHORT_TLS_BYTES: usize = 1024;
+
 /// One fiber may read it while another writes.
 pub(crate) enum Stream {
     Plain(TcpStream),
@@ -82,18 +88,39 @@ impl Stream {
         }
     }
 
-    /// Reads at most `max` bytes to the end of `buffer`.
+    /// Waits for input, and reads at most `max` bytes to the end of `buffer`. Reads fewer only if
+    /// no more have arrived.
     pub(crate) fn read_append(&self, buffer: &mut Vec<u8>, max: usize) -> io::Result<usize> {
-        match self {
-            Stream::Plain(stream) => stream.read_append(buffer, max),
-            Stream::Tls(_) => {
-                let before = buffer.len();
-                buffer.resize(before + max, 0);
-                let read = (&mut &*self).read(&mut buffer[before..]);
-                buffer.truncate(before + *read.as_ref().unwrap_or(&0));
-                read
-            }
+        if let Stream::Plain(stream) = self {
+            return stream.read_append(buffer, max);
         }
+        let before = buffer.len();
+        // A read with TLS returns what one read of the socket has brought, however little that is.
+        let read = self.decrypt(buffer, max)?;
+        if read >= SHORT_TLS_BYTES {
+            self.append_arrived(buffer, max - read);
+        }
+        Ok(buffer.len() - before)
+    }
+
+    /// As [`Stream::read_append`], without waiting. The next read reports the end of the stream.
+    pub(crate) fn append_arrived(&self, buffer: &mut Vec<u8>, max: usize) {
+        let (deadline, end) = (self.tcp().read_deadline(), buffer.len() + max);
+        self.set_read_deadline(Some(time::now()));
+        match self {
+            Stream::Plain(stream) => drop(stream.read_append(buffer, max)),
+            Stream::Tls(_) => while self.decrypt(buffer, end - buffer.len()).is_ok_and(|read| read > 0) {},
+        }
+        self.set_read_deadline(deadline);
+    }
+
+    /// Reads once with TLS.
+    fn decrypt(&self, buffer: &mut Vec<u8>, max: usize) -> io::Result<usize> {
+        let before = buffer.len();
+        buffer.resize(before + max.min(TLS_READ_BYTES), 0);
+        let read = (&mut &*self).read(&mut buffer[before..]);
+        buffer.truncate(before + *read.as_ref().unwrap_or(&0));
+        read
     }
 
     /// Writes without waiting, and returns how much was taken.

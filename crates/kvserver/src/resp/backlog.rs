@@ -129,19 +129,24 @@ impl Backlog {
         }
     }
 
-    /// Moves some waiting requests to the end of `buffer`. Waits for them, or until all replies are
-    /// sent.
-    pub(super) fn next(&self, buffer: &mut BytesMut) -> Result<Next, End> {
+    /// Moves waiting requests to the end of `buffer`, until it has about `bytes`. Waits for them,
+    /// or until all replies are sent.
+    pub(super) fn next(&self, buffer: &mut BytesMut, bytes: usize) -> Result<Next, End> {
         loop {
             {
                 let mut state = self.shared.state.borrow_mut();
                 if let Some(end) = &state.end {
                     return Err(end.clone());
                 }
-                if let Some(requests) = state.requests.pop_front() {
+                let before = buffer.len();
+                while (buffer.len() == before || buffer.len() < bytes)
+                    && let Some(requests) = state.requests.pop_front()
+                {
                     state.request_bytes -= requests.len();
                     self.shared.uncount(requests.len());
                     buffer.extend_from_slice(&requests);
+                }
+                if buffer.len() > before {
                     return Ok(Next::Input);
                 }
                 if state.reply_bytes == 0 {

@@ -33,8 +33,11 @@ pub(super) use permit::check_count;
 /// Bytes of the first read, and of reads from a client that sends little.
 const MIN_READ: usize = 4 * 1024;
 
-/// Bytes of a read from a client that sends much.
+/// Bytes of the first read of a batch from a client that sends much.
 const MAX_READ: usize = 256 * 1024;
+
+/// A batch takes what the socket has, up to so many bytes. The rest waits for the next batch.
+const BATCH_BYTES: usize = 2 * 1024 * 1024;
 
 /// Bytes that are reserved for an argument before they come. Memory that is not written to takes no
 /// room.
@@ -173,11 +176,11 @@ impl Serving<'_> {
         }
     }
 
-    /// Reads once. A request that has begun must go on, an idle client may take the configured
-    /// time.
+    /// Waits for input, and takes all that has arrived: each batch costs a commit. A request that
+    /// has begun must go on, an idle client may take the configured time.
     fn read(&mut self) -> Result<(), Gone> {
         if let Some(backlog) = &self.backlog {
-            match backlog.next(&mut self.buffer) {
+            match backlog.next(&mut self.buffer, BATCH_BYTES) {
                 Ok(backlog::Next::Input) => return Ok(()),
                 Ok(backlog::Next::Drained) => {}
                 Err(end) => return self.give_up(end),
@@ -214,16 +217,20 @@ impl Serving<'_> {
             }
         }
         let read = self.stream.read_append(&mut buffer, room);
-        self.buffer = Bytes::from(buffer).into();
         let Ok(read @ 1..) = read else { return Err(Gone) };
-        if let Some((_, bytes)) = &mut self.partial {
-            *bytes += read;
-        }
         if read == room {
             self.read_bytes = (self.read_bytes * 2).min(MAX_READ);
+            if !self.is_stranger() {
+                let rest = BATCH_BYTES.saturating_sub(buffer.len());
+                self.stream.append_arrived(&mut buffer, rest);
+            }
         } else if read < self.read_bytes / 4 {
             self.read_bytes = (self.read_bytes / 2).max(MIN_READ);
         }
+        if let Some((_, bytes)) = &mut self.partial {
+            *bytes += buffer.len() - before;
+        }
+        self.buffer = Bytes::from(buffer).into();
         Ok(())
     }
 

@@ -40,6 +40,19 @@ fn a_pipeline_is_one_batch_answered_in_order() {
 }
 
 #[test]
+fn a_batch_takes_what_the_socket_has_wherever_a_read_ends() {
+    for (count, value_bytes) in [(400, 100), (48, 1000), (6, 9000)] {
+        let node = Node::start();
+        let mut client = node.client();
+        // The socket takes one write of this size at once.
+        client.send_raw(&request(&[b"SET", b"key", &vec![b'x'; value_bytes]]).repeat(count));
+        (0..count).for_each(|_| assert_eq!(client.reply(), Value::Simple("OK".into())));
+        let batches = node.backend.batches.load(Ordering::Relaxed);
+        assert!(batches <= 2, "{batches} batches for {count} values of {value_bytes} bytes");
+    }
+}
+
+#[test]
 fn a_dialect_switched_in_a_pipeline_holds_from_there_on() {
     let node = Node::start();
     let mut client = node.client();
