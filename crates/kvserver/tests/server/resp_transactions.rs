@@ -145,3 +145,27 @@ fn watched_keys_have_a_limit_and_count_once() {
     assert_eq!(client.call("WATCH k"), ok());
     assert_eq!((client.call("MULTI"), client.call("EXEC")), (ok(), Value::Null));
 }
+
+#[test]
+fn a_transaction_is_not_executed_after_its_watch_has_failed() {
+    let node = Node::start();
+    let mut client = node.client();
+    let execute = |client: &mut crate::support::Client| {
+        assert_eq!((client.call("MULTI"), client.call("SET k mine")), (ok(), queued()));
+        client.call("EXEC")
+    };
+    // A node that is behind fails earlier, when it checks the rights.
+    for is_behind in [false, true] {
+        node.backend.is_behind.store(is_behind, Ordering::Relaxed);
+        node.backend.leaderless.store(true, Ordering::Relaxed);
+        assert!(client.call("WATCH k").error().starts_with("CLUSTERDOWN "));
+        node.backend.leaderless.store(false, Ordering::Relaxed);
+        assert_eq!(execute(&mut client), Value::Null);
+        assert_eq!(execute(&mut client), Value::Array(vec![ok()]), "the next transaction is a new one");
+    }
+    assert!(matches!(client.call(&format!("WATCH {}", "k".repeat(100_000))), Value::Error(_)));
+    assert_eq!(execute(&mut client), Value::Null);
+    assert!(matches!(client.call("WATCH fate:refused"), Value::Error(_)));
+    assert_eq!(client.call("UNWATCH"), ok());
+    assert_eq!(execute(&mut client), Value::Array(vec![ok()]));
+}

@@ -200,6 +200,7 @@ impl Serving<'_> {
         let database = self.session.database;
         if !self.session.watched.has_room(database, words, self.door.config.limits.request_bytes) {
             self.output.error("ERR the watched keys exceed the maximum allowed size");
+            self.session.watched.fail();
             return Ok(());
         }
         match self.run_one(Program::Single(local::call(database, words))) {
@@ -210,6 +211,7 @@ impl Serving<'_> {
                     }
                 }
                 self.output.ok();
+                return Ok(());
             }
             Ok(reply) => reply::encode_reply(&mut self.output, self.session.version, &reply),
             Err(error) => {
@@ -217,6 +219,7 @@ impl Serving<'_> {
                 self.output.error(&moved.unwrap_or_else(|| reply::error_text(&error)));
             }
         }
+        self.session.watched.fail();
         Ok(())
     }
 
@@ -289,6 +292,9 @@ impl Serving<'_> {
             let reason = error.trim_start_matches("ERR ");
             error = format!("EXECABORT Transaction discarded because of: {reason}");
             self.session.forget_transaction();
+        }
+        if words.len() > 1 && words.get(0).eq_ignore_ascii_case(b"watch") {
+            self.session.watched.fail();
         }
         planned.reply(&mut self.output, |out| out.error(&error));
         self.session.fail_transaction();

@@ -73,6 +73,12 @@ impl Watching {
         }
     }
 
+    /// Makes the next EXEC answer nil, because a WATCH has failed and its keys may change unseen.
+    /// The condition that it adds never holds: no key has the revision 0.
+    pub(in crate::resp) fn fail(&mut self) {
+        self.keys.insert((0, Bytes::new()), 0);
+    }
+
     fn take(&mut self) -> Vec<Watched> {
         let keys = std::mem::take(self).keys.into_iter();
         keys.map(|((database, key), revision)| Watched { database, key, revision }).collect()
