@@ -1,14 +1,40 @@
-//! A view of the whole state at one moment, for operations that read all of it.
+//! A view of the whole state at one moment, for operations that read all of it. And waits for the
+//! node's own state, so that no reply comes before the node shows what the reply says.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use raft_core::core::Role;
+use fiber_runtime::time;
+use raft_core::core::{NodeId, Role};
 
 use super::Node;
 use crate::command::{KvError, ReadMode, Refusal};
 use crate::store::Pin;
 
+/// How long a reply waits for the node's own state. A node that was removed may never get it.
+const OWN_STATE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Pause between two looks at the own state.
+const PAUSE: Duration = Duration::from_millis(2);
+
 impl Node {
+    /// Waits a short time until this node has applied what was acknowledged before the call.
+    pub(crate) fn await_own_state(&self, deadline: Instant) {
+        let leader = self.replica.get().and_then(|replica| replica.standing().2);
+        if let Some(leader) = leader.filter(|leader| *leader != self.id) {
+            // The request has succeeded either way.
+            let _ = self.catch_up_with(leader, patience(deadline));
+        }
+    }
+
+    /// Waits a short time until this node knows that `leader` leads.
+    pub(crate) fn await_own_leader(&self, leader: NodeId, deadline: Instant) {
+        let deadline = patience(deadline);
+        let is_behind = || self.replica.get().is_some_and(|replica| replica.standing().2 != Some(leader));
+        while is_behind() && time::now() < deadline {
+            time::sleep(PAUSE);
+        }
+    }
+
     /// Returns a view that includes every write that was acknowledged before the call.
     pub(crate) fn state_now(&self, deadline: Instant) -> Result<Pin, KvError> {
         let replica = self.replica.get().ok_or(KvError::refused(Refusal::Starting))?;
@@ -26,4 +52,10 @@ impl Node {
         }
         Ok(self.store.view().pin_one())
     }
+}
+
+/// Returns the end of a wait that leaves time for the reply before `deadline`.
+fn patience(deadline: Instant) -> Instant {
+    let now = time::now();
+    now + OWN_STATE_TIMEOUT.min(deadline.saturating_duration_since(now) / 2)
 }

@@ -1,8 +1,8 @@
 //! Who may use the Redis port, and what each client may do there.
 //!
 //! A connection acts for a user ([`Login`]). It follows the changes of the users as this node
-//! applies them. A node that has not caught up with the others since its start does not know them
-//! all; then the leader is asked.
+//! applies them, or learns them from the leader. A node that has not caught up with the others
+//! since its start does not know them all; then the leader is asked.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -58,6 +58,7 @@ pub(super) struct Access {
     /// Whether clients of other machines are refused as long as they need no password.
     pub(super) is_protected: bool,
     pub(super) users: Cache,
+    pub(super) ahead: Ahead,
     /// This node has known all users since its start.
     pub(super) knew_users: AtomicBool,
     /// Held while the leader is asked whether it knows a password that is wrong here.
@@ -70,6 +71,35 @@ impl Access {
     /// Whether a client of this machine may connect.
     pub(super) fn welcomes(&self, ip: IpAddr, users: &Directory) -> bool {
         !self.is_protected || !users.default_user().is_open() || ip.to_canonical().is_loopback()
+    }
+}
+
+/// Users that a reply of this node has shown before the node has applied them. They hold for all
+/// its clients from that reply on.
+#[derive(Debug, Default)]
+pub(super) struct Ahead {
+    /// The users, and their record. That is read again when the password of the conf file changes.
+    newest: Spin<Option<(Arc<Directory>, Bytes)>>,
+    cache: Cache,
+}
+
+impl Ahead {
+    fn note(&self, users: &Arc<Directory>) {
+        let record = users.record();
+        self.newest.lock(|newest| {
+            if !newest.as_ref().is_some_and(|(known, _)| known.is_since(users)) {
+                *newest = Some((Arc::clone(users), record));
+            }
+        });
+    }
+
+    /// Returns these users, or `applied` from the moment on when those are as new.
+    fn or(&self, applied: Arc<Directory>, conf: &Password) -> Arc<Directory> {
+        let record = self.newest.lock(|newest| {
+            newest.take_if(|(users, _)| applied.is_since(users));
+            newest.as_ref().map(|(_, record)| record.clone())
+        });
+        if record.is_some() { self.cache.directory(record, conf) } else { applied }
     }
 }
 
@@ -225,7 +255,10 @@ impl Door {
 
     /// The users as this node knows them.
     pub(super) fn users(&self) -> Arc<Directory> {
-        self.access.users.directory(self.backend.users(), &self.conf_password())
+        let conf = self.conf_password();
+        let applied = self.access.users.directory(self.backend.users(), &conf);
+        // A node that has not caught up asks the leader for each batch.
+        if self.backend.knows_users() { self.access.ahead.or(applied, &conf) } else { applied }
     }
 
     fn conf_password(&self) -> Password {
@@ -246,7 +279,9 @@ impl Door {
                 return Ok(users);
             }
         }
-        record::parse(record.as_ref(), &self.conf_password()).map(Arc::new)
+        let users = Arc::new(record::parse(record.as_ref(), &self.conf_password())?);
+        self.access.ahead.note(&users);
+        Ok(users)
     }
 
     /// Changes the users, see [`record::change`].
@@ -256,7 +291,9 @@ impl Door {
     ) -> Result<(Arc<Directory>, T), KvError> {
         self.backend.keeps_users()?;
         let run = |program| self.run_for_users(program, self.config.request_timeout);
-        record::change(run, &self.conf_password(), edit)
+        let (users, result) = record::change(run, &self.conf_password(), edit)?;
+        self.access.ahead.note(&users);
+        Ok((users, result))
     }
 
     fn run_for_users(&self, program: Program, timeout: Duration) -> Result<Reply, KvError> {

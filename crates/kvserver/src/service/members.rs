@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use fiber_rpc::{CallContext, Status};
 use fiber_runtime::time;
+use raft_core::core::NodeId;
 
 use super::KvService;
 use super::proto::{
@@ -28,12 +29,14 @@ impl KvMembers for KvService {
     fn change(&self, cx: &CallContext, request: ChangeMemberRequest) -> Result<MemberList, Status> {
         let deadline = cx.deadline().unwrap_or_else(|| time::now() + DEFAULT_DEADLINE);
         self.node.change_member(&request, deadline)?;
+        self.node.await_own_state(deadline);
         Ok(MemberList { members: self.node.member_entries() })
     }
 
     fn transfer(&self, cx: &CallContext, request: TransferRequest) -> Result<TransferResponse, Status> {
         let deadline = cx.deadline().unwrap_or_else(|| time::now() + DEFAULT_DEADLINE);
         self.node.move_leadership(&request, deadline)?;
+        self.node.await_own_leader(NodeId(request.to), deadline);
         Ok(TransferResponse {})
     }
 }

@@ -100,6 +100,24 @@ fn all_nodes_know_the_users_also_after_a_restart() {
     });
 }
 
+#[test]
+fn a_right_that_was_revoked_at_a_follower_is_not_used_there_any_more() {
+    in_runtime(|| {
+        let (mut cluster, ports) = cluster(3);
+        (0..3).for_each(|id| cluster.restart(id));
+        let port = ports[cluster.follower()];
+        let (mut admin, mut app) = (Redis::connect(port), Redis::connect(port));
+        assert_eq!(admin.call(&["ACL", "SETUSER", "app", "on", "nopass", "~*"]), "+OK");
+        assert_eq!(app.call(&["AUTH", "app", "any"]), "+OK");
+        for _ in 0..20 {
+            assert_eq!(admin.call(&["ACL", "SETUSER", "app", "+set"]), "+OK");
+            assert_eq!(app.call(&["SET", "k", "v"]), "+OK");
+            assert_eq!(admin.call(&["ACL", "SETUSER", "app", "-set"]), "+OK");
+            assert!(app.call(&["SET", "k", "v"]).starts_with("-NOPERM "));
+        }
+    });
+}
+
 /// It would let every client do everything.
 #[test]
 fn no_user_is_made_while_a_member_does_not_check_rights() {
