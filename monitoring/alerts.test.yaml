@@ -60,3 +60,17 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kvserver, instance: a}
             exp_annotations: {summary: Node a cannot answer more than 1 % of its requests}
+
+  # The date of node a is wrong for a moment, that of node b stays a day ahead.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_clock_offset_seconds{job="kvserver", instance="a"}', values: "0x8 60 0"}
+      - {series: 'kv_clock_offset_seconds{job="kvserver", instance="b"}', values: "0x4 -86400x5"}
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: KvClockOffset
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kvserver, instance: b}
+            exp_annotations:
+              summary: The clock of the cluster and the date of node b differ by 86400 s
+              description: Keys expire by the dates of a majority. Correct the date of this node. If all nodes report it, finish the upgrade.

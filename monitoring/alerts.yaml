@@ -41,6 +41,14 @@ groups:
           summary: "The leader has changed about {{ $value }} times in 15 minutes"
           description: "Each change delays requests. Look for busy machines, slow disks and lost packets, or raise election_ms."
 
+      - alert: KvClockOffset
+        expr: abs(kv_clock_offset_seconds) > 2
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of the cluster and the date of node {{ $labels.instance }} differ by {{ $value }} s"
+          description: "Keys expire by the dates of a majority. Correct the date of this node. If all nodes report it, finish the upgrade."
+
       - alert: KvDiskFull
         expr: kv_disk_full == 1
         labels: {severity: critical}

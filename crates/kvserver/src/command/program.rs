@@ -20,6 +20,9 @@
 //!   2 | time (ms) | 2 | largest value | session | write                 for a `Choice`, since version 4 of the application
 //!   2 | time (ms) | 1 | largest value | largest reply | programs     answered by the encoded replies
 //!   2 | time (ms) | 3 | largest value | largest reply | programs     the same with corrected `Rules`, since version 6
+//!   2 | time (ms) | 4 | ...                                          as 1, with `Rules::Watched`, since version 7
+//!   2 | time (ms) | 5 | ...                                          as 2, with these rules, since version 7
+//!   2 | time (ms) | 6                                                sets the time of the log back, since version 7
 //! ```
 //!
 //! A command keeps its meaning for ever, because every node applies the same log. One that must
@@ -33,6 +36,7 @@ use super::backend::KvError;
 use super::binary_form::{put_answer, take_answer};
 use super::choice::Choice;
 use super::codec::{DecodeError, Reader, VERSION, put_bytes, put_signed, put_varint};
+use super::since::{CORRECTED_SINCE, WATCHED_SINCE};
 use super::write::{Command, CommandError, Limits, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 
 /// Databases that `SELECT` chooses from.
@@ -420,7 +424,7 @@ pub(crate) fn decode_answers(bytes: Bytes) -> Result<Vec<Result<Reply, KvError>>
 }
 
 /// How the programs of an entry are executed. Old entries keep their outcomes for ever.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Rules {
     /// A transaction that reaches a limit keeps its changes so far. `SCAN` and `RANDOMKEY` miss the
@@ -428,6 +432,20 @@ pub enum Rules {
     Original,
     /// Such a transaction changes nothing, and these keys are found.
     Corrected,
+    /// As `Corrected`. In addition, `WATCH` sees a key that was set and is gone again without a
+    /// removal of its own: it has expired, or the entry that has set it has removed it.
+    Watched,
+}
+
+impl Rules {
+    /// Returns the newest rules that members with this version of the application read.
+    pub(crate) fn of_version(version: u16) -> Rules {
+        match version {
+            WATCHED_SINCE.. => Rules::Watched,
+            CORRECTED_SINCE.. => Rules::Corrected,
+            _ => Rules::Original,
+        }
+    }
 }
 
 /// Programs as one entry of the log, with what the leader decides about them.
@@ -455,10 +473,13 @@ pub(crate) enum Body {
     Command(Command),
     /// A command that executes others. No value becomes longer than `value_bytes`.
     Bounded {
+        rules: Rules,
         value_bytes: usize,
         command: Command,
     },
     Programs(Batch),
+    /// See [`set_back`].
+    SetBack,
 }
 
 impl Entry {
@@ -470,16 +491,22 @@ impl Entry {
         let time = Some(reader.varint()?);
         let body = match reader.byte()? {
             0 => Body::Command(Command::take(&mut reader)?),
-            tag @ (1 | 3) => Body::Programs(Batch {
-                rules: if tag == 1 { Rules::Original } else { Rules::Corrected },
+            tag @ (1 | 3 | 4) => Body::Programs(Batch {
+                rules: match tag {
+                    1 => Rules::Original,
+                    3 => Rules::Corrected,
+                    _ => Rules::Watched,
+                },
                 value_bytes: usize::try_from(reader.varint()?).unwrap_or(usize::MAX),
                 reply_bytes: usize::try_from(reader.varint()?).unwrap_or(usize::MAX),
                 programs: reader.list(MAX_PROGRAMS, Program::take)?,
             }),
-            2 => Body::Bounded {
+            tag @ (2 | 5) => Body::Bounded {
+                rules: if tag == 2 { Rules::Original } else { Rules::Watched },
                 value_bytes: usize::try_from(reader.varint()?).unwrap_or(usize::MAX),
                 command: Command::take(&mut reader)?,
             },
+            6 => Body::SetBack,
             tag => return Err(DecodeError::Tag { what: "entry", tag }),
         };
         reader.finish()?;
@@ -499,12 +526,26 @@ pub fn stamped(time: u64, command: &Command) -> Bytes {
 
 /// As [`stamped`]; no value becomes longer than `value_bytes`. For a [`Choice`].
 pub fn bounded(time: u64, value_bytes: usize, command: &Command) -> Bytes {
+    bounded_with(Rules::Original, time, value_bytes, command)
+}
+
+/// As [`bounded`], with a choice of the rules. [`Rules::Corrected`] counts as the original ones.
+pub(crate) fn bounded_with(rules: Rules, time: u64, value_bytes: usize, command: &Command) -> Bytes {
     let mut out = Vec::with_capacity(command.write.payload_bytes() + 64);
     out.push(STAMPED);
     put_varint(&mut out, time);
-    out.push(2);
+    out.push(if rules == Rules::Watched { 5 } else { 2 });
     put_varint(&mut out, value_bytes as u64);
     command.put(&mut out);
+    Bytes::from(out)
+}
+
+/// The entry that sets the time of the log back to `time`. No other entry does that. While expired
+/// keys wait for their removal, it only removes some of them: they would exist again.
+pub(crate) fn set_back(time: u64) -> Bytes {
+    let mut out = vec![STAMPED];
+    put_varint(&mut out, time);
+    out.push(6);
     Bytes::from(out)
 }
 
@@ -527,7 +568,11 @@ pub fn entry_with(
     let mut out = Vec::with_capacity(programs.iter().map(Program::payload_bytes).sum::<usize>() + 64);
     out.push(STAMPED);
     put_varint(&mut out, time);
-    out.push(if rules == Rules::Original { 1 } else { 3 });
+    out.push(match rules {
+        Rules::Original => 1,
+        Rules::Corrected => 3,
+        Rules::Watched => 4,
+    });
     put_varint(&mut out, value_bytes as u64);
     put_varint(&mut out, reply_bytes as u64);
     put_programs(&mut out, programs);

@@ -18,7 +18,7 @@ use super::program::MAX_SHORT_CALLS;
 use super::{Program, Read, Request, Write};
 
 /// The version of this program.
-pub const APPLICATION_VERSION: u16 = 6;
+pub const APPLICATION_VERSION: u16 = 7;
 
 /// The version of programs that do not tell theirs.
 pub const FIRST_APPLICATION_VERSION: u16 = 1;
@@ -38,6 +38,12 @@ const LONG_TRANSACTIONS_SINCE: u16 = 5;
 
 /// The first version that reads entries with [`Rules::Corrected`](super::program::Rules).
 pub(crate) const CORRECTED_SINCE: u16 = 6;
+
+/// The first version that reads entries with [`Rules::Watched`](super::program::Rules).
+pub(crate) const WATCHED_SINCE: u16 = 7;
+
+/// The first version that reads an entry which sets the time of the log back.
+pub(crate) const SET_BACK_SINCE: u16 = 7;
 
 impl Write {
     /// The first version of the application that understands this command.

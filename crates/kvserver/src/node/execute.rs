@@ -426,10 +426,11 @@ impl Node {
         self.learn_deadlines(deadline, term)?;
         let leading = batch.iter().take_while(|request| matches!(request, Request::Read(_))).count();
         self.end_keys(&batch[..leading], deadline)?;
-        let commands = self.entries(batch.iter().filter_map(|request| match request {
+        let commands = batch.iter().filter_map(|request| match request {
             Request::Write(command) => Some(command),
             Request::Read(_) => None,
-        }));
+        });
+        let (commands, _stamp) = self.entries(commands, deadline)?;
         let writes = commands.len();
         // Taken before the entries are appended: from here on nothing that the reads may see is
         // removed.

@@ -12,6 +12,8 @@ mod arrival;
 
 mod backups;
 
+mod clock;
+
 mod descriptors;
 
 mod directory;
@@ -74,6 +76,8 @@ mod startup;
 
 mod status;
 
+mod survey;
+
 mod vanished;
 
 mod versions;
@@ -132,7 +136,7 @@ pub struct Node {
     store: Store,
     growth: Growth,
     memory: memory::Limit,
-    clock: programs::Clock,
+    clock: clock::Clock,
     scripts: scripts::Scripts,
     /// Whether every member understands programs. It stays so.
     knows_programs: AtomicBool,
@@ -199,7 +203,7 @@ impl Node {
             memory: memory::Limit::new(config.settings.max_memory),
             config,
             store,
-            clock: programs::Clock::new(),
+            clock: clock::Clock::new(),
             scripts: scripts::Scripts::new(),
             knows_programs: AtomicBool::new(false),
             complete_term: AtomicU64::new(0),

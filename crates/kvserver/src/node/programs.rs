@@ -1,5 +1,4 @@
-//! Executing programs: here if this node leads, else on the leader. And the clock by which keys
-//! end.
+//! Executing programs: here if this node leads, else on the leader.
 //!
 //! ```text
 //!   programs that only read   ──► read barrier, then this node's state
@@ -9,23 +8,22 @@
 //! A key ends when an entry of the log carries a time that is not before its deadline. Programs
 //! that write always carry one. If a read meets a key that ends by the leader's clock, an empty
 //! command carries the time first. So no node reads an ended key, and none reads it again, whatever
-//! happens to the clocks.
+//! happens to the [clock](super::clock).
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
-use raft_core::core::{Role, Term};
+use raft_core::core::Term;
 use raft_core::replica::Replica;
 
 use super::Node;
+use super::clock::Stamp;
 use super::execute::{ExecuteOptions, Hop, NO_SCRIPTS};
 use super::routes::{Trouble, from_propose};
 use crate::command::program::{self, MAX_PROGRAMS, Rules, decode_replies};
-use crate::command::since::CORRECTED_SINCE;
 use crate::command::{Command, KvError, Outcome, Program, ReadMode, Refusal, Reply, Request, Write};
 use crate::service::programs::{self, Failure};
 use crate::store::{Summary, commands};
@@ -44,50 +42,6 @@ const SHORT_ENTRY_BYTES: usize = 4 << 10;
 
 /// Commands that the leader appends at once to remove ended keys. Each removes some.
 const REMOVALS: usize = 8;
-
-/// A clock that follows that of the system, but never goes back.
-#[derive(Debug)]
-pub(super) struct Clock {
-    /// A moment and its time, in milliseconds since 1970.
-    base: Spin<(Instant, u64)>,
-    /// Tests set the system's clock back by so many milliseconds.
-    #[cfg(test)]
-    behind: std::sync::atomic::AtomicU64,
-}
-
-impl Clock {
-    pub(super) fn new() -> Clock {
-        Clock {
-            base: Spin::new((time::now(), 0)),
-            #[cfg(test)]
-            behind: std::sync::atomic::AtomicU64::new(0),
-        }
-    }
-
-    #[cfg(test)]
-    pub(super) fn set_back(&self, by: Duration) {
-        self.behind.store(by.as_millis() as u64, Ordering::Relaxed);
-    }
-
-    /// The time. It is not before `log`, that of the log.
-    fn now(&self, log: u64) -> u64 {
-        let system = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
-        #[cfg(test)]
-        let system = system - self.behind.load(Ordering::Relaxed);
-        self.at(time::now(), system, log)
-    }
-
-    fn at(&self, moment: Instant, system: u64, log: u64) -> u64 {
-        self.base.lock(|base| {
-            let since = moment.saturating_duration_since(base.0).as_millis() as u64;
-            let (carried, seen) = (base.1 + since, system.max(log));
-            if seen > carried {
-                *base = (moment, seen);
-            }
-            carried.max(seen)
-        })
-    }
-}
 
 impl Node {
     /// Executes the first programs of a batch; see [`Backend::run`](crate::command::Backend::run).
@@ -164,9 +118,9 @@ impl Node {
         is_known
     }
 
-    /// The leader's clock.
-    pub(super) fn clock_time(&self) -> u64 {
-        self.clock.now(self.store.summary().time)
+    /// The newest rules that all members know.
+    pub(super) fn rules(&self) -> Rules {
+        Rules::of_version(self.application_version())
     }
 
     fn run_here(&self, batch: &[Program], options: ExecuteOptions) -> Result<Vec<ProgramAnswer>, Trouble> {
@@ -203,13 +157,13 @@ impl Node {
         mode: ReadMode,
     ) -> Result<Vec<Reply>, KvError> {
         self.await_current(self.replica(), deadline, mode)?;
-        let now = self.clock_time();
-        if let Some(replies) = self.store.view().run(batch, now, reply_bytes) {
+        let now = self.stamp(deadline)?;
+        if let Some(replies) = self.store.view().run(batch, now.time(), reply_bytes) {
             return Ok(replies);
         }
-        self.log_time(now, 1, deadline)?;
+        self.log_time(&now, 1, deadline)?;
         // A snapshot from another leader may have taken the place of the state.
-        self.store.view().run(batch, now, reply_bytes).ok_or(KvError::refused(Refusal::NotLeader))
+        self.store.view().run(batch, now.time(), reply_bytes).ok_or(KvError::refused(Refusal::NotLeader))
     }
 
     pub(super) fn run_writes(
@@ -218,11 +172,9 @@ impl Node {
         deadline: Instant,
         reply_bytes: usize,
     ) -> Result<Vec<Reply>, KvError> {
-        let rules =
-            if self.application_version() >= CORRECTED_SINCE { Rules::Corrected } else { Rules::Original };
-        let value_bytes = self.config.settings.max_value_bytes;
+        let (now, value_bytes) = (self.stamp(deadline)?, self.config.settings.max_value_bytes);
         self.run_entry(
-            program::entry_with(rules, self.clock_time(), value_bytes, reply_bytes, batch),
+            program::entry_with(self.rules(), now.time(), value_bytes, reply_bytes, batch),
             deadline,
         )
     }
@@ -240,8 +192,8 @@ impl Node {
     }
 
     /// Makes `now` the time of the log, by commands that change nothing else and remove ended keys.
-    pub(super) fn log_time(&self, now: u64, commands: usize, deadline: Instant) -> Result<(), KvError> {
-        let nothing = program::stamped(now, &Command::from(Write::Delete { keys: Vec::new() }));
+    pub(super) fn log_time(&self, now: &Stamp, commands: usize, deadline: Instant) -> Result<(), KvError> {
+        let nothing = program::stamped(now.time(), &Command::from(Write::Delete { keys: Vec::new() }));
         match self.replica().propose(vec![nothing; commands], deadline) {
             Ok(_) => Ok(()),
             // The request itself was not appended.
@@ -268,19 +220,27 @@ impl Node {
         if !view.has_deadlines() {
             return Ok(());
         }
-        let now = self.clock_time();
+        let now = self.stamp(deadline)?;
         let meets_one = reads.iter().any(|request| match request {
-            Request::Read(read) => view.has_ending(read, now),
+            Request::Read(read) => view.has_ending(read, now.time()),
             Request::Write(_) => false,
         });
-        if meets_one { self.log_time(now, 1, deadline) } else { Ok(()) }
+        if meets_one { self.log_time(&now, 1, deadline) } else { Ok(()) }
     }
 
     /// The entries of commands. If a key ends by now, the first of them carries the time.
-    /// Transactions always do: they may set deadlines.
-    pub(super) fn entries<'a>(&self, commands: impl Iterator<Item = &'a Command> + Clone) -> Vec<Bytes> {
+    /// Transactions always do: they may set deadlines. The caller keeps the stamp until it has
+    /// proposed the entries.
+    pub(super) fn entries<'a>(
+        &self,
+        commands: impl Iterator<Item = &'a Command> + Clone,
+        deadline: Instant,
+    ) -> Result<(Vec<Bytes>, Option<Stamp>), KvError> {
         let view = self.store.view();
-        let now = if view.has_deadlines() { self.clock_time() } else { 0 };
+        let is_choice = |command: &Command| matches!(command.write, Write::Choose(_));
+        let needs_time = view.has_deadlines() || commands.clone().any(is_choice);
+        let stamp = needs_time.then(|| self.stamp(deadline)).transpose()?;
+        let now = stamp.as_ref().map_or(0, Stamp::time);
         let mut is_due = view.summary().next_deadline <= now;
         // Short entries share a buffer, which saves two allocations for each.
         let is_short = |command: &&Command| command.encoded_bytes() <= SHORT_ENTRY_BYTES;
@@ -288,9 +248,9 @@ impl Node {
         let mut shared = Vec::with_capacity(shared_bytes);
         let entry = |command: &'a Command| {
             let is_due = std::mem::take(&mut is_due);
-            if let Write::Choose(_) = command.write {
+            if is_choice(command) {
                 let most = self.config.settings.max_value_bytes;
-                Ok(program::bounded(self.clock_time(), most, command))
+                Ok(program::bounded_with(self.rules(), now, most, command))
             } else if is_due {
                 Ok(program::stamped(now, command))
             } else if is_short(&command) {
@@ -304,7 +264,8 @@ impl Node {
         let entries: Vec<Result<Bytes, Range<usize>>> = commands.map(entry).collect();
         // Exactly as long as it must be, because the log keeps it.
         let shared = Bytes::copy_from_slice(&shared);
-        entries.into_iter().map(|entry| entry.unwrap_or_else(|place| shared.slice(place))).collect()
+        let entries = entries.into_iter().map(|entry| entry.unwrap_or_else(|place| shared.slice(place)));
+        Ok((entries.collect(), stamp))
     }
 
     /// Removes some keys that have ended, and what emptied databases have left in memory, if this
@@ -316,13 +277,14 @@ impl Node {
         if !was_behind && summary.next_deadline == u64::MAX {
             return IDLE_PERIOD;
         }
-        let now = self.clock_time();
-        let leads = self.replica.get().is_some_and(|replica| replica.status().role == Role::Leader);
-        if !leads || (!was_behind && summary.next_deadline > now) {
+        let deadline = time::now() + PERIOD * 10;
+        // Only a leader has a clock.
+        let Ok(now) = self.stamp(deadline) else { return PERIOD };
+        if !was_behind && summary.next_deadline > now.time() {
             return PERIOD;
         }
         let commands = if was_behind { REMOVALS } else { 1 };
-        let result = self.log_time(now, commands, time::now() + PERIOD * 10);
+        let result = self.log_time(&now, commands, deadline);
         // Many keys may end at once: clients' commands come between the removals.
         if result.is_ok() && is_behind(&self.store.summary()) { PERIOD / 50 } else { PERIOD }
     }
@@ -368,24 +330,5 @@ impl Node {
 pub(super) fn remove_ended_keys(node: &Node) {
     while !node.is_stopping() {
         node.pause(node.remove_some_keys());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_clock_never_goes_back_and_goes_on_when_the_system_clock_is_set_back() {
-        let clock = Clock::new();
-        let start = time::now();
-        let at = |millis, system, log| clock.at(start + Duration::from_millis(millis), system, log);
-        assert_eq!(at(0, 1_000_000, 0), 1_000_000);
-        assert_eq!(at(10, 1_000_010, 0), 1_000_010);
-        assert_eq!(at(20, 5_000, 0), 1_000_020, "the system clock was set back");
-        assert_eq!(at(20, 5_000, 0), 1_000_020);
-        assert_eq!(at(1020, 6_000, 0), 1_001_020);
-        assert_eq!(at(1030, 6_010, 2_000_000), 2_000_000, "another leader's clock was ahead");
-        assert_eq!(at(1040, 3_000_000, 0), 3_000_000, "the system clock was set forward");
     }
 }

@@ -24,6 +24,7 @@ use fiber_runtime::time;
 use rustc_hash::FxHashMap;
 
 use super::Node;
+use super::clock::Stamp;
 use super::execute::ExecuteOptions;
 use crate::command::program::{self, Entry};
 use crate::command::since::RESERVED_SINCE;
@@ -367,7 +368,7 @@ impl Node {
         let settings = &self.config.settings;
         let mut is_current = false;
         let (now, replies, attempts) = loop {
-            let now = self.clock_time();
+            let now = self.stamp(deadline)?;
             let view = self.store.view();
             let (replies, attempts) = fiber_runtime::offload(|| {
                 // The thread may have begun late.
@@ -385,14 +386,14 @@ impl Node {
                     user: Default::default(),
                 };
                 let attempts = session.attempts.clone();
-                let replies = session.run(|| view.run(programs, now, TOGETHER_BYTES));
+                let replies = session.run(|| view.run(programs, now.time(), TOGETHER_BYTES));
                 (replies, attempts.take())
             });
             let reads_all = |attempts: &[Result<Attempt, Stop>]| {
                 attempts.iter().flatten().any(|one| one.touched.is_everything)
             };
             match replies {
-                None => self.log_time(now, 1, deadline)?,
+                None => self.log_time(&now, 1, deadline)?,
                 // The transaction has no condition on keys that were not there: the state must be
                 // the newest.
                 Some(_) if !is_current && reads_all(&attempts) => {
@@ -434,7 +435,7 @@ impl Node {
             return Ok(fates);
         }
         let groups = groups(&done, origins);
-        let outcomes = match self.commit(now, transactions(done, &groups), deadline) {
+        let outcomes = match self.commit(&now, transactions(done, &groups), deadline) {
             Ok(outcomes) => outcomes,
             Err(error) => {
                 fates[..groups.len()].fill(Fate::Failed(error));
@@ -455,7 +456,7 @@ impl Node {
     /// they held, or why it was refused. Some may add data though `max_memory` is reached.
     fn commit(
         &self,
-        now: u64,
+        now: &Stamp,
         transactions: Vec<(Program, bool)>,
         deadline: Instant,
     ) -> Result<Vec<Result<bool, String>>, KvError> {
@@ -479,8 +480,8 @@ impl Node {
         let replies = if taken.iter().all(commands::only_reads) {
             self.run_reads(&taken, deadline, usize::MAX, ReadMode::Configured)?
         } else {
-            // The rules make no difference: scripts stay within the limits, and log no reads.
-            let entry = program::entry(now, self.config.settings.max_value_bytes, usize::MAX, &taken);
+            let value_bytes = self.config.settings.max_value_bytes;
+            let entry = program::entry_with(self.rules(), now.time(), value_bytes, usize::MAX, &taken);
             // An entry that no node can read would stop all of them.
             if let Err(error) = Entry::decode(entry.clone()) {
                 return Err(KvError::Invalid {

@@ -18,6 +18,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::arrival::{Recovery, check_directory, find_place, regain_vote};
 use super::backups::write_backups;
+use super::clock::{ClockService, keep_time};
 use super::descriptors::{ConnectionLimits, MEMBER_CONNECTIONS, limit_connections};
 use super::formation::{self, Decision, Newcomer, decide};
 use super::health::observe_members;
@@ -157,6 +158,7 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         .diagnostics(node.diagnostics().clone())
         .service(Registered(raft, Arc::clone(&starts)))
         .service(PeerService::new(Arc::clone(&node), Arc::clone(&starts), own.clone()))
+        .service(ClockService::new(Arc::clone(&node)))
         .service(KvService::new(Arc::clone(&node)))
         .service(KvService::scans(Arc::clone(&node)))
         .service(KvService::streams(Arc::clone(&node)))
@@ -226,6 +228,8 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
     FiberBuilder::new().name("observe-members").spawn(move || observe_members(&member)).detach();
     let member = Arc::clone(&node);
     FiberBuilder::new().name("record-versions").spawn(move || record_versions(&member)).detach();
+    let member = Arc::clone(&node);
+    FiberBuilder::new().name("keep-time").spawn(move || keep_time(&member)).detach();
     let member = Arc::clone(&node);
     FiberBuilder::new().name("remove-ended-keys").spawn(move || remove_ended_keys(&member)).detach();
     let member = Arc::clone(&node);

@@ -123,6 +123,11 @@ impl Node {
             u64::from(status.disk_full),
         );
         text.gauge("kv_disk_free_bytes", "Free space on the disk of the data.", self.space.free_bytes());
+        text.gauge(
+            "kv_clock_offset_seconds",
+            "How far the clock of the cluster is ahead of the date of this node.",
+            self.clock_offset_ms() as f64 / 1000.0,
+        );
         text.gauge("kv_keys", "Keys in the store.", status.keys);
         text.gauge("kv_live_bytes", "Bytes of keys and values in the store.", status.live_bytes);
         text.gauge("kv_versions", "Versions in memory, superseded ones included.", versions);

@@ -2,6 +2,7 @@
 
 mod backup;
 mod clerk;
+mod clock;
 mod disks;
 mod leadership;
 mod leases;

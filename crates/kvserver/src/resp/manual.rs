@@ -29,9 +29,24 @@ const CLOSING: &str = "
 
 ## Keys that end
 
-The clock of the leader decides when a key ends, and all nodes agree on it: an entry of the log carries the time. A key that has ended
-for one client has ended for all, also after a failover, and also if a clock is set back. Keep the clocks of the nodes synchronised: a
-clock that is ahead ends keys too early once its node leads.
+Keys expire by the clock of the cluster: the leader writes its time into the log, so all nodes agree. A key that has expired for one
+client has expired for all, also after a failover and after the clock was set back. The leader compares its date with those of the other
+voters when it is elected, every two seconds, and when its date jumps:
+
+| dates | the clock of the cluster |
+|---|---|
+| A majority is within a second of the leader. | It is the date of the leader. |
+| A minority is wrong, with or without the leader. | It follows the majority. |
+| Two voters answer and disagree. | It runs on. A new leader takes the earlier date, unless the log is later than that. |
+| A majority, or a single node, jumps forward. | It runs on for 3 s, and jumps if the dates stay there. Keys expire accordingly. |
+| A majority, or a single node, jumps back. | It runs on for 1.5 s, and is then set back. |
+| The log is ahead of the dates, for example from 0.2.0. | It is set back as soon as all members run 0.3.0. Until then it runs on. |
+
+- As in Redis, a key keeps its expiry time when the clock jumps. If the clock goes back by a day, every TTL is a day longer, also that of a
+  lock. `EXPIRE` sets it again.
+- Nodes before 0.3.0 tell no date and check none. During an upgrade, only the upgraded voters are compared.
+- `kv_clock_offset_seconds` is how far the clock of the cluster is ahead of the date of a node. From 2 s on, in either direction, the node
+  logs a warning and `KvClockOffset` alerts.
 
 ## Scripts
 

@@ -60,6 +60,7 @@ fn likely_keys<'a>(body: &'a Body, found: &mut Vec<(u8, &'a Bytes)>) {
             Write::PutMany { pairs, .. } => found.extend(pairs.iter().map(|(key, _)| (0, key))),
             Write::OpenSession | Write::Choose(_) => {}
         },
+        Body::SetBack => {}
         Body::Programs(batch) => {
             // The first argument of most commands is their key.
             let calls = batch.programs.iter().flat_map(Program::calls);

@@ -110,7 +110,7 @@ pub struct Summary {
     /// The counts of each database.
     pub databases: [DatabaseCounts; DATABASES as usize],
     /// The time of the log, in milliseconds since 1970: keys whose deadline it has reached do not
-    /// exist. It never goes back.
+    /// exist. It goes back only when a leader corrects it, and no key exists again by that.
     pub time: u64,
     /// The first deadline after `time`; `u64::MAX` if there is none.
     pub next_deadline: u64,

@@ -183,7 +183,7 @@ impl<'a> Keyspace<'a> {
                 self.execute(program)
             };
             if let Some(reason) =
-                self.cut.take().filter(|_| self.is_newest() && self.rules == Rules::Corrected)
+                self.cut.take().filter(|_| self.is_newest() && self.rules >= Rules::Corrected)
             {
                 self.keep_changes_of(&programs[..replies.len()]);
                 replies
@@ -460,7 +460,13 @@ impl<'a> Keyspace<'a> {
         self.note_emptied(database);
         self.count_work(self.changes.len() * CHANGE_WORK);
         let kept = self.reserved(database);
-        self.changes.retain(|(place, _), _| *place != database);
+        if self.rules >= Rules::Watched {
+            // They stay as removals, for clients that watch them.
+            let changed = self.changes.iter_mut().filter(|((place, _), _)| *place == database);
+            changed.for_each(|(_, item)| *item = None);
+        } else {
+            self.changes.retain(|(place, _), _| *place != database);
+        }
         self.emptied[usize::from(database)] = true;
         self.changes.extend(kept.into_iter().map(|(key, item)| ((database, key), Some(item))));
     }

@@ -3,7 +3,7 @@
 //!
 //! Keys end by the clock of the log: an entry may carry the leader's time, and from then on the
 //! keys whose deadline it has reached do not exist. They are removed later, some with each such
-//! entry.
+//! entry. Only an entry of its own kind sets that clock back, and only when all of them are gone.
 
 use std::collections::VecDeque;
 use std::io;
@@ -167,25 +167,30 @@ impl KvMachine {
         self.index = index;
         let Some(time) = time else { return self.apply_body(index, body) };
         // 0 stands for a log without a clock.
-        self.advance_time(index, time.max(1));
+        let time = time.max(1);
+        let may_go_back = || matches!(body, Body::SetBack) && !self.has_ended_keys();
+        if time > self.time || (time < self.time && may_go_back()) {
+            self.set_time(index, time);
+        }
         let outcome = self.apply_body(index, body);
         self.remove_ended(index);
         outcome
     }
 
     fn apply_body(&mut self, index: u64, body: Body) -> Outcome {
-        let (value_bytes, Command { session, write }) = match body {
-            Body::Command(command) => (MAX_VALUE_BYTES, command),
-            Body::Bounded { value_bytes, command } => (value_bytes, command),
+        let (rules, value_bytes, Command { session, write }) = match body {
+            Body::Command(command) => (Rules::Original, MAX_VALUE_BYTES, command),
+            Body::Bounded { rules, value_bytes, command } => (rules, value_bytes, command),
             Body::Programs(batch) => return self.run(index, &batch),
+            Body::SetBack => return Outcome::Done { revision: index },
         };
         let Some(session) = session else {
-            return self.change(index, write, value_bytes);
+            return self.change(index, write, rules, value_bytes);
         };
         match self.sessions.admit(&self.contents, session, &write) {
             Admission::Answered(outcome) => outcome,
             Admission::New => {
-                let outcome = self.change(index, write, value_bytes);
+                let outcome = self.change(index, write, rules, value_bytes);
                 self.sessions.remember(&self.contents, session, index, outcome.clone(), &mut |old| {
                     self.garbage.push(index, Version::Session(old.client_id, old.revision));
                 });
@@ -209,6 +214,9 @@ impl KvMachine {
             if position % TURN_KEYS == TURN_KEYS - 1 {
                 fiber_runtime::yield_now();
             }
+            if batch.rules >= Rules::Watched && self.may_vanish(database, &key, item.as_ref()) {
+                self.contents.removals.note_key(database, &key, index);
+            }
             match item {
                 Some(item) => self.set(index, database, &key, item),
                 None => drop(self.unset(index, database, &key)),
@@ -217,11 +225,21 @@ impl KvMachine {
         Outcome::Stored { stored: true, previous: Some(encode_replies(&replies)) }
     }
 
-    /// Moves the time of the log to `time`, but never back.
-    fn advance_time(&mut self, index: u64, time: u64) {
-        if time <= self.time {
-            return;
-        }
+    /// Whether a key that is about to hold `item` may be gone before a removal is noted for it: the
+    /// entry has set and removed it, or it gets its first deadline. A key that has expired is
+    /// removed only later.
+    fn may_vanish(&self, database: u8, key: &[u8], item: Option<&Item>) -> bool {
+        let Some(item) = item else { return true };
+        let is_noted = |(_, old): (u64, Datum)| old.item.deadline > self.time;
+        item.deadline != 0 && !self.contents.database(database).get(key, u64::MAX).is_some_and(is_noted)
+    }
+
+    /// Whether keys have ended and wait to be removed.
+    fn has_ended_keys(&self) -> bool {
+        self.databases.iter().any(|totals| totals.deadlines.first() <= self.time)
+    }
+
+    fn set_time(&mut self, index: u64, time: u64) {
         if let Some((revision, _)) = self.contents.clock.insert(0, index, Some(time)) {
             self.garbage.push(index, Version::Time(revision));
         }
@@ -330,8 +348,8 @@ impl KvMachine {
             versions: (versions + self.contents.sessions.len()) as u64,
             databases,
             time: self.time,
-            next_deadline: deadlines.clone().map(|all| all.after(self.time)).min().unwrap_or(u64::MAX),
-            has_ended: deadlines.clone().any(|all| all.first() <= self.time),
+            next_deadline: deadlines.map(|all| all.after(self.time)).min().unwrap_or(u64::MAX),
+            has_ended: self.has_ended_keys(),
             ended_keys: self.ended_keys,
             is_sweeping: !self.sweeps.is_empty(),
         }
@@ -401,8 +419,9 @@ impl KvMachine {
         load.push(key, revision, string, share.hash);
     }
 
-    /// Makes a change. Only a [`Choice`](crate::command::Choice) has a limit of its own for values.
-    fn change(&mut self, index: u64, write: Write, value_bytes: usize) -> Outcome {
+    /// Makes a change. Only a [`Choice`](crate::command::Choice) has rules, and a limit of its own
+    /// for values.
+    fn change(&mut self, index: u64, write: Write, rules: Rules, value_bytes: usize) -> Outcome {
         if let Err(error) = write.check(&BOUNDS) {
             return Outcome::Failed(error);
         }
@@ -449,10 +468,7 @@ impl KvMachine {
             Write::OpenSession => Outcome::Done { revision: index },
             Write::Choose(choice) => {
                 let programs = vec![Program::Choice(choice)];
-                self.run(
-                    index,
-                    &Batch { rules: Rules::Original, value_bytes, reply_bytes: usize::MAX, programs },
-                )
+                self.run(index, &Batch { rules, value_bytes, reply_bytes: usize::MAX, programs })
             }
         }
     }

@@ -6,6 +6,8 @@
 //!   absent                                       absent, but removed since: nothing is executed
 //! ```
 //!
+//! A key that gets a deadline is noted, too: when it expires, it is absent before it is removed.
+//!
 //! The table has one place for many keys, by their hash, so that its size is fixed. A transaction
 //! may therefore stop because of another key; its client tries again. The table is a part of the
 //! state: it is equal on every node, stands in snapshots and counts for the state hash.

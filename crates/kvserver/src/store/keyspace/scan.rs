@@ -32,7 +32,7 @@ impl Keyspace<'_> {
             // are executed. Which removed keys are still in memory differs.
             page = self.contents.database(self.database).scan(from, limit, self.is_newest(), exists);
         }
-        if self.rules == Rules::Corrected && !self.changes.is_empty() {
+        if self.rules >= Rules::Corrected && !self.changes.is_empty() {
             let added = self.added(from, page.next.unwrap_or(u64::MAX), limit);
             if let Some(next) = added.next {
                 page.keys.retain(|key| position(key) < next);

@@ -1,12 +1,12 @@
-//! Long random runs against a model: deadlines, several databases, snapshots, and readers of past
-//! revisions.
+//! Long random runs against a model: deadlines, jumps of the date, several databases, snapshots,
+//! and readers of past revisions.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
 use super::{Driver, Random, bytes};
-use crate::command::program::entry;
+use crate::command::program::{Rules, entry_with, set_back};
 use crate::command::{Call, Program};
 use crate::store::{KvMachine, Pin};
 
@@ -126,6 +126,16 @@ fn every_revision_that_is_kept_agrees_with_a_model() {
         for step in 0..1200 {
             let context = format!("seed {seed}, step {step}");
             time += random.below(20);
+            match random.below(100) {
+                0 => time += random.below(100_000),
+                1 | 2 => {
+                    // The model has dropped the expired keys, so none may come back.
+                    time -= random.below(100_000);
+                    driver.apply(set_back(time));
+                    other.apply_command(driver.index, set_back(time));
+                }
+                _ => {}
+            }
             model.advance(time);
             let mut programs = Vec::new();
             for _ in 0..1 + random.below(3) {
@@ -134,7 +144,7 @@ fn every_revision_that_is_kept_agrees_with_a_model() {
                 programs
                     .push(Program::Single(Call { database, words: line.split(' ').map(bytes).collect() }));
             }
-            let entry = entry(time, 1 << 20, usize::MAX, &programs);
+            let entry = entry_with(Rules::Watched, time, 1 << 20, usize::MAX, &programs);
             driver.apply(entry.clone());
             other.apply_command(driver.index, entry);
             if random.below(10) == 0 {

@@ -6,6 +6,8 @@ mod changes;
 
 mod choices;
 
+mod clock;
+
 mod commands;
 
 mod history;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::programs::{START, call, single};
 use super::{Driver, bytes};
-use crate::command::program::{Program, Reply, Rules};
+use crate::command::program::{Program, Reply, Rules, Watched};
 
 fn transaction(lines: impl IntoIterator<Item = impl AsRef<str>>) -> Program {
     let calls = lines.into_iter().map(|line| call(0, line.as_ref())).collect();
@@ -79,5 +79,24 @@ fn pages_have_each_stored_and_each_added_key_once() {
         assert!(pages >= 10, "{pages} pages");
         assert_eq!(found.len(), expected.len(), "{middle}");
         assert!(expected.into_iter().all(|key| found.contains(&Reply::Bulk(key))), "{middle}");
+    }
+}
+
+#[test]
+fn watch_sees_a_key_that_came_and_went_unless_the_entries_are_old() {
+    let changes: [&[&str]; 4] =
+        [&["SET w 1 PX 2"], &["SET w 1", "PEXPIRE w 2"], &["SET w 1", "DEL w"], &["SET w 1", "FLUSHALL"]];
+    for lines in changes {
+        for (rules, expected) in
+            [(Rules::Watched, Reply::NullArray), (Rules::Corrected, Reply::Array(Vec::new()))]
+        {
+            let mut driver = Driver::new();
+            let Reply::Array(revisions) = driver.call(START, "WATCH w") else { panic!() };
+            let [Reply::Integer(revision)] = revisions[..] else { panic!("{revisions:?}") };
+            driver.run_with(rules, START, &[transaction(lines)]);
+            let watched = vec![Watched { database: 0, key: bytes("w"), revision: revision as u64 }];
+            let exec = Program::Transaction { watched, calls: Vec::new() };
+            assert_eq!(driver.run_with(rules, START + 5, &[exec]), [expected], "{lines:?} by {rules:?}");
+        }
     }
 }

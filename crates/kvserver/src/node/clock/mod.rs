@@ -1,0 +1,305 @@
+//! The clock of the cluster, by which keys expire. Only the leader has one, and only for its term.
+//!
+//! ```text
+//!   dates of the voters ──► rule::decide ──► Setting ──► Stamp ──► entry ──► time of the log
+//!                                               └── the log is ahead ──► an entry sets it back
+//! ```
+//!
+//! Between two comparisons the clock runs on with the monotonic clock, so a date that jumps does
+//! not reach the log unchecked.
+
+mod rule;
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use fiber_rpc::{CallContext, Status};
+use fiber_runtime::sync::{Mutex, Spin};
+use fiber_runtime::time;
+use raft_core::core::{Member, Role, Term};
+
+use super::Node;
+use super::survey::Heard;
+use crate::command::since::SET_BACK_SINCE;
+use crate::command::{KvError, Refusal, program};
+use crate::service::proto::{DateRequest, DateResponse, KvClock, KvClockClient, KvClockServer};
+use rule::{Facts, Moment, Setting, TOLERANCE_MS};
+
+/// Pause between two looks at the date, and between two comparisons while it is in doubt.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Pause between two comparisons otherwise.
+const PERIOD: Duration = Duration::from_secs(2);
+
+/// Pause of a request before it tries again to set the clock.
+const SHORT_PAUSE: Duration = Duration::from_millis(5);
+
+/// A follower shows the offset that its leader has told for so long.
+const OFFSET_LIFETIME: Duration = Duration::from_secs(10);
+
+/// Entries that are appended at once to set the log back. Each removes some expired keys first.
+const SET_BACKS: usize = 8;
+
+/// A node's part in the clock of the cluster.
+pub(super) struct Clock {
+    started: Instant,
+    leading: Spin<Leading>,
+    /// Held during a comparison.
+    comparing: Mutex<()>,
+    /// When a leader has told its clock, and how far that was ahead of this node's date.
+    told_offset: Spin<Option<(Instant, i64)>>,
+    /// Tests move the date by so many milliseconds.
+    #[cfg(test)]
+    pub(super) shift_ms: std::sync::atomic::AtomicI64,
+}
+
+#[derive(Default)]
+struct Leading {
+    setting: Option<(Term, Setting)>,
+    /// Shared with each [`Stamp`] since the clock last went back.
+    stamps: Arc<()>,
+    /// The same for earlier stamps.
+    stale_stamps: Vec<Arc<()>>,
+}
+
+/// A reading of the clock. Keep it until the entries that carry it are proposed: the log is not set
+/// back before that, or such an entry would move it forward again.
+pub(super) struct Stamp {
+    time: u64,
+    _counted: Arc<()>,
+}
+
+impl Stamp {
+    /// Milliseconds since 1970. The time of the log may be a little later.
+    pub(super) fn time(&self) -> u64 {
+        self.time
+    }
+}
+
+impl Clock {
+    pub(super) fn new() -> Clock {
+        Clock {
+            started: time::now(),
+            leading: Spin::default(),
+            comparing: Mutex::new(()),
+            told_offset: Spin::new(None),
+            #[cfg(test)]
+            shift_ms: Default::default(),
+        }
+    }
+
+    fn now(&self) -> Moment {
+        let date = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+        #[cfg(test)]
+        let date = date.saturating_add_signed(self.shift_ms.load(std::sync::atomic::Ordering::Relaxed));
+        Moment { uptime: time::now().saturating_duration_since(self.started).as_millis() as u64, date }
+    }
+
+    fn setting(&self, term: Term) -> Option<Setting> {
+        self.leading.lock(|leading| leading.of(term))
+    }
+
+    fn stamp(&self, term: Term) -> Option<Stamp> {
+        let now = self.now();
+        self.leading.lock(|leading| {
+            Some(Stamp { time: leading.of(term)?.time(now), _counted: Arc::clone(&leading.stamps) })
+        })
+    }
+
+    /// Replaces the setting. If that `may_be_earlier`, the stamps so far become stale.
+    fn set(&self, term: Term, setting: Setting, may_be_earlier: bool) {
+        self.leading.lock(|leading| {
+            leading.setting = Some((term, setting));
+            if may_be_earlier {
+                leading.stale_stamps.push(std::mem::take(&mut leading.stamps));
+            }
+            leading.stale_stamps.retain(|stamps| Arc::strong_count(stamps) > 1);
+        });
+    }
+
+    fn has_stale_stamps(&self) -> bool {
+        self.leading.lock(|leading| leading.stale_stamps.iter().any(|stamps| Arc::strong_count(stamps) > 1))
+    }
+}
+
+impl Leading {
+    fn of(&self, term: Term) -> Option<Setting> {
+        self.setting.filter(|(own, _)| *own == term).map(|(_, setting)| setting)
+    }
+}
+
+impl Node {
+    /// Reads the clock. The first call of a term waits for the dates of a majority.
+    ///
+    /// # Errors
+    /// This node does not lead, or no majority has answered until `deadline`.
+    pub(super) fn stamp(&self, deadline: Instant) -> Result<Stamp, KvError> {
+        let late = || KvError::refused(Refusal::DeadlineExceeded);
+        loop {
+            let term = self.leading_term()?;
+            if let Some(stamp) = self.clock.stamp(term) {
+                return Ok(stamp);
+            }
+            let _turn = self.clock.comparing.lock_until(deadline).ok_or_else(late)?;
+            if self.clock.setting(term).is_none() && !self.set_clock(term, deadline)? {
+                if time::now() + SHORT_PAUSE >= deadline {
+                    return Err(late());
+                }
+                time::sleep(SHORT_PAUSE);
+            }
+        }
+    }
+
+    /// Returns how far the clock of the cluster is ahead of this node's date, as far as it knows.
+    pub(super) fn clock_offset_ms(&self) -> i64 {
+        let now = self.clock.now();
+        let ahead = |time: u64| time as i64 - now.date as i64;
+        let own = self.leading_term().ok().and_then(|term| self.clock.setting(term));
+        let told = self.clock.told_offset.lock(|told| *told);
+        let told = told.filter(|(at, _)| time::now() < *at + OFFSET_LIFETIME).map(|(_, offset)| offset);
+        let offset = own.map(|setting| ahead(setting.time(now))).or(told).unwrap_or(0);
+        // The log of an idle cluster is behind its clock.
+        offset.max(ahead(self.store.summary().time))
+    }
+
+    fn leading_term(&self) -> Result<Term, KvError> {
+        match self.replica.get().ok_or(KvError::refused(Refusal::Starting))?.standing() {
+            _ if self.is_stopping() => Err(KvError::refused(Refusal::Stopping)),
+            (Role::Leader, term, _) => Ok(term),
+            (_, _, leader) => Err(KvError::NotAppended { reason: Refusal::NotLeader, leader }),
+        }
+    }
+
+    /// Compares the dates, and sets the clock and the log by the result. Returns whether the node
+    /// has a clock now. The caller holds [`Clock::comparing`].
+    fn set_clock(&self, term: Term, deadline: Instant) -> Result<bool, KvError> {
+        // The rule needs the time that earlier leaders have given the log.
+        self.learn_deadlines(deadline, term)?;
+        let before = self.clock.setting(term);
+        let facts = self.gather_dates(before, deadline);
+        let Some(setting) = rule::decide(before, &facts) else { return Ok(false) };
+        let (time, was) = (setting.time(facts.now), before.map(|before| before.time(facts.now)));
+        self.clock.set(term, setting, was.is_none_or(|was| rule::is_ahead(was, time)));
+        if let Some(was) = was.filter(|was| was.abs_diff(time) > TOLERANCE_MS) {
+            tracing::warn!(by_ms = time as i64 - was as i64, "the clock of the cluster jumps");
+        }
+        if facts.may_set_back {
+            self.set_log_back(term, deadline);
+        }
+        Ok(true)
+    }
+
+    fn gather_dates(&self, setting: Option<Setting>, deadline: Instant) -> Facts {
+        let members = self.replica().members();
+        let votes = |id| members.get(id).is_some_and(Member::votes);
+        let is_upgraded = self.version_among(&members) >= SET_BACK_SINCE;
+        let patience = if is_upgraded { self.leader_patience() } else { self.config.settings.election_ms };
+        let (asked, deadline) = (self.clock.now(), deadline.min(time::now() + patience));
+        let request = DateRequest { clock_ms: setting.map_or(0, |setting| setting.time(asked)) };
+        let mut answers = self
+            .survey(&members, deadline, move |channel| KvClockClient::new(channel).date(&request, deadline));
+        // The dates are those at the moment of the question.
+        let mut facts = Facts {
+            now: asked,
+            dates: votes(self.id).then_some(asked.date).into_iter().collect(),
+            voters: members.members().iter().filter(|member| member.votes()).count(),
+            log: self.store.summary().time,
+            may_set_back: is_upgraded,
+        };
+        while !rule::is_confirmed(&facts)
+            && let Some((id, heard)) = answers.next()
+        {
+            match heard {
+                Heard::Answer(DateResponse { date_ms }) if votes(id) => {
+                    // The member has read its date at some time during the call.
+                    let took = self.clock.now().uptime - asked.uptime;
+                    facts.dates.push(asked.date.clamp(date_ms.saturating_sub(took), date_ms));
+                }
+                Heard::Older if votes(id) => facts.voters -= 1,
+                _ => {}
+            }
+        }
+        if !is_upgraded {
+            // A voter that has not answered may be an older one, which never will.
+            facts.voters = facts.voters.min((2 * facts.dates.len()).saturating_sub(1));
+        }
+        facts
+    }
+
+    /// Sets the time of the log back if it is ahead of the clock. What is not done at `deadline`
+    /// follows after the next comparison.
+    fn set_log_back(&self, term: Term, deadline: Instant) {
+        let ahead_ms = || {
+            let (log, time) = (self.store.summary().time, self.clock.stamp(term)?.time);
+            rule::is_ahead(log, time).then(|| (time, log - time))
+        };
+        let Some((_, by_ms)) = ahead_ms() else { return };
+        while let Some((time, _)) = ahead_ms() {
+            if time::now() >= deadline || self.leading_term() != Ok(term) {
+                return;
+            }
+            if self.clock.has_stale_stamps() {
+                time::sleep(SHORT_PAUSE);
+            } else if self.replica().propose(vec![program::set_back(time); SET_BACKS], deadline).is_err() {
+                return;
+            }
+        }
+        tracing::warn!(
+            by_ms,
+            "the clock of the cluster was ahead and is set back. Keys keep their expiry times, so TTLs are longer by that"
+        );
+    }
+}
+
+/// Compares the dates whenever this node leads, and logs when its own date is wrong. Returns when
+/// the node stops.
+pub(super) fn keep_time(node: &Node) {
+    let (mut next, mut was_off) = (time::now(), false);
+    while !node.is_stopping() {
+        node.pause(PAUSE);
+        if let Ok(term) = node.leading_term() {
+            let (now, log) = (node.clock.now(), node.store.summary().time);
+            let is_settled = |setting: Setting| !setting.is_in_doubt(now) && !rule::is_ahead(log, now.date);
+            if time::now() >= next || !node.clock.setting(term).is_some_and(is_settled) {
+                let _turn = node.clock.comparing.lock();
+                next = time::now() + PERIOD;
+                // After an error the next round tries again.
+                let _ = node.set_clock(term, next + node.leader_patience());
+            }
+        }
+        let offset_ms = node.clock_offset_ms();
+        let is_off = offset_ms.unsigned_abs() > 2 * TOLERANCE_MS;
+        match (std::mem::replace(&mut was_off, is_off), is_off) {
+            (false, true) => {
+                tracing::warn!(offset_ms, "the clock of the cluster differs from the date of this node")
+            }
+            (true, false) => {
+                tracing::info!("the clock of the cluster agrees with the date of this node again")
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Tells the leader the date of this node.
+pub(super) struct ClockService(Arc<Node>);
+
+impl ClockService {
+    pub(super) fn new(node: Arc<Node>) -> KvClockServer<ClockService> {
+        KvClockServer::new(ClockService(node))
+    }
+}
+
+impl KvClock for ClockService {
+    fn date(&self, _: &CallContext, DateRequest { clock_ms }: DateRequest) -> Result<DateResponse, Status> {
+        let date_ms = self.0.clock.now().date;
+        if clock_ms > 0 {
+            let offset = (clock_ms as i64).saturating_sub(date_ms as i64);
+            self.0.clock.told_offset.lock(|told| *told = Some((time::now(), offset)));
+        }
+        Ok(DateResponse { date_ms })
+    }
+}
