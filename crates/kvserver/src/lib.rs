@@ -23,6 +23,8 @@ pub mod clerk;
 #[doc(hidden)]
 pub mod ctl;
 
+mod durable;
+
 mod front;
 
 mod stop;

@@ -7,13 +7,14 @@
 //! refuses to start if there is one.
 
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use raft_core::core::NodeId;
 
 use super::NodeError;
 use crate::config::is_quote;
+use crate::durable;
 
 /// Opening quotes that a misnamed directory may begin with. The empty one is for names that only
 /// end oddly.
@@ -54,9 +55,9 @@ pub(super) fn check(data: &Path, id: NodeId) -> Result<(), NodeError> {
 
 fn make_private(data: &Path, path: &Path) -> io::Result<()> {
     if let Some(parent) = data.parent() {
-        std::fs::create_dir_all(parent)?;
+        durable::create_directory(parent, 0o777)?;
     }
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+    durable::create_directory(path, 0o700)?;
     // Earlier versions let every user of the machine read it.
     if path.metadata()?.permissions().mode() & 0o077 != 0 {
         std::fs::set_permissions(path, PermissionsExt::from_mode(0o700))?;
