@@ -5,9 +5,10 @@ use std::time::Duration;
 use fiber_runtime::time;
 
 use super::{Clerk, ClerkError};
+use crate::command::backend::Capacity;
 use crate::command::{KvError, Program, Reply};
 use crate::service::programs::Failure;
-use crate::service::proto::{DumpRequest, KvBackupClient};
+use crate::service::proto::{DumpRequest, KvBackupClient, KvClient, StatusRequest};
 
 /// Time for a whole dump. The answer to each part is waited for as long as the connection lives.
 const DUMP: Duration = Duration::from_secs(24 * 60 * 60);
@@ -56,6 +57,34 @@ impl Clerk {
             take(&part.commands)?;
         }
         Ok(())
+    }
+
+    /// Asks a node what it takes. `None` if it runs a release that does not report that.
+    ///
+    /// # Errors
+    /// No node answers.
+    pub(crate) fn capacity(&self) -> Result<Option<Capacity>, ClerkError> {
+        #[derive(serde::Deserialize)]
+        struct Answer {
+            capacity: Capacity,
+        }
+        let mut attempts = self.attempts();
+        loop {
+            let deadline = attempts.deadline.min(time::now() + self.shared.config.attempt_timeout);
+            match self
+                .shared
+                .endpoints
+                .ask(|channel| KvClient::new(channel).status(&StatusRequest {}, deadline))
+            {
+                Ok(status) => {
+                    return Ok(serde_json::from_str(&status.json).ok().map(|Answer { capacity }| capacity));
+                }
+                Err(error) => attempts.note_silence(error.to_string()),
+            }
+            if !attempts.pause() {
+                return Err(ClerkError::NotAppended { reason: attempts.reason });
+            }
+        }
     }
 
     /// Executes programs that may be executed more than once, such as `SET` of keys that no other

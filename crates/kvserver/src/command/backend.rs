@@ -358,7 +358,7 @@ pub struct NodeStatus {
     pub snapshot_index: u64,
     /// Changes of the store since its beginning.
     pub revision: u64,
-    /// Keys in the store.
+    /// Keys in all databases. Functions, scripts and users do not count.
     pub keys: u64,
     /// Bytes of live keys and values.
     pub live_bytes: u64,
@@ -409,6 +409,26 @@ pub struct Activity {
     pub processor_ms: u64,
     /// Resident memory, in bytes.
     pub memory_bytes: u64,
+}
+
+/// What a node takes. Clerks get it beside the [`NodeStatus`], and check a source with it before
+/// they write its first key.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Capacity {
+    pub(crate) key_bytes: usize,
+    pub(crate) value_bytes: usize,
+    pub(crate) command_bytes: usize,
+    /// `max_memory`; 0 is no limit.
+    pub(crate) memory_bytes: u64,
+    /// Keys with an expiry up to this time have expired. In milliseconds since 1970.
+    pub(crate) time_ms: u64,
+}
+
+impl Capacity {
+    pub(crate) fn new(limits: super::Limits, memory_bytes: u64, time_ms: u64) -> Capacity {
+        let super::Limits { key_bytes, value_bytes, command_bytes, .. } = limits;
+        Capacity { key_bytes, value_bytes, command_bytes, memory_bytes, time_ms }
+    }
 }
 
 /// The scheduled backups of a node.

@@ -153,7 +153,7 @@ settings! {
     watch_history_bytes: usize = "32MiB", "bytes, 0 to 16GiB", bytes(0, 16 << 30),
         "Bytes of the latest changes that each node keeps in memory, so that clients that watch keys can continue after a lost connection. A client that needs older changes gets an error. Raise it if clients must continue after a longer time, or under many writes.";
     backup_dir: Option<PathBuf> = "", "directory, none for no backups", file,
-        "One node of the cluster writes all keys there again and again, in files that kvctl restore reads: the follower with the lowest number, or the leader if no follower can. Each node has a directory of its own, or all share one. Clusters do not share one.";
+        "One node of the cluster writes all keys there again and again, in files that kvctl restore reads: the follower with the lowest number, or the leader if no follower can. Each node has a directory of its own, or all share one. A node removes only backups of its own cluster.";
     backup_interval_ms: Duration = "24h", "milliseconds, 1s to 31 days", milliseconds(1_000, 2_678_400_000),
         "Time between two backups.";
     backup_keep: usize = "7", "files, 1 to 10000", count(1, 10_000),

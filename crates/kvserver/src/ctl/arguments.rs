@@ -211,12 +211,13 @@ pub(super) enum Command {
     },
     /// Write all keys to a new file, as they are at one moment, while the cluster goes on
     Backup {
-        /// The file. It contains Redis commands, which `redis-cli --pipe` takes as well
+        /// The file, or - for standard output. It contains Redis commands,
+        /// which `redis-cli --pipe` takes as well
         file: PathBuf,
     },
     /// Write all keys of a backup into a cluster without keys
     Restore {
-        /// A file of `kvctl backup`
+        /// A file of `kvctl backup`, or - for standard input
         file: PathBuf,
         /// Also into a cluster that has keys. Those of the same name are replaced
         #[arg(long)]
@@ -224,14 +225,17 @@ pub(super) enum Command {
         /// Also the users of Redis clients, in place of all that the cluster has
         #[arg(long)]
         users: bool,
+        /// Leave out the keys that exceed the limits of the cluster, and restore the others
+        #[arg(long)]
+        skip_others: bool,
     },
-    /// Write the strings of a Redis or Valkey server into a cluster without keys, with the times
-    /// when they end, and functions
+    /// Write the strings of a Redis or Valkey server into a cluster without keys, with their TTLs,
+    /// and its functions
     ///
     /// The cluster has no lists, sets, hashes or streams. If there are such keys, nothing is
     /// imported, and the message counts them. Nothing is written either if the file is damaged.
     Import {
-        /// An RDB file such as dump.rdb, or a running server:
+        /// An RDB file such as dump.rdb, - for standard input, or a running server:
         /// redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], rediss:// for TLS. A URL without a
         /// password takes it from the variable REDISCLI_AUTH
         source: PathBuf,
@@ -241,15 +245,13 @@ pub(super) enum Command {
         /// Leave out the keys that the cluster cannot hold, and import the others
         #[arg(long)]
         skip_others: bool,
-        /// Certificates of the authorities that a server of a URL rediss:// is known by, a PEM file
-        /// [default: those of the system]
-        #[arg(long, value_name = "FILE")]
-        redis_ca: Option<PathBuf>,
+        #[command(flatten)]
+        redis_tls: super::redis::TlsFiles,
     },
     /// Write all keys to a new RDB file, which Redis 5 and later and Valkey load, as they are at
     /// one moment
     Export {
-        /// The file. It has the functions as well, and no users
+        /// The file, or - for standard output. It has the functions as well, and no users
         file: PathBuf,
     },
     /// Let Redis clients in as the user `default` again: with all rights, and the password of the

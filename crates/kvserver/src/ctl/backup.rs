@@ -1,146 +1,144 @@
 //! `kvctl backup` and `kvctl restore`: all keys in one file of Redis commands.
 
 use std::fs::File;
-use std::io::{self, BufWriter, Read as _, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::Path;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
-use super::load::{Commands, Loader};
+use super::files;
+use super::load::{Expiry, Loaded, Preflight};
 use super::progress::Progress;
-use crate::clerk::{BlockingClerk, ClerkError, DumpError};
-use crate::resp::decode::Arguments;
-use crate::store::{RESERVED_DATABASE, Totals, USERS};
+use crate::clerk::{BlockingClerk, Clerk, ClerkError, DumpError};
+use crate::command::Limits;
+use crate::resp::decode::{self, Arguments, Batch, Decoder};
+use crate::store::{Totals, USERS, commands, is_hidden};
 
 /// Bytes that are read from the file at a time.
 const READ_BYTES: usize = 1 << 20;
 
-/// Makes a new file, which has its name only when it is complete. `write` gets the file.
+/// What a part of a backup may contain.
+const LIMITS: decode::Limits = decode::Limits {
+    arguments: 1 << 20,
+    bulk_bytes: 512 << 20,
+    request_bytes: 512 << 20,
+    inline_bytes: 1,
+    batch_requests: 256,
+};
+
+/// Writes all keys to a new file, and returns their number.
 ///
 /// # Errors
 /// Why there is no file.
-pub(super) fn create<T>(
+pub(super) fn backup(clerk: &BlockingClerk, path: &Path) -> Result<u64, String> {
+    let write = |mut file: File| {
+        clerk.run(move |clerk| receive(clerk, |part| file.write_all(part))).map_err(|error| error.to_string())
+    };
+    files::create(path, write, |file| Totals::verify(file).map(drop))
+}
+
+/// Gives `take` a backup of the cluster in parts, and returns the number of keys.
+///
+/// # Errors
+/// The parts are not a complete backup, or `take` has failed.
+pub(super) fn receive(
+    clerk: &Clerk,
+    mut take: impl FnMut(&[u8]) -> io::Result<()>,
+) -> Result<u64, DumpError> {
+    let (mut found, mut keys) = (Totals::default(), None);
+    let (mut bytes, mut progress) = (0, Progress::new());
+    clerk.dump(|part| {
+        keys = found.confirmed_by(part);
+        found.add(part);
+        bytes += part.len() as u64;
+        progress.bytes(bytes, None);
+        take(part)
+    })?;
+    keys.ok_or_else(|| io::Error::other("what the node has sent is incomplete or damaged").into())
+}
+
+/// Writes the keys, functions and scripts of a backup into the cluster. Returns the record of the
+/// users, if there is one, and does not write it.
+///
+/// # Errors
+/// Why it stopped. Nothing is written if the file is damaged, or has keys that are not to be left
+/// out.
+pub(super) fn restore(
+    clerk: &BlockingClerk,
     path: &Path,
-    write: impl FnOnce(BufWriter<File>) -> Result<(BufWriter<File>, T), String>,
-    check: impl FnOnce(&Path, T) -> Result<T, String>,
-) -> Result<T, String> {
-    if path.exists() {
-        return Err(format!("{} exists", path.display()));
+    assumed: Limits,
+    skips_others: bool,
+) -> Result<(Loaded, Option<Bytes>), String> {
+    let name = path.display();
+    let unreadable = |error: io::Error| format!("cannot read {name}: {error}");
+    let file = files::open(path).map_err(unreadable)?;
+    if Totals::of_file(&file).map_err(unreadable)?.is_none() {
+        let advice = "it is cut, damaged or another file. `kvctl import` reads RDB files";
+        return Err(format!("{name} is no complete backup: {advice}"));
     }
-    let mut name = path.file_name().ok_or_else(|| format!("{} is no file", path.display()))?.to_owned();
-    name.push(".part");
-    let part = path.with_file_name(name);
-    let failed = |error: &dyn std::fmt::Display| format!("cannot write {}: {error}", part.display());
-    let make = || {
-        // Everything that the cluster knows is for its owner's eyes.
-        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&part);
-        let (file, result) = write(BufWriter::new(file.map_err(|error| failed(&error))?))?;
-        let file = file.into_inner().map_err(|error| failed(error.error()))?;
-        file.sync_all().map_err(|error| failed(&error))?;
-        let result = check(&part, result)?;
-        std::fs::rename(&part, path).map_err(|error| format!("cannot rename {}: {error}", part.display()))?;
-        Ok(result)
-    };
-    let result = make();
-    if result.is_err() {
-        let _ = std::fs::remove_file(&part); // it may not be there
-    }
-    result
-}
-
-/// Writes all keys to a new file.
-///
-/// # Errors
-/// Why there is no file.
-pub(super) fn backup(clerk: &BlockingClerk, path: &Path) -> Result<Totals, String> {
-    let write = |mut file: BufWriter<File>| {
-        let mut progress = Progress::new();
-        let result = clerk.run(move |clerk| {
-            let mut bytes = 0;
-            clerk.dump(|commands| {
-                bytes += commands.len() as u64;
-                progress.bytes(bytes, None);
-                file.write_all(commands)
-            })?;
-            Ok((file, (Totals::default(), bytes)))
-        });
-        result.map_err(|error: DumpError| error.to_string())
-    };
-    let check = |part: &Path, (_, bytes)| {
-        let (totals, length) = check(part)?;
-        let is_whole = length == bytes;
-        if is_whole {
-            Ok((totals, length))
-        } else {
-            Err(format!("cannot write {}: it is shorter than what was sent", part.display()))
-        }
-    };
-    create(path, write, check).map(|(totals, _)| totals)
-}
-
-/// Reads a backup, and compares it with what its last command says. Gives that and the length of
-/// the file.
-fn check(path: &Path) -> Result<(Totals, u64), String> {
-    match Totals::of_file(path) {
-        Ok(Some(found)) => Ok(found),
-        Ok(None) => {
-            Err(format!("{} is no complete backup: it is cut, damaged or another file", path.display()))
-        }
-        Err(error) => Err(format!("cannot read {}: {error}", path.display())),
-    }
-}
-
-/// Whether a command of a backup writes the users of Redis clients.
-fn writes_users(database: u8, words: Arguments<'_>) -> bool {
-    database == RESERVED_DATABASE && words.len() > 2 && words.get(1) == USERS
-}
-
-/// Writes all keys of a file into the cluster, but not the users of Redis clients. Gives their
-/// record, if there is one.
-///
-/// # Errors
-/// Why it stopped. Nothing is written if the file is damaged.
-pub(super) fn restore(clerk: &BlockingClerk, path: &Path) -> Result<(Totals, Option<Bytes>), String> {
-    let (totals, length) = check(path)?;
-    let name = path.display().to_string();
-    let mut file = File::open(path).map_err(|error| format!("cannot read {name}: {error}"))?;
     clerk.run(move |clerk| {
-        let (mut commands, mut loader) = (Commands::new(), Loader::new(clerk));
-        let (mut bytes, mut done, mut progress, mut users) = (vec![0; READ_BYTES], 0, Progress::new(), None);
-        loop {
-            let read = file.read(&mut bytes).map_err(|error| format!("cannot read {name}: {error}"))?;
-            if read == 0 {
-                return loader.finish().map(|()| (totals, users));
-            }
-            let take = |database, words: Arguments<'_>| {
-                if writes_users(database, words) {
-                    users = Some(words.bytes(2));
-                } else if words.get(0) != b"ECHO" {
-                    let words = (0..words.len()).map(|index| words.bytes(index)).collect();
-                    loader.add(database, words).map_err(io::Error::other)?;
+        let (mut preflight, mut users) = (Preflight::begin(clerk, assumed)?, None);
+        read(&file, |record| {
+            match record {
+                Record::Key { database, key, value, deadline } => {
+                    preflight.key(
+                        database.into(),
+                        &key,
+                        Ok(value.len()),
+                        deadline.map_or(Expiry::Never, Expiry::At),
+                    );
                 }
-                Ok(())
-            };
-            commands.add(&bytes[..read], take).map_err(|error| error.to_string())?;
-            done += read as u64;
-            progress.bytes(done, Some(length));
-        }
+                // A part of a larger buffer would keep all of it in memory.
+                Record::Library(code) => preflight.library(Bytes::copy_from_slice(&code)),
+                Record::Users(record) => users = Some(record),
+                Record::Hidden { .. } => {}
+            }
+            Ok(())
+        })?;
+        let mut loader = preflight.admit(clerk, skips_others)?;
+        read(&file, |record| match record {
+            Record::Key { database, key, value, deadline } => {
+                loader.key(database.into(), key, Ok(value), deadline.map_or(Expiry::Never, Expiry::At))
+            }
+            // `FUNCTION LOAD` has made the keys of functions.
+            Record::Hidden { key, value } if !commands::is_function(&key) => loader.hidden(key, value),
+            _ => Ok(()),
+        })?;
+        Ok((loader.finish()?, users))
     })
 }
 
-/// Whether the cluster has no keys. Users do not count.
+/// Gives `take` all records of a file.
+fn read(mut file: &File, mut take: impl FnMut(Record) -> Result<(), String>) -> Result<(), String> {
+    let mut read_all = || {
+        file.rewind()?;
+        let (length, mut done, mut progress) = (file.metadata()?.len(), 0, Progress::new());
+        let (mut records, mut bytes) = (Records::new(), vec![0; READ_BYTES]);
+        loop {
+            let read = file.read(&mut bytes)?;
+            if read == 0 {
+                return io::Result::Ok(());
+            }
+            records.add(&bytes[..read], |record| take(record).map_err(io::Error::other))?;
+            done += read as u64;
+            progress.bytes(done, Some(length));
+        }
+    };
+    read_all().map_err(|error| error.to_string())
+}
+
+/// Whether the cluster has no keys. Functions, scripts and users do not count.
 ///
 /// # Errors
 /// It does not answer.
 pub(super) fn is_empty(clerk: &BlockingClerk) -> Result<bool, ClerkError> {
     clerk.run(|clerk| {
-        let mut commands = Commands::new();
+        let mut records = Records::new();
         let result = clerk.dump(|part| {
-            commands.add(part, |database, words| {
-                let is_key = words.get(0) != b"ECHO" && !writes_users(database, words);
+            records.add(part, |record| match record {
                 // One is enough.
-                if is_key { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
+                Record::Key { .. } => Err(io::ErrorKind::Interrupted.into()),
+                _ => Ok(()),
             })
         });
         match result {
@@ -150,4 +148,86 @@ pub(super) fn is_empty(clerk: &BlockingClerk) -> Result<bool, ClerkError> {
             Ok(()) => Ok(true),
         }
     })
+}
+
+/// What one command of a backup writes.
+pub(super) enum Record {
+    /// A key of clients. Its `deadline` is in milliseconds since 1970.
+    Key { database: u8, key: Bytes, value: Bytes, deadline: Option<u64> },
+    /// The code of a library of functions.
+    Library(Bytes),
+    /// All users.
+    Users(Bytes),
+    /// Another key that clients do not see.
+    Hidden { key: Bytes, value: Bytes },
+}
+
+/// Decodes a backup that comes in parts of any length.
+pub(super) struct Records {
+    decoder: Decoder,
+    buffer: BytesMut,
+    batch: Batch,
+    database: u8,
+}
+
+impl Records {
+    pub(super) fn new() -> Records {
+        Records {
+            decoder: Decoder::new(LIMITS),
+            buffer: BytesMut::new(),
+            batch: Batch::default(),
+            database: 0,
+        }
+    }
+
+    /// Adds a part, and gives `take` the records that are complete now.
+    ///
+    /// # Errors
+    /// The backup has an unknown command, or `take` has failed.
+    pub(super) fn add(
+        &mut self,
+        part: &[u8],
+        mut take: impl FnMut(Record) -> io::Result<()>,
+    ) -> io::Result<()> {
+        self.buffer.extend_from_slice(part);
+        loop {
+            self.decoder.decode(&mut self.buffer, &mut self.batch).map_err(io::Error::other)?;
+            if self.batch.is_empty() {
+                return Ok(());
+            }
+            for words in self.batch.iter() {
+                match (words.get(0), words.len()) {
+                    (b"SELECT", 2) => self.database = number(words.get(1))?,
+                    (b"SET", 3) => take(record(self.database, words, None))?,
+                    (b"SET", 5) if words.get(3) == b"PXAT" => {
+                        take(record(self.database, words, Some(number(words.get(4))?)))?;
+                    }
+                    (b"ECHO", 2) => {}
+                    _ => {
+                        return Err(io::Error::other(
+                            "the backup has a command that this release does not know",
+                        ));
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn record(database: u8, words: Arguments<'_>, deadline: Option<u64>) -> Record {
+    let (key, value) = (words.bytes(1), words.bytes(2));
+    if !is_hidden(database, &key) {
+        Record::Key { database, key, value, deadline }
+    } else if key == USERS {
+        Record::Users(value)
+    } else if commands::is_library(&key) {
+        Record::Library(value)
+    } else {
+        Record::Hidden { key, value }
+    }
+}
+
+fn number<T: std::str::FromStr>(word: &[u8]) -> io::Result<T> {
+    let number = std::str::from_utf8(word).ok().and_then(|text| text.parse().ok());
+    number.ok_or_else(|| io::Error::other("the backup has a database or an expiry that is no number"))
 }

@@ -1,22 +1,23 @@
 //! `kvctl import`: the data of a Redis server, from an RDB file or from the running server.
+//!
+//! A source may say that it has only a part of the data. If another source has all of it, this one
+//! is refused. If the part may be what the operator wants, the import warns.
 
-use std::collections::BTreeMap;
-use std::fmt;
 use std::fs::File;
-use std::io::{BufReader, Seek as _};
+use std::io::{self, BufReader, Seek as _};
 use std::path::Path;
 
 use bytes::Bytes;
 
-use super::load::Loader;
+use super::files;
+use super::load::{Expiry, Loaded, Loader, Preflight};
 use super::progress::Progress;
 use super::redis::{Connection, Place, Reply};
-use crate::clerk::{BlockingClerk, Clerk};
+use crate::clerk::BlockingClerk;
 use crate::command::Limits;
-use crate::command::program::DATABASES;
 use crate::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
-use crate::rdb::{Part, Reader, Value};
-use crate::store::{RESERVED, RESERVED_DATABASE};
+use crate::rdb::{Part, RdbError, Reader, Value};
+use crate::store::Totals;
 
 /// Bytes that are read from a file at a time.
 const READ_BYTES: usize = 1 << 20;
@@ -24,7 +25,7 @@ const READ_BYTES: usize = 1 << 20;
 /// Keys that a Redis server is asked for at a time.
 const PAGE: &[u8] = b"500";
 
-/// The limits of a cluster, if no conf file has others.
+/// The limits of a cluster, if neither its nodes nor a conf file report them.
 pub(super) const WIDEST: Limits = Limits {
     key_bytes: MAX_KEY_BYTES,
     value_bytes: MAX_VALUE_BYTES,
@@ -32,142 +33,84 @@ pub(super) const WIDEST: Limits = Limits {
     command_bytes: usize::MAX,
 };
 
-/// What an import does with keys that the cluster cannot hold, and what the cluster can hold.
-#[derive(Clone, Copy)]
-pub(super) struct Rules {
-    /// Leave them out. Otherwise nothing is imported.
-    pub(super) skips_others: bool,
-    pub(super) limits: Limits,
-}
+/// The advice for any part of an append-only file.
+const NO_AOF: &str =
+    "Import from the running server (redis://HOST:PORT), or import the file that BGSAVE writes";
 
-/// What was imported.
-#[derive(Debug, Default)]
-pub(super) struct Imported {
-    pub(super) keys: u64,
-    pub(super) others: Others,
-}
-
-/// How many keys the cluster cannot hold, by reason.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Others(pub(super) BTreeMap<String, u64>);
-
-impl fmt::Display for Others {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, (reason, count)) in self.0.iter().enumerate() {
-            let comma = if index == 0 { "" } else { ", " };
-            let keys = if *count == 1 { "key" } else { "keys" };
-            write!(f, "{comma}{count} {keys} {reason}")?;
-        }
-        Ok(())
-    }
-}
-
-impl Others {
-    /// Counts a key, if there is an objection to it.
-    fn extend(&mut self, objection: Option<String>) {
-        objection.into_iter().for_each(|reason| *self.0.entry(reason).or_default() += 1);
-    }
-}
-
-impl Rules {
-    /// Why the cluster cannot hold a key, if so. `value` is the length of a string, or another
-    /// type.
-    fn objection(&self, database: u64, key: &[u8], value: Result<usize, &str>) -> Option<String> {
-        let Limits { key_bytes, value_bytes, .. } = self.limits;
-        Some(match value {
-            Err(kind) => format!("of the type {kind}"),
-            _ if database >= u64::from(DATABASES) => format!("in databases from {DATABASES} on"),
-            _ if database == u64::from(RESERVED_DATABASE) && key.starts_with(RESERVED) => {
-                "with names that the cluster keeps for itself".to_owned()
-            }
-            _ if key.len() > key_bytes => format!("with a name longer than {key_bytes} bytes"),
-            Ok(length) if length > value_bytes => format!("with a value longer than {value_bytes} bytes"),
-            Ok(_) => return None,
-        })
-    }
-
-    /// Refuses data with keys that the cluster cannot hold, unless they are to be left out.
-    fn judge(&self, others: &Others) -> Result<(), String> {
-        if self.skips_others || others.0.is_empty() {
-            return Ok(());
-        }
-        Err(format!(
-            "nothing is imported, because the cluster cannot hold {others}; --skip-others leaves them out"
-        ))
-    }
-}
+const ONE_SHARD: &str =
+    "the source has a part of the keys of a Redis Cluster: import from each of its masters, with --force";
 
 /// Writes the strings of an RDB file into a cluster, and its functions.
 ///
 /// # Errors
 /// Why it stopped. Nothing is written if the file is damaged, or has keys that are not to be left
 /// out.
-pub(super) fn import_file(clerk: &BlockingClerk, path: &Path, rules: Rules) -> Result<Imported, String> {
-    let name = path.display().to_string();
-    let failed = |error: &dyn fmt::Display| format!("{name}: {error}");
-    let file = File::open(path).map_err(|error| failed(&error))?;
-    let length = file.metadata().map_err(|error| failed(&error))?.len();
-    // The same file is read twice, whatever its name stands for in the end.
-    let mut first = file.try_clone().map_err(|error| failed(&error))?;
-    let mut others = Others::default();
-    read(&mut first, length, |part| {
-        if let Part::Key { database, key, value, .. } = part {
-            others.extend(rules.objection(database, &key, size(&value)));
-        }
-        Ok(())
-    })
-    .map_err(|error| failed(&error))?;
-    rules.judge(&others)?;
-    let keys = clerk.run(move |clerk| {
-        let (mut loader, mut keys) = (Loader::new(clerk), 0);
-        read(&mut first, length, |part| match part {
-            Part::Library(code) => loader.add(0, words([&b"FUNCTION"[..], b"LOAD", b"REPLACE", &code])),
-            Part::Key { database, key, value, .. }
-                if rules.objection(database, &key, size(&value)).is_some() =>
-            {
-                Ok(())
-            }
-            Part::Key { database, key, value: Value::String(value), deadline } => {
-                keys += 1;
-                let mut words = vec![Bytes::from_static(b"SET"), key.into(), value.into()];
-                if let Some(deadline) = deadline {
-                    words.extend([Bytes::from_static(b"PXAT"), deadline.to_string().into()]);
-                }
-                loader.add(database as u8, words)
-            }
-            Part::Key { value: Value::Other(_), .. } => unreachable!("there is an objection"),
+pub(super) fn import_file(
+    clerk: &BlockingClerk,
+    path: &Path,
+    assumed: Limits,
+    skips_others: bool,
+) -> Result<Loaded, String> {
+    let name = path.display();
+    let file = files::open(path).map_err(|error| match error.kind() {
+        io::ErrorKind::IsADirectory => format!("{name} is a directory, not an RDB file. {NO_AOF}"),
+        _ => format!("{name}: {error}"),
+    })?;
+    let result = clerk.run(move |clerk| {
+        let mut preflight = Preflight::begin(clerk, assumed)?;
+        read(&file, |part| check_part(&mut preflight, part))?;
+        let mut loader = preflight.admit(clerk, skips_others)?;
+        read(&file, |part| {
+            let Part::Key { database, key, value, deadline } = part else { return Ok(()) };
+            let value = match value {
+                Value::String(value) => Ok(value.into()),
+                Value::Other(kind) => Err(kind),
+            };
+            loader.key(database, key.into(), value, deadline.map_or(Expiry::Never, Expiry::At))
         })?;
-        loader.finish().map(|()| keys)
+        loader.finish()
     });
-    Ok(Imported { keys: keys.map_err(|error| failed(&error))?, others })
+    result.map_err(|error| format!("{name}: {error}"))
 }
 
-fn size(value: &Value) -> Result<usize, &'static str> {
-    match value {
-        Value::String(value) => Ok(value.len()),
-        Value::Other(kind) => Err(kind),
-    }
-}
-
-/// Gives `take` all parts of a file.
-fn read(
-    file: &mut File,
-    length: u64,
-    mut take: impl FnMut(Part) -> Result<(), String>,
-) -> Result<(), String> {
-    file.rewind().map_err(|error| error.to_string())?;
-    let mut reader =
-        Reader::new(BufReader::with_capacity(READ_BYTES, file)).map_err(|error| error.to_string())?;
-    let mut progress = Progress::new();
-    while let Some(part) = reader.next().map_err(|error| error.to_string())? {
-        progress.bytes(reader.position(), Some(length));
-        take(part)?;
+fn check_part(preflight: &mut Preflight, part: Part) -> Result<(), String> {
+    match part {
+        Part::Key { database, key, value, deadline } => {
+            let size = match value {
+                Value::String(value) => Ok(value.len()),
+                Value::Other(kind) => Err(kind),
+            };
+            preflight.key(database, &key, size, deadline.map_or(Expiry::Never, Expiry::At));
+        }
+        Part::Library(code) => preflight.library(code.into()),
+        Part::Slot => preflight.warn(ONE_SHARD.to_owned()),
+        Part::AofBase => {
+            return Err(format!(
+                "it is the base of an append-only file, and lacks all changes since the last rewrite. {NO_AOF}"
+            ));
+        }
     }
     Ok(())
 }
 
-fn words<const COUNT: usize>(words: [&[u8]; COUNT]) -> Vec<Bytes> {
-    words.map(Bytes::copy_from_slice).to_vec()
+/// Gives `take` all parts of a file.
+fn read(mut file: &File, mut take: impl FnMut(Part) -> Result<(), String>) -> Result<(), String> {
+    let length = file.rewind().and_then(|()| file.metadata()).map_err(|error| error.to_string())?.len();
+    let explain = |error: RdbError| match error {
+        RdbError::Commands if matches!(Totals::of_file(file), Ok(Some(_))) => {
+            "it is a backup of kvctl, which `kvctl restore` reads".to_owned()
+        }
+        RdbError::Commands => format!("{error}. {NO_AOF}"),
+        RdbError::Unknown { .. } => format!("{error}. Import from the running server (redis://HOST:PORT)"),
+        _ => error.to_string(),
+    };
+    let mut reader = Reader::new(BufReader::with_capacity(READ_BYTES, file)).map_err(explain)?;
+    let mut progress = Progress::new();
+    while let Some(part) = reader.next().map_err(explain)? {
+        progress.bytes(reader.position(), Some(length));
+        take(part)?;
+    }
+    Ok(())
 }
 
 /// Writes the strings of a running Redis server into a cluster, and its functions. Keys that are
@@ -175,134 +118,180 @@ fn words<const COUNT: usize>(words: [&[u8]; COUNT]) -> Vec<Bytes> {
 ///
 /// # Errors
 /// Why it stopped.
-pub(super) fn import_server(clerk: &BlockingClerk, place: Place, rules: Rules) -> Result<Imported, String> {
+pub(super) fn import_server(
+    clerk: &BlockingClerk,
+    place: Place,
+    assumed: Limits,
+    skips_others: bool,
+) -> Result<Loaded, String> {
     clerk.run(move |clerk| {
         let mut redis = Connection::open(&place)?;
-        let databases = databases(&mut redis, &place)?;
-        let total = databases.iter().map(|(_, keys)| keys).sum();
-        let (mut others, mut seen, mut progress) = (Others::default(), 0, Progress::new());
-        for (database, _) in &databases {
-            each_page(&mut redis, *database, |redis, keys| {
-                let questions =
-                    keys.iter().flat_map(|key| [vec![&b"TYPE"[..], key], vec![&b"STRLEN"[..], key]]);
-                redis.send(questions)?;
-                for key in &keys {
-                    let (kind, length) = (redis.reply()?.text()?, redis.reply()?);
-                    let value = match (kind.as_str(), length) {
-                        ("none", _) => continue,
-                        ("string", Reply::Integer(length)) => Ok(usize::try_from(length).unwrap_or(0)),
-                        ("string", _) => continue, // it has changed since
-                        ("zset", _) => Err("sorted set"),
-                        (kind, _) => Err(kind),
-                    };
-                    others.extend(rules.objection(*database, key, value));
-                }
-                seen += keys.len() as u64;
-                progress.keys(seen, total);
-                Ok(())
-            })?;
+        let info = Info(redis.ask(&[b"INFO"])?.text()?);
+        let mut preflight = Preflight::begin(clerk, assumed)?;
+        for warning in info.warnings().map_err(|problem| format!("{place} {problem}"))? {
+            preflight.warn(warning.to_owned());
         }
-        rules.judge(&others)?;
-        let keys = copy(clerk, &mut redis, &databases, rules)?;
-        Ok(Imported { keys, others })
+        if info.field("number_of_libraries") != Some("0") {
+            read_libraries(&mut redis, &mut preflight, skips_others)?;
+        }
+        let mut databases = info.databases();
+        databases.retain(|(database, _)| place.database.is_none_or(|only| only == *database));
+        each_key(&mut redis, &databases, [b"TYPE", b"STRLEN"], |database, key, kind, length| {
+            let kind = kind.text()?;
+            let size = match (kind.as_str(), length) {
+                ("none", _) => return Ok(()),
+                // Its type has changed since.
+                ("string", Reply::Error(error)) if error.starts_with("WRONGTYPE") => return Ok(()),
+                ("string", length) => Ok(usize::try_from(length.integer()?).unwrap_or(0)),
+                ("zset", _) => Err("sorted set"),
+                (kind, _) => Err(kind),
+            };
+            preflight.key(database, &key, size, Expiry::Never);
+            Ok(())
+        })?;
+        let mut loader = preflight.admit(clerk, skips_others)?;
+        each_key(&mut redis, &databases, [b"GET", b"PTTL"], |database, key, value, ttl| {
+            copy_key(&mut loader, database, key, value, ttl)
+        })?;
+        loader.finish()
     })
 }
 
-/// The databases to import, with the number of their keys.
-fn databases(redis: &mut Connection, place: &Place) -> Result<Vec<(u64, u64)>, String> {
-    let info = redis.ask(&[b"INFO"])?.text()?;
-    if info.lines().any(|line| line.trim() == "redis_mode:cluster") {
-        eprintln!(
-            "kvctl: {place} has a part of the keys of its Redis Cluster: import from each of its masters, with --force"
-        );
-    }
-    let found = info.lines().filter_map(|line| {
-        let (database, counts) = line.trim().strip_prefix("db")?.split_once(":keys=")?;
-        Some((database.parse().ok()?, counts.split(',').next()?.parse().ok()?))
-    });
-    Ok(found.filter(|(database, _)| place.database.is_none_or(|only| only == *database)).collect())
-}
-
-/// Gives `take` the names of all keys of a database, page by page.
-fn each_page(
-    redis: &mut Connection,
+fn copy_key(
+    loader: &mut Loader<'_>,
     database: u64,
-    mut take: impl FnMut(&mut Connection, Vec<Vec<u8>>) -> Result<(), String>,
+    key: Bytes,
+    value: Reply,
+    ttl: Reply,
 ) -> Result<(), String> {
-    redis.select(database)?;
-    let mut cursor = b"0".to_vec();
-    loop {
-        let page = redis.ask(&[b"SCAN", &cursor, b"COUNT", PAGE])?.array()?;
-        let Ok([next, keys]) = <[Reply; 2]>::try_from(page) else {
-            return Err("SCAN was answered without a cursor and keys".to_owned());
-        };
-        cursor = next.bytes()?;
-        let keys: Vec<Vec<u8>> = keys.array()?.into_iter().map(Reply::bytes).collect::<Result<_, _>>()?;
-        if !keys.is_empty() {
-            take(redis, keys)?;
-        }
-        if cursor == b"0" {
-            return Ok(());
-        }
+    let value = match value {
+        Reply::Nothing => return Ok(()),
+        Reply::Error(error) if error.starts_with("WRONGTYPE") => Err("list, set, hash or another"),
+        value => Ok(value.bytes()?.into()),
+    };
+    match ttl.integer()? {
+        -1 => loader.key(database, key, value, Expiry::Never),
+        ttl @ 1.. => loader.key(database, key, value, Expiry::After(ttl as u64)),
+        // The key has expired since, or was removed.
+        _ => Ok(()),
     }
 }
 
-/// Copies what there is no objection to, and returns the number of keys.
-fn copy(
-    clerk: &Clerk,
+/// The reply to `INFO`.
+struct Info(String);
+
+impl Info {
+    fn field(&self, name: &str) -> Option<&str> {
+        self.0.lines().find_map(|line| line.trim().strip_prefix(name)?.strip_prefix(':'))
+    }
+
+    /// Returns why the server may have only a part of the data.
+    ///
+    /// # Errors
+    /// The server cannot list its keys.
+    fn warnings(&self) -> Result<Vec<&'static str>, &'static str> {
+        if self.field("loading") == Some("1") {
+            return Err("is loading its data: try again when it is done");
+        }
+        if !self.0.lines().any(|line| line.trim() == "# Keyspace") {
+            return Err(
+                "reports no databases in INFO: name a server that holds keys, not a sentinel or a proxy",
+            );
+        }
+        let is_shard = self.field("cluster_enabled") == Some("1");
+        let is_cut_off = self.field("master_link_status").is_some_and(|status| status != "up");
+        let cut_off = "the source is a replica without a link to its master: its keys may be old or missing";
+        Ok([is_shard.then_some(ONE_SHARD), is_cut_off.then_some(cut_off)].into_iter().flatten().collect())
+    }
+
+    /// Returns the databases with the numbers of their keys.
+    fn databases(&self) -> Vec<(u64, u64)> {
+        let database = |line: &str| {
+            let (database, counts) = line.trim().strip_prefix("db")?.split_once(":keys=")?;
+            Some((database.parse().ok()?, counts.split(',').next()?.parse().ok()?))
+        };
+        self.0.lines().filter_map(database).collect()
+    }
+}
+
+/// Sends two commands for each key of the databases, and gives `take` the database, the key and
+/// both replies.
+fn each_key(
     redis: &mut Connection,
     databases: &[(u64, u64)],
-    rules: Rules,
-) -> Result<u64, String> {
+    commands: [&[u8]; 2],
+    mut take: impl FnMut(u64, Bytes, Reply, Reply) -> Result<(), String>,
+) -> Result<(), String> {
     let total = databases.iter().map(|(_, keys)| keys).sum();
-    let (mut loader, mut copied, mut progress) = (Loader::new(clerk), 0, Progress::new());
-    for code in libraries(redis)? {
-        loader.add(0, words([&b"FUNCTION"[..], b"LOAD", b"REPLACE", &code]))?;
-    }
+    let (mut seen, mut progress) = (0, Progress::new());
     for (database, _) in databases {
-        each_page(redis, *database, |redis, keys| {
-            redis.send(keys.iter().flat_map(|key| [vec![&b"GET"[..], key], vec![&b"PTTL"[..], key]]))?;
+        redis.select(*database)?;
+        let mut cursor = b"0".to_vec();
+        loop {
+            let page = redis.ask(&[b"SCAN", &cursor, b"COUNT", PAGE])?.array()?;
+            let Ok([next, keys]) = <[Reply; 2]>::try_from(page) else {
+                return Err("SCAN was answered without a cursor and keys".to_owned());
+            };
+            let keys: Vec<Vec<u8>> = keys.array()?.into_iter().map(Reply::bytes).collect::<Result<_, _>>()?;
+            redis.send(keys.iter().flat_map(|key| commands.map(|command| vec![command, key])))?;
+            seen += keys.len() as u64;
             for key in keys {
-                let (value, time) = (redis.reply()?, redis.reply()?);
-                let (value, time) = match (value, time) {
-                    // The key has ended since, or was removed.
-                    (Reply::Nothing, _) | (_, Reply::Integer(-2 | 0)) => continue,
-                    (Reply::Error(error), _) if error.starts_with("WRONGTYPE") && rules.skips_others => {
-                        continue;
-                    }
-                    (value, time) => (value.bytes()?, time.integer()?),
-                };
-                if let Some(reason) = rules.objection(*database, &key, Ok(value.len())) {
-                    if rules.skips_others {
-                        continue;
-                    }
-                    return Err(format!("a new key is {reason}. The cluster has a part of the keys"));
-                }
-                let mut words = vec![Bytes::from_static(b"SET"), key.into(), value.into()];
-                if time > 0 {
-                    words.extend([Bytes::from_static(b"PX"), time.to_string().into()]);
-                }
-                loader.add(*database as u8, words)?;
-                copied += 1;
-                progress.keys(copied, total);
+                take(*database, key.into(), redis.reply()?, redis.reply()?)?;
             }
-            Ok(())
-        })?;
+            progress.keys(seen, total);
+            cursor = next.bytes()?;
+            if cursor == b"0" {
+                break;
+            }
+        }
     }
-    loader.finish()?;
-    Ok(copied)
+    Ok(())
 }
 
-/// The codes of all libraries of functions. Servers before Redis 7 have none.
-fn libraries(redis: &mut Connection) -> Result<Vec<Vec<u8>>, String> {
-    let list = match redis.ask(&[b"FUNCTION", b"LIST", b"WITHCODE"])? {
-        Reply::Error(error) if error.starts_with("ERR unknown command") => return Ok(Vec::new()),
+/// Reads the libraries of functions. Servers before Redis 7 have none.
+fn read_libraries(
+    redis: &mut Connection,
+    preflight: &mut Preflight,
+    skips_others: bool,
+) -> Result<(), String> {
+    let libraries = match redis.ask(&[b"FUNCTION", b"LIST", b"WITHCODE"])? {
+        Reply::Error(error) if error.starts_with("ERR unknown command") => Vec::new(),
+        Reply::Error(error) if error.starts_with("NOPERM") => {
+            let problem = "the user may not read the functions of the source: it needs +function|list";
+            if !skips_others {
+                return Err(format!("nothing is written, because {problem}; --skip-others leaves them out"));
+            }
+            preflight.warn(format!("functions are left out, because {problem}"));
+            Vec::new()
+        }
         list => list.array()?,
     };
-    let code = |library: Reply| {
+    for library in libraries {
         let mut fields = library.array()?.into_iter();
         fields.find(|field| matches!(field, Reply::Bytes(name) if name == b"library_code"));
-        fields.next().ok_or("FUNCTION LIST was answered without code")?.bytes()
-    };
-    list.into_iter().map(code).collect()
+        preflight.library(fields.next().ok_or("FUNCTION LIST was answered without code")?.bytes()?.into());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_that_has_a_part_of_the_data_says_so_in_info() {
+        let verdict = |fields: &str| match Info(fields.replace(',', "\r\n")).warnings() {
+            Ok(warnings) => warnings.join("; "),
+            Err(problem) => format!("refused: {problem}"),
+        };
+        assert_eq!(verdict("loading:0,cluster_enabled:0,master_link_status:up,# Keyspace"), "");
+        for (fields, expected) in [
+            ("server_mode:cluster,cluster_enabled:1,# Keyspace", "each of its masters"),
+            ("role:slave,master_link_status:down,# Keyspace", "a replica without a link"),
+            ("async_loading:0,loading:1,# Keyspace", "refused: is loading"),
+            ("redis_mode:sentinel,# Sentinel", "refused: reports no databases"),
+        ] {
+            assert!(verdict(fields).contains(expected), "{fields}: {}", verdict(fields));
+        }
+    }
 }

@@ -1,112 +1,236 @@
-//! Many keys at once: the commands that make them, into a cluster, and out of what it sends.
+//! Writes many keys into a cluster, for `import` and `restore`. Each source is read twice.
+//!
+//! ```text
+//!   first pass    Preflight   counts what the cluster cannot hold ──► refused: nothing is written
+//!   second pass   Loader      the libraries, then the keys in batches
+//! ```
 
-use std::io;
+use std::collections::BTreeMap;
+use std::time::UNIX_EPOCH;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use crate::clerk::Clerk;
-use crate::command::Program;
-use crate::command::program::Call;
-use crate::resp::decode::{Arguments, Batch, Decoder, Limits};
+use crate::command::backend::Capacity;
+use crate::command::program::{Call, DATABASES};
+use crate::command::{DatabaseCounts, Limits, Program};
+use crate::store::{RESERVED_DATABASE, is_hidden};
 
 /// Most commands that are sent at a time.
 const COMMANDS: usize = 1000;
 
-/// Keys and values that are gathered before they are sent.
+/// Bytes of keys and values that are gathered before they are sent.
 const BYTES: usize = 4 << 20;
 
-/// What a part of a list of commands may contain.
-const LIMITS: Limits = Limits {
-    arguments: 1 << 20,
-    bulk_bytes: 512 << 20,
-    request_bytes: 512 << 20,
-    inline_bytes: 1,
-    batch_requests: 256,
-};
+/// What `SET key value PXAT deadline` weighs at most beside its key and its value, see
+/// [`Call::payload_bytes`].
+const SET_BYTES: usize = 51;
 
-/// Gathers commands that may be executed more than once, and has the cluster execute them.
-pub(super) struct Loader<'a> {
-    clerk: &'a Clerk,
-    programs: Vec<Program>,
-    bytes: usize,
+/// When a key expires.
+#[derive(Clone, Copy)]
+pub(super) enum Expiry {
+    /// It has no TTL.
+    Never,
+    /// At this time, in milliseconds since 1970.
+    At(u64),
+    /// After so many milliseconds.
+    After(u64),
 }
 
-impl<'a> Loader<'a> {
-    pub(super) fn new(clerk: &'a Clerk) -> Loader<'a> {
-        Loader { clerk, programs: Vec::new(), bytes: 0 }
-    }
+/// The result of a load.
+#[derive(Debug, Default)]
+pub(super) struct Loaded {
+    /// Keys that were written.
+    pub(super) keys: u64,
+    /// Keys that were left out, by reason.
+    pub(super) left_out: BTreeMap<String, u64>,
+    /// Why the source may have only a part of the data.
+    pub(super) warnings: Vec<String>,
+}
 
-    /// Adds a command.
+/// The first pass over a source.
+pub(super) struct Preflight {
+    capacity: Capacity,
+    /// The keys that the cluster can hold.
+    counts: DatabaseCounts,
+    libraries: Vec<Bytes>,
+    loaded: Loaded,
+}
+
+impl Preflight {
+    /// Asks the cluster what it can hold. Nodes of 0.2.0 do not report that: `assumed` applies.
     ///
     /// # Errors
-    /// The cluster does not execute it, or one before it.
-    pub(super) fn add(&mut self, database: u8, words: Vec<Bytes>) -> Result<(), String> {
-        self.bytes += words.iter().map(Bytes::len).sum::<usize>();
-        self.programs.push(Program::Single(Call { database, words }));
+    /// No node answers.
+    pub(super) fn begin(clerk: &Clerk, assumed: Limits) -> Result<Preflight, String> {
+        let capacity = clerk.capacity().map_err(|error| error.to_string())?;
+        let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+        let mut capacity = capacity.unwrap_or(Capacity::new(assumed, 0, now_ms));
+        // One wrong date must not cost a key.
+        capacity.time_ms = capacity.time_ms.min(now_ms);
+        Ok(Preflight {
+            capacity,
+            counts: DatabaseCounts::default(),
+            libraries: Vec::new(),
+            loaded: Loaded::default(),
+        })
+    }
+
+    /// Counts a key. `value` is the length of a string, or the name of another type.
+    pub(super) fn key(&mut self, database: u64, key: &[u8], value: Result<usize, &str>, expiry: Expiry) {
+        match (objection(&self.capacity, database, key, value), value) {
+            // The second pass counts these.
+            (_, Ok(_)) if has_expired(&self.capacity, expiry) => {}
+            (Some(reason), _) => *self.loaded.left_out.entry(reason).or_default() += 1,
+            (None, _) => {
+                self.counts.keys += 1;
+                self.counts.bytes += (key.len() + value.unwrap_or(0)) as u64;
+                self.counts.ending += u64::from(!matches!(expiry, Expiry::Never));
+            }
+        }
+    }
+
+    /// Keeps the code of a library of functions.
+    pub(super) fn library(&mut self, code: Bytes) {
+        self.libraries.push(code);
+    }
+
+    /// Notes, once, why the source may have only a part of the data.
+    pub(super) fn warn(&mut self, warning: String) {
+        if !self.loaded.warnings.contains(&warning) {
+            self.loaded.warnings.push(warning);
+        }
+    }
+
+    /// Ends the first pass, and loads the libraries.
+    ///
+    /// # Errors
+    /// The cluster cannot hold the keys, or refuses a library. No key is written then. With
+    /// `skips_others`, single keys that it cannot hold are no error.
+    pub(super) fn admit(self, clerk: &Clerk, skips_others: bool) -> Result<Loader<'_>, String> {
+        let Preflight { capacity, counts, libraries, loaded } = self;
+        if !skips_others && !loaded.left_out.is_empty() {
+            let others = loaded.left_out.iter().map(|(reason, count)| counted(*count, reason));
+            let others = others.collect::<Vec<_>>().join(", ");
+            return Err(format!(
+                "nothing is written, because the cluster cannot hold {others}; --skip-others leaves them out"
+            ));
+        }
+        let (needed, most) = (counts.memory_bytes(), capacity.memory_bytes);
+        if most > 0 && needed > most {
+            return Err(format!(
+                "nothing is written: the keys need {needed} bytes, and max_memory is {most}"
+            ));
+        }
+        for code in libraries {
+            let first_line =
+                code.split(|byte| *byte == b'\n').next().unwrap_or_default().escape_ascii().to_string();
+            let words = vec!["FUNCTION".into(), "LOAD".into(), "REPLACE".into(), code];
+            clerk.repeat_until_done(&[Program::Single(Call { database: 0, words })]).map_err(|error| {
+                format!("no key is written, because the library \"{first_line:.80}\" is refused: {error}")
+            })?;
+        }
+        Ok(Loader { clerk, capacity, skips_others, programs: Vec::new(), bytes: 0, loaded })
+    }
+}
+
+/// The second pass: gathers commands that are safe to retry, and has the cluster execute them.
+pub(super) struct Loader<'a> {
+    clerk: &'a Clerk,
+    capacity: Capacity,
+    skips_others: bool,
+    programs: Vec<Program>,
+    bytes: usize,
+    loaded: Loaded,
+}
+
+impl Loader<'_> {
+    /// Writes a key, unless it has expired or is to be left out. The arguments are those of
+    /// [`Preflight::key`], with the string itself.
+    ///
+    /// # Errors
+    /// The cluster does not take this key, or one before it.
+    pub(super) fn key(
+        &mut self,
+        database: u64,
+        key: Bytes,
+        value: Result<Bytes, &str>,
+        expiry: Expiry,
+    ) -> Result<(), String> {
+        if value.is_ok() && has_expired(&self.capacity, expiry) {
+            *self.loaded.left_out.entry("with an expired TTL".to_owned()).or_default() += 1;
+            return Ok(());
+        }
+        let size = value.as_ref().map(Bytes::len).map_err(|kind| *kind);
+        match objection(&self.capacity, database, &key, size) {
+            Some(_) if self.skips_others => return Ok(()),
+            Some(reason) => return Err(partly(&format!("the source has a new key {reason}"))),
+            None => self.loaded.keys += 1,
+        }
+        let mut words = vec!["SET".into(), key, value.expect("other types meet an objection")];
+        match expiry {
+            Expiry::Never => {}
+            Expiry::At(time) => words.extend(["PXAT".into(), time.to_string().into()]),
+            Expiry::After(time) => words.extend(["PX".into(), time.to_string().into()]),
+        }
+        self.add(Call { database: database as u8, words })
+    }
+
+    /// Writes a key that clients do not see, such as a loaded script.
+    ///
+    /// # Errors
+    /// As [`Loader::key`].
+    pub(super) fn hidden(&mut self, key: Bytes, value: Bytes) -> Result<(), String> {
+        self.add(Call { database: RESERVED_DATABASE, words: vec!["SET".into(), key, value] })
+    }
+
+    /// Writes the last keys.
+    ///
+    /// # Errors
+    /// As [`Loader::key`].
+    pub(super) fn finish(mut self) -> Result<Loaded, String> {
+        self.send().map(|()| self.loaded)
+    }
+
+    fn add(&mut self, call: Call) -> Result<(), String> {
+        self.bytes += call.payload_bytes();
+        self.programs.push(Program::Single(call));
         if self.programs.len() < COMMANDS && self.bytes < BYTES { Ok(()) } else { self.send() }
     }
 
-    /// Executes the last commands.
-    ///
-    /// # Errors
-    /// As [`Loader::add`].
-    pub(super) fn finish(mut self) -> Result<(), String> {
-        self.send()
-    }
-
     fn send(&mut self) -> Result<(), String> {
-        self.clerk.repeat_until_done(&self.programs).map_err(|error| {
-            format!("{error}. The cluster has a part of the keys: remove them, and begin again")
-        })?;
+        self.clerk.repeat_until_done(&self.programs).map_err(|error| partly(&error.to_string()))?;
         self.programs.clear();
         self.bytes = 0;
         Ok(())
     }
 }
 
-/// Takes a list of commands apart, which comes in parts of any length.
-pub(super) struct Commands {
-    decoder: Decoder,
-    buffer: BytesMut,
-    batch: Batch,
-    database: u8,
+/// Returns why the cluster cannot hold a key, if it cannot.
+fn objection(capacity: &Capacity, database: u64, key: &[u8], value: Result<usize, &str>) -> Option<String> {
+    let Capacity { key_bytes, value_bytes, command_bytes, .. } = *capacity;
+    Some(match value {
+        Err(kind) => format!("of the type {kind}"),
+        _ if database >= u64::from(DATABASES) => format!("in databases from {DATABASES} on"),
+        _ if is_hidden(database as u8, key) => "with names that the cluster keeps for itself".to_owned(),
+        _ if key.len() > key_bytes => format!("with a name longer than {key_bytes} bytes"),
+        Ok(length) if length > value_bytes => format!("with a value longer than {value_bytes} bytes"),
+        Ok(length) if key.len() + length + SET_BYTES > command_bytes => {
+            format!("too large for a command of {command_bytes} bytes")
+        }
+        Ok(_) => return None,
+    })
 }
 
-impl Commands {
-    pub(super) fn new() -> Commands {
-        Commands {
-            decoder: Decoder::new(LIMITS),
-            buffer: BytesMut::new(),
-            batch: Batch::default(),
-            database: 0,
-        }
-    }
+fn has_expired(capacity: &Capacity, expiry: Expiry) -> bool {
+    matches!(expiry, Expiry::At(time) if time <= capacity.time_ms)
+}
 
-    /// Adds a part. Gives `take` the commands that are complete now, with their databases.
-    ///
-    /// # Errors
-    /// The list is damaged, or `take` has failed.
-    pub(super) fn add(
-        &mut self,
-        part: &[u8],
-        mut take: impl FnMut(u8, Arguments<'_>) -> io::Result<()>,
-    ) -> io::Result<()> {
-        self.buffer.extend_from_slice(part);
-        loop {
-            self.decoder.decode(&mut self.buffer, &mut self.batch).map_err(io::Error::other)?;
-            if self.batch.is_empty() {
-                return Ok(());
-            }
-            for words in self.batch.iter() {
-                if words.get(0) == b"SELECT" {
-                    let number =
-                        (words.len() > 1).then(|| std::str::from_utf8(words.get(1)).ok()?.parse().ok());
-                    self.database =
-                        number.flatten().ok_or_else(|| io::Error::other("SELECT without a number"))?;
-                } else {
-                    take(self.database, words)?;
-                }
-            }
-        }
-    }
+/// Returns "1 key REASON" or "2 keys REASON".
+pub(super) fn counted(count: u64, reason: &str) -> String {
+    format!("{count} {} {reason}", if count == 1 { "key" } else { "keys" })
+}
+
+fn partly(problem: &str) -> String {
+    format!("{problem}. The cluster has a part of the keys: remove them, and begin again")
 }

@@ -6,6 +6,7 @@ mod backup;
 mod editor;
 mod endpoints;
 mod export;
+mod files;
 mod import;
 mod load;
 mod members;
@@ -113,7 +114,7 @@ struct Session {
     endpoints: Vec<Endpoint>,
     output: Output,
     timeout: Duration,
-    /// What the cluster takes, as far as that is known.
+    /// What the cluster is assumed to take, if its nodes do not report it.
     limits: Limits,
 }
 
@@ -244,37 +245,35 @@ impl Session {
             Command::Member { action } => members::run(self, action),
             Command::Transfer { node, .. } => members::transfer(self, *node),
             Command::Backup { file } => {
-                let totals = backup::backup(clerk, file).map_err(Failure::Start)?;
-                output.count("keys", totals.keys);
+                output.saved(file, backup::backup(clerk, file).map_err(Failure::Start)?);
                 Ok(OK)
             }
-            Command::Restore { file, force, users } => {
+            Command::Restore { file, force, users, skip_others } => {
                 may_fill(clerk, *force)?;
-                let (totals, record) = backup::restore(clerk, file).map_err(Failure::Start)?;
+                let (loaded, record) =
+                    backup::restore(clerk, file, self.limits, *skip_others).map_err(Failure::Start)?;
                 if let Some(record) = record.filter(|_| *users) {
                     let replace =
                         move |clerk: &Clerk| record::replace(|program| run_one(clerk, program), &record);
                     clerk.run(replace).map_err(|error| Failure::Start(error.to_string()))?;
                 }
-                output.count("keys", totals.keys);
+                output.loaded(&loaded);
                 Ok(OK)
             }
-            Command::Import { source, force, skip_others, redis_ca } => {
-                let rules = import::Rules { skips_others: *skip_others, limits: self.limits };
+            Command::Import { source, force, skip_others, redis_tls } => {
                 let url = source.to_str().filter(|text| redis::Place::is_url(text));
-                let place = url.map(|url| redis::Place::read(url, redis_ca.clone())).transpose();
+                let place = url.map(|url| redis::Place::read(url, redis_tls)).transpose();
                 let place = place.map_err(Failure::Usage)?;
                 may_fill(clerk, *force)?;
                 let imported = match place {
-                    Some(place) => import::import_server(clerk, place, rules),
-                    None => import::import_file(clerk, source, rules),
+                    Some(place) => import::import_server(clerk, place, self.limits, *skip_others),
+                    None => import::import_file(clerk, source, self.limits, *skip_others),
                 };
-                let imported = imported.map_err(Failure::Start)?;
-                output.imported(imported.keys, &imported.others.0);
+                output.loaded(&imported.map_err(Failure::Start)?);
                 Ok(OK)
             }
             Command::Export { file } => {
-                output.count("keys", export::export(clerk, file).map_err(Failure::Start)?);
+                output.saved(file, export::export(clerk, file).map_err(Failure::Start)?);
                 Ok(OK)
             }
             Command::Unlock { delete_unreadable } => {

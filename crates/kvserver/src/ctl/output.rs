@@ -1,9 +1,11 @@
 //! What `kvctl` prints: text for people, JSON for programs.
 
-use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::ops::ControlFlow;
+use std::path::Path;
 
+use super::files;
+use super::load::{Loaded, counted};
 use super::survey::{Look, Survey};
 use super::top::Figures;
 use crate::clerk::Lifetime;
@@ -193,15 +195,23 @@ impl Output {
         }
     }
 
-    /// What an import has written, and how many keys it has left out, by reason.
-    pub(super) fn imported(&self, keys: u64, others: &BTreeMap<String, u64>) {
+    /// How many keys were written to a file. If that is standard output, the count stays out of it.
+    pub(super) fn saved(&self, file: &Path, keys: u64) {
+        if files::is_standard(file) {
+            eprintln!("kvctl: {}", counted(keys, "written"))
+        } else {
+            self.count("keys", keys)
+        }
+    }
+
+    /// What an import or a restore has written and left out.
+    pub(super) fn loaded(&self, Loaded { keys, left_out, warnings }: &Loaded) {
+        warnings.iter().for_each(|warning| eprintln!("kvctl: warning: {warning}"));
         if self.json {
-            return self.line(json!({ "keys": keys, "left_out": others }).to_string().as_bytes());
+            let report = json!({ "keys": keys, "left_out": left_out, "warnings": warnings });
+            return self.line(report.to_string().as_bytes());
         }
-        for (reason, count) in others {
-            let keys = if *count == 1 { "key" } else { "keys" };
-            eprintln!("kvctl: left out: {count} {keys} {reason}");
-        }
+        left_out.iter().for_each(|(reason, count)| eprintln!("kvctl: left out: {}", counted(*count, reason)));
         self.line(keys.to_string().as_bytes());
     }
 

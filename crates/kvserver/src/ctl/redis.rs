@@ -5,6 +5,7 @@ use std::io::{self, BufRead, BufReader, Read, Write as _};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::Args;
 use fiber_rpc::tls::ClientTls;
 use fiber_runtime::time;
 
@@ -28,6 +29,20 @@ const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// The variable that `redis-cli` takes a password from.
 const PASSWORD_VARIABLE: &str = "REDISCLI_AUTH";
 
+/// The files for a URL `rediss://`.
+#[derive(Args, Clone, Default, PartialEq, Eq)]
+pub(super) struct TlsFiles {
+    /// CA certificates for the server of a URL rediss://, a PEM file [default: those of the system]
+    #[arg(long, value_name = "FILE")]
+    redis_ca: Option<PathBuf>,
+    /// Client certificate for that server, a PEM file. Redis demands one by default
+    #[arg(long, value_name = "FILE", requires = "redis_key")]
+    redis_cert: Option<PathBuf>,
+    /// Private key of the client certificate, a PEM file
+    #[arg(long, value_name = "FILE", requires = "redis_cert")]
+    redis_key: Option<PathBuf>,
+}
+
 /// Where a server is, and how to log in there.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Place {
@@ -37,8 +52,8 @@ pub(super) struct Place {
     password: Option<String>,
     /// The only database that is meant.
     pub(super) database: Option<u64>,
-    /// The file with the authorities that are trusted, if the connection is encrypted.
-    authorities: Option<PathBuf>,
+    /// `None` for a connection without TLS.
+    tls: Option<TlsFiles>,
 }
 
 impl fmt::Display for Place {
@@ -59,7 +74,7 @@ impl Place {
     ///
     /// # Errors
     /// The problem with the URL, without the password.
-    pub(super) fn read(url: &str, authorities: Option<PathBuf>) -> Result<Place, String> {
+    pub(super) fn read(url: &str, tls: &TlsFiles) -> Result<Place, String> {
         let form =
             "the URL of a server is redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], or rediss:// for TLS";
         let (is_encrypted, rest) = match url.split_once("://") {
@@ -92,7 +107,7 @@ impl Place {
             user: user.filter(|user| !user.is_empty()),
             password,
             database,
-            authorities: is_encrypted.then(|| authorities.unwrap_or_else(|| AUTHORITIES.into())),
+            tls: is_encrypted.then(|| tls.clone()),
         })
     }
 }
@@ -161,6 +176,8 @@ impl Reply {
 pub(super) struct Connection {
     input: BufReader<Input>,
     place: String,
+    /// The likely cause if the connection breaks before the first reply.
+    advice: &'static str,
     database: u64,
 }
 
@@ -181,17 +198,27 @@ impl Connection {
     /// Why that does not work.
     pub(super) fn open(place: &Place) -> Result<Connection, String> {
         let failed = |error: &dyn fmt::Display| format!("cannot connect to {place}: {error}");
-        let tls = match &place.authorities {
-            None => None,
-            Some(file) => {
-                let tls = ClientTls::builder().root_file(file).server_name(&place.host).build();
-                Some(tls.map_err(|error| failed(&error))?)
+        let tls = place.tls.clone().map(|files| {
+            let tls = ClientTls::builder().root_file(files.redis_ca.unwrap_or_else(|| AUTHORITIES.into()));
+            match files.redis_cert.zip(files.redis_key) {
+                Some((certificate, key)) => tls.identity_files(certificate, key),
+                None => tls,
             }
-        };
+        });
+        let tls = tls
+            .map(|tls| tls.server_name(&place.host).build())
+            .transpose()
+            .map_err(|error| failed(&error))?;
         let deadline = time::now() + PATIENCE;
         let stream = Stream::connect(&place.host, place.port, tls.as_ref(), deadline);
         let input = BufReader::with_capacity(256 << 10, Input(stream.map_err(|error| failed(&error))?));
-        let mut connection = Connection { input, place: place.to_string(), database: 0 };
+        let advice = match &place.tls {
+            Some(TlsFiles { redis_cert: None, .. }) => {
+                ". If it demands a client certificate, use --redis-cert"
+            }
+            _ => "",
+        };
+        let mut connection = Connection { input, place: place.to_string(), advice, database: 0 };
         if let Some(password) = &place.password {
             let user = place.user.as_ref().map(|user| user.as_bytes());
             let words: Vec<&[u8]> =
@@ -246,11 +273,13 @@ impl Connection {
     /// # Errors
     /// The connection is broken, or the other side speaks something else.
     pub(super) fn reply(&mut self) -> Result<Reply, String> {
-        read_reply(&mut self.input, 0).map_err(|error| self.lost(&error))
+        let reply = read_reply(&mut self.input, 0).map_err(|error| self.lost(&error))?;
+        self.advice = "";
+        Ok(reply)
     }
 
     fn lost(&self, error: &io::Error) -> String {
-        format!("{} does not answer as Redis does: {error}", self.place)
+        format!("{} does not answer as Redis does: {error}{}", self.place, self.advice)
     }
 }
 
@@ -309,13 +338,13 @@ mod tests {
     #[test]
     fn urls_are_those_of_redis_cli() {
         let place = |url: &str| {
-            let place = Place::read(url, None).unwrap();
+            let place = Place::read(url, &TlsFiles::default()).unwrap();
             let login = format!(
                 "{}:{}",
                 place.user.clone().unwrap_or_default(),
                 place.password.clone().unwrap_or_default()
             );
-            (place.to_string(), login, place.database, place.authorities.is_some())
+            (place.to_string(), login, place.database, place.tls.is_some())
         };
         assert_eq!(place("redis://localhost"), ("localhost:6379".into(), ":".into(), None, false));
         assert_eq!(
@@ -335,7 +364,8 @@ mod tests {
             "redis://:%zz@a",
             "redis://[::1",
         ] {
-            let error = Place::read(bad, None).err().unwrap_or_else(|| panic!("{bad} is taken"));
+            let error =
+                Place::read(bad, &TlsFiles::default()).err().unwrap_or_else(|| panic!("{bad} is taken"));
             assert!(!error.contains("zz"), "{error}");
         }
     }

@@ -9,21 +9,26 @@
 //!   the writer   NAME.part ──► synced, read again ──► NAME.backup ──► the oldest ones are removed
 //! ```
 //!
-//! Nodes that see different members may both write. Then there is a backup more.
+//! Nodes that see different members may both write. Then there is a backup more. `archive.rs`
+//! decides which files of the directory are backups of this cluster.
 
-use std::fs::{DirBuilder, File};
-use std::io::Write as _;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
-use std::path::{Path, PathBuf};
+mod archive;
+
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fiber_runtime::sync::Spin;
 use fiber_runtime::{offload, time};
 
+use self::archive::Archive;
 use super::Node;
 use super::space::{free_and_total, needed_bytes};
 use crate::command::{BackupStatus, NodeStatus, Role};
+use crate::durable::{self, NewFile};
 use crate::store::{Dump, Pin, Totals};
 
 /// Pauses between two looks at the members.
@@ -39,22 +44,13 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// The free space is checked each time after this many bytes.
 const LOOK_BYTES: u64 = 16 << 20;
 
-/// How file names end, when the backup is complete and before.
-const COMPLETE: &str = ".backup";
-const PARTIAL: &str = ".part";
+/// The clocks of two nodes may differ by this much. A time that is further in the future comes from
+/// a wrong clock, and delays no backup.
+const CLOCK_SKEW: Duration = Duration::from_secs(60);
 
 /// What a node knows of the backups in its directory.
 #[derive(Debug, Default)]
 pub(super) struct Backups(Spin<BackupStatus>);
-
-/// Where a node writes backups.
-#[derive(Clone, Debug)]
-struct Place {
-    directory: PathBuf,
-    /// How the names of its cluster's backups begin.
-    prefix: String,
-    keep: usize,
-}
 
 impl Node {
     /// The backups in the directory of this node. `None` if it writes none.
@@ -68,23 +64,36 @@ impl Node {
 /// or if no directory is set.
 pub(super) fn write_backups(node: &Arc<Node>) {
     let settings = &node.config.settings;
-    let Some(directory) = settings.backup_dir.clone() else { return };
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._".contains(c);
-    let prefix = settings.cluster.replace(|c| !is_plain(c), "_") + "-";
-    let place = Place { directory, prefix, keep: settings.backup_keep };
+    let Some(directory) = &settings.backup_dir else { return };
+    let interval = settings.backup_interval_ms;
     while !node.is_stopping() && node.readiness().is_err() {
         node.pause(SHORTEST_PAUSE);
     }
     while !node.is_stopping() {
-        let look = place.clone();
-        if let Some((file, last_ms)) = offload(move || look.newest()) {
-            node.backups.0.lock(|status| (status.file, status.last_ms) = (file, last_ms));
+        // A cluster that began with 0.1.0 gets its number while it runs.
+        let number = node.replica.get().map_or(0, |replica| replica.cluster());
+        let archive = Archive::new(directory, &settings.cluster, number, node.id.0);
+        let (look, latest_ms) = (archive.clone(), latest_ms(now_ms(), interval));
+        if let Some((last_ms, file)) = offload(move || look.until(latest_ms).pop()) {
+            node.backups.0.lock(|status| {
+                // The newest file may have been moved to another machine.
+                if !(last_ms..=latest_ms).contains(&status.last_ms) {
+                    (status.file, status.last_ms) = (file, last_ms);
+                }
+            });
         }
-        match next_step(node.id.0, &node.overview(), now_ms(), settings.backup_interval_ms) {
+        match next_step(node.id.0, &node.overview(), now_ms(), interval) {
             Step::Wait(pause) => node.pause(pause),
-            Step::Write => write_one(node, &place),
+            // The pause does not depend on the date, or on what happens in the directory.
+            Step::Write if write_one(node, &archive) => node.pause(interval),
+            Step::Write => node.pause(SHORTEST_PAUSE),
         }
     }
+}
+
+/// The latest time that a backup or a failure can have.
+fn latest_ms(now_ms: u64, interval: Duration) -> u64 {
+    now_ms + interval.min(CLOCK_SKEW).as_millis() as u64
 }
 
 /// What a node does next.
@@ -96,14 +105,15 @@ enum Step {
 
 fn next_step(own: u64, members: &[NodeStatus], now_ms: u64, interval: Duration) -> Step {
     let writers = || members.iter().filter_map(|member| Some((member, member.backup.as_ref()?)));
-    let last_ms = writers().map(|(_, backup)| backup.last_ms).max().unwrap_or(0);
+    let believed = |time_ms: u64| if time_ms <= latest_ms(now_ms, interval) { time_ms } else { 0 };
+    let last_ms = writers().map(|(_, backup)| believed(backup.last_ms)).max().unwrap_or(0);
     let due_ms = last_ms + interval.as_millis() as u64;
     if now_ms < due_ms {
         return Step::Wait(Duration::from_millis(due_ms - now_ms).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
     }
     let rest_ms = interval.min(LONGEST_REST).as_millis() as u64;
     let is_able = |(member, backup): &(&NodeStatus, &BackupStatus)| {
-        matches!(member.role, Role::Follower | Role::Leader) && backup.failed_ms + rest_ms <= now_ms
+        matches!(member.role, Role::Follower | Role::Leader) && believed(backup.failed_ms) + rest_ms <= now_ms
     };
     let chosen = writers().filter(is_able).min_by_key(|(member, _)| (member.role == Role::Leader, member.id));
     match chosen {
@@ -113,155 +123,91 @@ fn next_step(own: u64, members: &[NodeStatus], now_ms: u64, interval: Duration) 
     }
 }
 
-/// Makes a backup, and notes how that went.
-fn write_one(node: &Arc<Node>, place: &Place) {
+/// Makes a backup, notes how that went, and returns whether there is one.
+fn write_one(node: &Arc<Node>, archive: &Archive) -> bool {
     let began = time::now();
     let result = node.state_now(began + PATIENCE).map_err(|error| error.to_string()).and_then(|state| {
-        let (node, place) = (Arc::clone(node), place.clone());
-        offload(move || place.write(&node, state))
+        let (node, archive) = (Arc::clone(node), archive.clone());
+        offload(move || write(&node, &archive, state)).map_err(|error| error.to_string())
     });
     match result {
-        Ok((file, totals, bytes)) => {
+        Ok((status, keys, bytes)) => {
             let seconds = (time::now() - began).as_secs();
-            tracing::info!(file, keys = totals.keys, bytes, seconds, "a backup is complete");
-            let last_ms = now_ms();
-            node.backups.0.lock(|status| {
-                *status = BackupStatus { file, last_ms, ..BackupStatus::default() };
-            });
+            tracing::info!(file = status.file, keys, bytes, seconds, "a backup is complete");
+            node.backups.0.lock(|known| *known = status);
+            return true;
         }
         Err(_) if node.is_stopping() => {}
         Err(problem) => {
-            tracing::error!(directory = %place.directory.display(), %problem, "a backup has failed");
+            tracing::error!(directory = %archive.directory.display(), %problem, "a backup has failed");
             node.backups.0.lock(|status| (status.problem, status.failed_ms) = (problem, now_ms()));
         }
     }
+    false
 }
 
-impl Place {
-    /// The names of all complete backups of the cluster, the oldest first.
-    fn files(&self) -> Vec<String> {
-        let entries = self.directory.read_dir().into_iter().flatten().flatten();
-        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-        let mut names: Vec<String> =
-            names.filter(|name| name.starts_with(&self.prefix) && name.ends_with(COMPLETE)).collect();
-        names.sort_unstable();
-        names
-    }
-
-    /// The newest backup, and when it was written.
-    fn newest(&self) -> Option<(String, u64)> {
-        let name = self.files().pop()?;
-        let time = self.directory.join(&name).metadata().and_then(|file| file.modified()).ok()?;
-        Some((name, time.duration_since(UNIX_EPOCH).ok()?.as_millis() as u64))
-    }
-
-    /// Writes a backup and removes the oldest ones. Called on a thread that may wait for the disk.
-    ///
-    /// # Errors
-    /// Why there is no new backup. The earlier ones are still there.
-    fn write(&self, node: &Node, state: Pin) -> Result<(String, Totals, u64), String> {
-        let failed = |error: std::io::Error| error.to_string();
-        let name = format!("{}{}-node{}", self.prefix, stamp(now_ms() / 1000), node.id);
-        DirBuilder::new().recursive(true).mode(0o700).create(&self.directory).map_err(failed)?;
-        // One name for all attempts, so that a crash leaves one such file at most.
-        let part = self.directory.join(format!("{}node{}{PARTIAL}", self.prefix, node.id));
-        let result = self.fill(node, state, &part).and_then(|found| {
-            let name = name + COMPLETE;
-            std::fs::rename(&part, self.directory.join(&name)).map_err(failed)?;
-            File::open(&self.directory).and_then(|directory| directory.sync_all()).map_err(failed)?;
-            Ok((name, found))
-        });
-        let (name, (totals, bytes)) = result.inspect_err(|_| {
-            let _ = std::fs::remove_file(&part); // it may not be there
-        })?;
-        let files = self.files();
-        for old in &files[..files.len().saturating_sub(self.keep)] {
-            if let Err(error) = std::fs::remove_file(self.directory.join(old)) {
-                tracing::warn!(file = old, %error, "an old backup cannot be removed");
-            }
-        }
-        Ok((name, totals, bytes))
-    }
-
-    fn fill(&self, node: &Node, state: Pin, part: &Path) -> Result<(Totals, u64), String> {
-        let failed = |error: std::io::Error| error.to_string();
-        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(part);
-        let mut file = file.map_err(failed)?;
-        self.check_room(node, node.store.summary().live_bytes)?;
-        let (mut bytes, mut looked) = (0, 0);
-        for commands in Dump::new(state) {
-            if node.is_stopping() {
-                return Err("the node stops".to_owned());
-            }
-            file.write_all(&commands).map_err(failed)?;
-            bytes += commands.len() as u64;
-            if bytes >= looked + LOOK_BYTES {
-                looked = bytes;
-                self.check_room(node, 2 * LOOK_BYTES)?;
-            }
-        }
-        file.sync_all().map_err(failed)?;
-        match Totals::of_file(part).map_err(failed)? {
-            Some((totals, length)) if length == bytes => Ok((totals, length)),
-            _ => Err("the file does not contain what was written".to_owned()),
+/// Writes a backup and removes the oldest ones. Returns the new status, and the keys and bytes of
+/// the backup. Called on a thread that may wait for the disk.
+///
+/// # Errors
+/// Why there is no new backup. The earlier ones are still there.
+fn write(node: &Node, archive: &Archive, state: Pin) -> io::Result<(BackupStatus, u64, u64)> {
+    let (directory, last_ms) = (&archive.directory, now_ms());
+    durable::create_directory(directory, 0o700)?;
+    let new = NewFile::at(archive.part())?;
+    let bytes = fill(node, state, directory, new.file())?;
+    let totals = Totals::verify(new.file())?;
+    let file = archive.name(last_ms);
+    new.finish(&directory.join(&file))?;
+    for old in archive.obsolete(last_ms, node.config.settings.backup_keep) {
+        if let Err(error) = std::fs::remove_file(directory.join(&old)) {
+            tracing::warn!(file = old, %error, "an old backup cannot be removed");
         }
     }
+    Ok((BackupStatus { file, last_ms, ..BackupStatus::default() }, totals.keys, bytes))
+}
 
-    /// Refuses to write `bytes` if the node then lacks room for its own data.
-    fn check_room(&self, node: &Node, bytes: u64) -> Result<(), String> {
-        let failed = |error: std::io::Error| error.to_string();
-        let (free, total) = free_and_total(&self.directory).map_err(failed)?;
-        let device = |path: &Path| path.metadata().map(|directory| directory.dev());
-        let is_shared =
-            device(&self.directory).map_err(failed)? == device(&node.config.settings.data).map_err(failed)?;
-        let needed = if is_shared { needed_bytes(node.store.summary().live_bytes, total) } else { 0 };
-        // With the margin of the node itself.
-        let needed = needed + needed / 8;
-        if free >= needed + bytes {
-            return Ok(());
+/// Writes all keys, and returns the number of bytes.
+fn fill(node: &Node, state: Pin, directory: &Path, mut file: &File) -> io::Result<u64> {
+    check_room(node, directory, node.store.summary().live_bytes)?;
+    let (mut bytes, mut looked) = (0, 0);
+    for commands in Dump::new(state) {
+        if node.is_stopping() {
+            return Err(io::Error::other("the node stops"));
         }
-        let [free, needed, bytes] = [free, needed, bytes].map(|bytes| bytes >> 20);
-        Err(format!(
-            "the disk has no room: {free} MiB are free, the node needs {needed} MiB, and the backup {bytes} MiB or more"
-        ))
+        file.write_all(&commands)?;
+        bytes += commands.len() as u64;
+        if bytes >= looked + LOOK_BYTES {
+            looked = bytes;
+            check_room(node, directory, 2 * LOOK_BYTES)?;
+        }
     }
+    Ok(bytes)
+}
+
+/// Refuses to write `bytes` if the node then lacks room for its own data.
+fn check_room(node: &Node, directory: &Path, bytes: u64) -> io::Result<()> {
+    let (free, total) = free_and_total(directory)?;
+    let is_shared = directory.metadata()?.dev() == node.config.settings.data.metadata()?.dev();
+    let needed = if is_shared { needed_bytes(node.store.summary().live_bytes, total) } else { 0 };
+    // With the margin of the node itself.
+    let needed = needed + needed / 8;
+    if free >= needed + bytes {
+        return Ok(());
+    }
+    let [free, needed, bytes] = [free, needed, bytes].map(|bytes| bytes >> 20);
+    Err(io::Error::other(format!(
+        "the disk has no room: {free} MiB are free, the node needs {needed} MiB, and the backup {bytes} MiB or more"
+    )))
 }
 
 fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
 
-/// A time as file names have it: `2026-12-21T154000Z`.
-fn stamp(seconds: u64) -> String {
-    // Years are counted from March on, so that the leap day is the last one. 400 of them are an
-    // era.
-    let (days, second) = (seconds / 86_400 + 719_468, seconds % 86_400);
-    let (era, day) = (days / 146_097, days % 146_097);
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let (month, next) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-    let year = era * 400 + year + next;
-    let (hour, minute, second) = (second / 3_600, second / 60 % 60, second % 60);
-    format!("{year}-{month:02}-{day:02}T{hour:02}{minute:02}{second:02}Z")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn times_in_names_are_those_of_the_calendar() {
-        let expected = [
-            (0, "1970-01-01T000000Z"),
-            (951_782_399, "2000-02-28T235959Z"),
-            (951_782_400, "2000-02-29T000000Z"),
-            (1_797_867_514, "2026-12-21T153834Z"),
-            (4_107_542_400, "2100-03-01T000000Z"),
-        ];
-        expected.iter().for_each(|(seconds, text)| assert_eq!(stamp(*seconds), *text));
-    }
 
     #[test]
     fn one_follower_writes_and_the_next_if_it_fails() {
@@ -288,6 +234,10 @@ mod tests {
         assert_eq!(writers(&members), [1]);
         members[0].backup.as_mut().unwrap().last_ms = now - 3_599_000;
         assert_eq!(next_step(1, &members, now, interval), Step::Wait(Duration::from_secs(1)));
+        let wrong_clock = now + 86_400_000;
+        members[0].backup.as_mut().unwrap().last_ms = wrong_clock;
+        members[1].backup.as_mut().unwrap().failed_ms = wrong_clock;
+        assert_eq!(writers(&members), [1], "times of a wrong clock delay no backup");
         members.iter_mut().for_each(|member| member.backup = None);
         assert!(writers(&members).is_empty());
     }

@@ -4,11 +4,13 @@
 //! settings are.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::UNIX_EPOCH;
 
 use raft_core::core::Role;
 
 use super::Node;
 use crate::command::DatabaseCounts;
+use crate::command::backend::Capacity;
 
 /// The error message. Client libraries know it, because Redis sends the same.
 pub(super) const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
@@ -35,6 +37,13 @@ impl Limit {
 }
 
 impl Node {
+    /// The limits that an import must keep to.
+    pub(crate) fn capacity(&self) -> Capacity {
+        let date_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+        let time_ms = date_ms.saturating_add_signed(self.clock_offset_ms());
+        Capacity::new(self.config.settings.limits(), self.memory.get(), time_ms)
+    }
+
     /// Whether there is no room for a further key.
     pub(super) fn is_beyond_memory(&self) -> bool {
         let most = self.memory.get();

@@ -112,13 +112,12 @@ pub use signals::stop_signals;
 
 use crate::command::since::USERS_SINCE;
 use crate::command::{
-    Backend, Call, DatabaseCounts, Health, KeyPage, KvError, NodeStatus, Program, ReadMode, Reply, Request,
-    Response,
+    Backend, DatabaseCounts, Health, KeyPage, KvError, NodeStatus, Program, ReadMode, Request, Response,
 };
 use crate::config::Config;
 use crate::metrics::Registry;
 use crate::stop::Stop;
-use crate::store::{KvMachine, Store};
+use crate::store::{KvMachine, RESERVED_DATABASE, Store};
 use crate::traces::Traces;
 
 /// The size of a frame without the answers, at most.
@@ -391,15 +390,8 @@ impl Backend for Node {
 
     fn databases(&self) -> Vec<DatabaseCounts> {
         let mut databases = self.store.summary().databases.to_vec();
-        // The last one may have keys that clients do not see.
-        let place = databases.len() - 1;
-        let size = Call { database: place as u8, words: vec![Bytes::from_static(b"DBSIZE")] };
-        if databases[place].keys > 0
-            && let Some(replies) = self.store.view().run(&[Program::Single(size)], 0, usize::MAX)
-            && let [Reply::Integer(keys)] = replies[..]
-        {
-            databases[place].keys = keys as u64;
-        }
+        let last = &mut databases[usize::from(RESERVED_DATABASE)];
+        last.keys = last.keys.saturating_sub(self.store.view().hidden_keys());
         databases
     }
 

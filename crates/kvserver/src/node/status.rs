@@ -21,7 +21,7 @@ impl Node {
             uptime_ms: time::now().saturating_duration_since(self.started).as_millis() as u64,
             applied_index: summary.applied_index,
             revision: summary.revision,
-            keys: summary.keys,
+            keys: summary.keys.saturating_sub(self.store.view().hidden_keys()),
             live_bytes: summary.live_bytes,
             sessions: summary.sessions,
             state_hash: format!("{:016x}", summary.state_hash),

@@ -31,7 +31,7 @@ const fn tables() -> [[u64; 256]; 8] {
 }
 
 /// The checksum of bytes that follow those with the checksum `sum`, which is 0 at the beginning.
-pub(crate) fn checksum(mut sum: u64, bytes: &[u8]) -> u64 {
+pub(super) fn checksum(mut sum: u64, bytes: &[u8]) -> u64 {
     let (eights, rest) = bytes.as_chunks::<8>();
     for eight in eights {
         let bytes = (sum ^ u64::from_le_bytes(*eight)).to_le_bytes();

@@ -1,4 +1,4 @@
-//! The form of `FUNCTION DUMP`, which is that of Redis: libraries can be moved from there and back.
+//! The payload of `FUNCTION DUMP`, which moves libraries from Redis and back.
 //!
 //! ```text
 //!   for each library   245 | string
@@ -7,10 +7,7 @@
 
 use bytes::Bytes;
 
-use crate::rdb::{checksum, expand};
-
-/// Marks a library.
-const LIBRARY: u8 = 245;
+use super::{Part, Reader, checksum, mark};
 
 /// The version that Redis 7.0 writes.
 const VERSION: u16 = 10;
@@ -18,10 +15,11 @@ const VERSION: u16 = 10;
 /// Most bytes of all libraries together.
 const MAX_BYTES: usize = 64 << 20;
 
-pub(super) fn write(codes: impl Iterator<Item = Bytes>) -> Vec<u8> {
+/// Returns the payload with these libraries.
+pub(crate) fn write(codes: impl Iterator<Item = Bytes>) -> Vec<u8> {
     let mut out = Vec::new();
     for code in codes {
-        out.extend([LIBRARY, 0x80]);
+        out.extend([mark::LIBRARY, 0x80]);
         out.extend((code.len() as u32).to_be_bytes());
         out.extend_from_slice(&code);
     }
@@ -30,61 +28,31 @@ pub(super) fn write(codes: impl Iterator<Item = Bytes>) -> Vec<u8> {
     out
 }
 
-/// The codes in a dump; `None` if it is damaged or of a newer version.
-pub(super) fn read(dump: &[u8]) -> Option<Vec<Vec<u8>>> {
-    let (rest, sum) = dump.split_last_chunk::<8>()?;
-    let (body, version) = rest.split_last_chunk::<2>()?;
-    if u16::from_le_bytes(*version) > VERSION || checksum(0, rest) != u64::from_le_bytes(*sum) {
-        return None;
+/// Returns the codes in a payload of any version.
+///
+/// # Errors
+/// The error for the client, in the words of Redis.
+pub(crate) fn read(payload: &[u8]) -> Result<Vec<Vec<u8>>, &'static str> {
+    const DAMAGED: &str = "ERR DUMP payload version or checksum are wrong";
+    let (rest, sum) = payload.split_last_chunk::<8>().ok_or(DAMAGED)?;
+    let (records, _version) = rest.split_last_chunk::<2>().ok_or(DAMAGED)?;
+    if checksum(0, rest) != u64::from_le_bytes(*sum) {
+        return Err(DAMAGED);
     }
-    let mut reader = Reader(body);
-    let mut codes = Vec::new();
-    while !reader.0.is_empty() {
-        if reader.byte()? != LIBRARY {
-            return None;
+    let mut reader = Reader::of_records(records, MAX_BYTES as u64);
+    let (mut codes, mut bytes) = (Vec::new(), 0);
+    while let Some(kind) = records.get(reader.position() as usize) {
+        if *kind != mark::LIBRARY {
+            return Err("ERR given type is not a function");
         }
-        codes.push(reader.string()?);
-    }
-    Some(codes)
-}
-
-struct Reader<'a>(&'a [u8]);
-
-impl Reader<'_> {
-    fn take(&mut self, count: usize) -> Option<&[u8]> {
-        let (taken, rest) = self.0.split_at_checked(count)?;
-        self.0 = rest;
-        Some(taken)
-    }
-
-    fn byte(&mut self) -> Option<u8> {
-        self.take(1).map(|bytes| bytes[0])
-    }
-
-    /// A length; the first byte says how it is written. `None` for a string that is written in
-    /// another way.
-    fn length(&mut self, first: u8) -> Option<usize> {
-        Some(match first >> 6 {
-            0 => usize::from(first & 63),
-            1 => usize::from(first & 63) << 8 | usize::from(self.byte()?),
-            2 if first == 0x80 => u32::from_be_bytes(*self.take(4)?.first_chunk()?) as usize,
-            _ => return None,
-        })
-    }
-
-    fn string(&mut self) -> Option<Vec<u8>> {
-        let first = self.byte()?;
-        if first != 0xc3 {
-            let length = self.length(first)?;
-            return Some(self.take(length)?.to_vec());
+        let Ok(Some(Part::Library(code))) = reader.next() else { return Err(DAMAGED) };
+        bytes += code.len();
+        if bytes > MAX_BYTES {
+            return Err("ERR the libraries of the payload have more than 64 MiB");
         }
-        // Compressed: both lengths, and the bytes.
-        let first = self.byte()?;
-        let compressed = self.length(first)?;
-        let first = self.byte()?;
-        let length = self.length(first).filter(|length| *length <= MAX_BYTES)?;
-        expand(self.take(compressed)?, length)
+        codes.push(code);
     }
+    Ok(codes)
 }
 
 #[cfg(test)]
@@ -97,13 +65,28 @@ mod tests {
     #[test]
     fn libraries_of_redis_are_read() {
         let code = "#!lua name=lib\nredis.register_function{function_name='g', callback=function(k,a) return 1 end, flags={'no-writes'}, description='d'}";
-        assert_eq!(read(OF_REDIS), Some(vec![code.as_bytes().to_vec()]));
+        assert_eq!(read(OF_REDIS), Ok(vec![code.as_bytes().to_vec()]));
         let own = write([Bytes::from(code), Bytes::new()].into_iter());
-        assert_eq!(read(&own), Some(vec![code.as_bytes().to_vec(), Vec::new()]));
+        assert_eq!(read(&own), Ok(vec![code.as_bytes().to_vec(), Vec::new()]));
         for place in 0..OF_REDIS.len() {
             let mut damaged = OF_REDIS.to_vec();
             damaged[place] ^= 1;
-            assert_eq!((read(&damaged), read(&OF_REDIS[..place])), (None, None), "{place}");
+            assert!(read(&damaged).is_err() && read(&OF_REDIS[..place]).is_err(), "{place}");
         }
+    }
+
+    #[test]
+    fn a_payload_is_refused_for_a_record_and_never_for_its_version() {
+        let payload = |records: &[u8], version: u16| {
+            let rest = [records, &version.to_le_bytes()].concat();
+            [&rest[..], &checksum(0, &rest).to_le_bytes()].concat()
+        };
+        for version in [10, 11, 14, 80, u16::MAX] {
+            assert_eq!(
+                read(&payload(b"\xf5\x01a\xf5\x01b", version)),
+                Ok(vec![b"a".to_vec(), b"b".to_vec()])
+            );
+        }
+        assert_eq!(read(&payload(b"\xf5\x01a\x00\x01k\x01v", 10)), Err("ERR given type is not a function"));
     }
 }

@@ -10,7 +10,7 @@
 const MOST: usize = 264;
 
 /// The bytes that were compressed; `None` if they are not `length` bytes, or the input is damaged.
-pub(crate) fn expand(mut bytes: &[u8], length: usize) -> Option<Vec<u8>> {
+pub(super) fn expand(mut bytes: &[u8], length: usize) -> Option<Vec<u8>> {
     if length > bytes.len().saturating_mul(MOST) {
         return None;
     }

@@ -1,13 +1,12 @@
-//! RDB, the file format of Redis: its reader, its writer, and the parts that `FUNCTION DUMP` shares
-//! with them.
+//! RDB, the file format of Redis: its reader, its writer, and the payload of `FUNCTION DUMP`.
 //!
 //! ```text
 //!   "REDIS" version (4 digits), or "VALKEY" version (3 digits)
-//!   parts, each after a byte that says what it is:
+//!   records, each after a byte that says what it is:
 //!     250 | name | value                 a remark, such as the version of the writer
 //!     245 | code                         a library of functions
 //!     254 | number                       the database of the next keys
-//!     252 | time (8 bytes, ms)           when the next key ends; 253 has seconds in 4 bytes
+//!     252 | time (8 bytes, ms)           when the next key expires; 253 has seconds in 4 bytes
 //!     type | key | value                 a key
 //!   255 | checksum of all before (8 bytes, 0 for none; since version 5)
 //!
@@ -15,7 +14,10 @@
 //!   length   1, 2, 5 or 9 bytes; the two highest bits of the first say how many
 //! ```
 //!
-//! The store has strings only. Values of other types are read over and named.
+//! The reader takes every version, and refuses a record that it does not know: a new version adds
+//! records and changes none. Redis and Valkey give the types from 22 on and the record 243
+//! different meanings, so the first word of the file decides. The store has strings only. Values of
+//! other types are skipped and named.
 
 mod checksum;
 
@@ -23,18 +25,28 @@ mod lzf;
 
 mod read;
 
+mod skip;
+
 mod write;
+
+pub(crate) mod functions;
 
 #[cfg(test)]
 mod tests;
 
-pub(crate) use checksum::checksum;
-pub(crate) use lzf::expand;
-pub(crate) use read::{Part, Reader, Value};
+use checksum::checksum;
+use lzf::expand;
+pub(crate) use read::{Part, RdbError, Reader, Value};
 pub(crate) use write::Writer;
 
-/// The bytes that begin a part.
+/// The bytes that begin a record.
 mod mark {
+    /// Redis Enterprise writes it before a key.
+    pub(super) const LAST_USE: u8 = 107;
+    /// Of Redis.
+    pub(super) const KEY_METADATA: u8 = 243;
+    /// Of Valkey.
+    pub(super) const SLOT_IMPORT: u8 = 243;
     pub(super) const SLOT: u8 = 244;
     pub(super) const LIBRARY: u8 = 245;
     pub(super) const EARLY_LIBRARY: u8 = 246;

@@ -2,19 +2,16 @@
 
 use std::io::{self, BufRead, Read};
 
-use super::{checksum, expand, mark};
+use super::{checksum, expand, mark, skip};
 
-/// The newest version of Redis that is read: that of Redis 7.4.
-const NEWEST: u32 = 12;
-
-/// Versions of Valkey have numbers of their own from here on. This is that of Valkey 9.0.
-const VALKEY: u32 = 80;
-
-/// The longest string that Redis takes unless it is told otherwise. Longer ones are read over.
+/// The longest string that Redis takes unless it is told otherwise.
 const MAX_STRING_BYTES: u64 = 512 << 20;
 
 /// Memory for a string grows with what is read, not with what a damaged length announces.
 const STEP_BYTES: u64 = 1 << 20;
+
+/// A transfer without a file, as by `redis-cli --rdb -`, ends with so many hexadecimal digits.
+const TRANSFER_MARK_BYTES: usize = 40;
 
 /// Why a file cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -28,11 +25,14 @@ pub(crate) enum RdbError {
     /// It begins with other bytes.
     #[error("it is no RDB file{0}")]
     Foreign(&'static str),
-    /// Its format is newer than this program.
-    #[error(
-        "it has version {0} of the format, and this program reads versions 1 to {NEWEST} of Redis and {VALKEY} of Valkey"
-    )]
-    Newer(u32),
+    /// It has a record whose layout is unknown, so nothing after it can be read.
+    #[error("at byte {at} it has {record}, which this program does not know")]
+    Unknown {
+        /// Bytes that were read.
+        at: u64,
+        /// What was found.
+        record: String,
+    },
     /// A part makes no sense.
     #[error("it is damaged at byte {at}: {problem}")]
     Damaged {
@@ -44,11 +44,8 @@ pub(crate) enum RdbError {
     /// The bytes are not those that were written.
     #[error("it is damaged: its checksum is wrong")]
     Checksum,
-    /// Commands follow the data.
-    #[error(
-        "it is an append-only file: commands follow the data. Let Redis write an RDB file with BGSAVE, or import from the \
-         running server"
-    )]
+    /// It holds commands, after the data or in place of them, or is the manifest of such files.
+    #[error("it is an append-only file, or a part of one")]
     Commands,
 }
 
@@ -57,11 +54,11 @@ pub(crate) enum RdbError {
 pub(crate) enum Value {
     /// A string.
     String(Vec<u8>),
-    /// A value of this type, which was read over.
+    /// A value of this type, which was skipped.
     Other(&'static str),
 }
 
-/// A part that holds data.
+/// A record that holds data, or says that the file has only a part of the data.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Part {
     /// A key.
@@ -72,11 +69,22 @@ pub(crate) enum Part {
         key: Vec<u8>,
         /// What it holds.
         value: Value,
-        /// When it ends, in milliseconds since 1970.
+        /// When it expires, in milliseconds since 1970.
         deadline: Option<u64>,
     },
     /// The code of a library of functions.
     Library(Vec<u8>),
+    /// The file is the base of an append-only file. Later changes are in other files.
+    AofBase,
+    /// The file names a slot of a Redis Cluster. Other masters have the other slots.
+    Slot,
+}
+
+/// Whose numbers the records have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Dialect {
+    Redis,
+    Valkey,
 }
 
 /// Reads one file. After an error or the end it is not used again.
@@ -84,43 +92,55 @@ pub(crate) struct Reader<R> {
     source: R,
     position: u64,
     checksum: u64,
-    version: u32,
+    dialect: Dialect,
+    has_checksum: bool,
+    /// Longer strings are refused.
+    longest_bytes: u64,
     database: u64,
     deadline: Option<u64>,
 }
 
-type Result<T, E = RdbError> = std::result::Result<T, E>;
+pub(super) type Result<T, E = RdbError> = std::result::Result<T, E>;
 
 impl<R: BufRead> Reader<R> {
     /// Reads the beginning of a file.
     ///
     /// # Errors
-    /// It is no RDB file, or has a newer format.
-    pub(crate) fn new(source: R) -> Result<Reader<R>> {
-        let mut reader = Reader { source, position: 0, checksum: 0, version: 0, database: 0, deadline: None };
-        let mut start = [0; 9];
-        let mut have = 0;
-        while have < start.len() {
-            match reader.source.read(&mut start[have..]) {
-                Ok(0) => break,
-                Ok(read) => have += read,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(RdbError::Unreadable(error)),
+    /// It is no RDB file.
+    pub(crate) fn new(mut source: R) -> Result<Reader<R>> {
+        let mut start = Vec::new();
+        source.by_ref().take(9).read_to_end(&mut start).map_err(RdbError::Unreadable)?;
+        let (dialect, digits) = match &start[..] {
+            [b'R', b'E', b'D', b'I', b'S', digits @ ..] => (Dialect::Redis, digits),
+            [b'V', b'A', b'L', b'K', b'E', b'Y', digits @ ..] => (Dialect::Valkey, digits),
+            [b'*', ..] | [b'#', b'T', b'S', b':', ..] | [b'f', b'i', b'l', b'e', b' ', ..] => {
+                return Err(RdbError::Commands);
             }
-        }
-        reader.position = have as u64;
-        reader.checksum = checksum(0, &start);
-        let digits = start.strip_prefix(b"REDIS").or_else(|| start.strip_prefix(b"VALKEY"));
-        let version = digits.and_then(|digits| std::str::from_utf8(digits).ok()?.parse().ok());
-        reader.version = version.ok_or(RdbError::Foreign(match &start {
-            _ if have == 0 => ": it is empty",
-            [b'*', ..] => ", but a list of commands: `kvctl restore` reads backups of kvctl",
-            [0x1f, 0x8b, ..] | [0x28, 0xb5, 0x2f, 0xfd, ..] | [b'B', b'Z', b'h', ..] => ": it is compressed",
-            _ => "",
-        }))?;
-        match reader.version {
-            1..=NEWEST | VALKEY => Ok(reader),
-            version => Err(RdbError::Newer(version)),
+            [] => return Err(RdbError::Foreign(": it is empty")),
+            [0x1f, 0x8b, ..] | [0x28, 0xb5, 0x2f, 0xfd, ..] | [b'B', b'Z', b'h', ..] => {
+                return Err(RdbError::Foreign(": it is compressed"));
+            }
+            _ => return Err(RdbError::Foreign("")),
+        };
+        let version = std::str::from_utf8(digits).ok().and_then(|digits| digits.parse::<u32>().ok());
+        let has_checksum = version.ok_or(RdbError::Foreign(""))? >= 5;
+        let mut reader = Reader { dialect, has_checksum, ..Reader::of_records(source, MAX_STRING_BYTES) };
+        reader.note(&start);
+        Ok(reader)
+    }
+
+    /// Reads records that have no header before them.
+    pub(super) fn of_records(source: R, longest_bytes: u64) -> Reader<R> {
+        let (dialect, has_checksum) = (Dialect::Redis, false);
+        Reader {
+            source,
+            position: 0,
+            checksum: 0,
+            dialect,
+            has_checksum,
+            longest_bytes,
+            database: 0,
+            deadline: None,
         }
     }
 
@@ -132,7 +152,7 @@ impl<R: BufRead> Reader<R> {
     /// The next part with data; `None` at the end of the file, whose checksum is right.
     ///
     /// # Errors
-    /// The file is damaged.
+    /// The file is damaged, or has an unknown record.
     pub(crate) fn next(&mut self) -> Result<Option<Part>> {
         loop {
             match self.byte()? {
@@ -144,140 +164,74 @@ impl<R: BufRead> Reader<R> {
                     self.deadline = Some(past_1970(i64::from(seconds) * 1000));
                 }
                 mark::LIBRARY => return self.string().map(|code| Some(Part::Library(code))),
-                mark::REMARK => self.skip_strings(2)?,
+                mark::REMARK => match (&self.string()?[..], &self.string()?[..]) {
+                    (b"aof-base", b"1") => return Ok(Some(Part::AofBase)),
+                    // Valkey names its slots in remarks.
+                    (b"slot-info", _) => return Ok(Some(Part::Slot)),
+                    _ => {}
+                },
+                mark::SLOT => return self.skip_lengths(3).map(|()| Some(Part::Slot)),
+                mark::SLOT_IMPORT if self.dialect == Dialect::Valkey => {
+                    self.skip_strings(1)?;
+                    return self.each(|range| range.skip_lengths(2)).map(|()| Some(Part::Slot));
+                }
+                mark::KEY_METADATA => {
+                    self.each(|class| class.skip(4).and_then(|()| skip::module_data(class)))?
+                }
                 mark::SIZES => self.skip_lengths(2)?,
-                mark::SLOT => self.skip_lengths(3)?,
-                mark::IDLE => self.skip_lengths(1)?,
+                mark::IDLE | mark::LAST_USE => self.skip_lengths(1)?,
                 mark::FREQUENCY => self.skip(1)?,
-                mark::MODULE => {
-                    self.skip_lengths(3)?;
-                    self.skip_module()?;
-                }
+                mark::MODULE => self.skip_lengths(3).and_then(|()| skip::module_data(self))?,
                 mark::EARLY_LIBRARY => {
-                    return Err(
-                        self.damaged("functions of a release candidate of Redis 7.0, which no release reads")
-                    );
+                    return Err(self.unknown("functions of a release candidate of Redis 7.0"));
                 }
-                kind => {
-                    let key = self.string()?;
-                    let value = if kind == 0 {
-                        Value::String(self.string()?)
-                    } else {
-                        Value::Other(self.skip_value(kind)?)
-                    };
-                    let deadline = self.deadline.take();
-                    return Ok(Some(Part::Key { database: self.database, key, value, deadline }));
-                }
+                kind => return self.key(kind).map(Some),
             }
         }
     }
 
-    /// Reads the checksum, and looks for more behind it.
+    fn key(&mut self, kind: u8) -> Result<Part> {
+        let (key, value) = match (kind, skip::layout(self.dialect, kind)) {
+            (0, _) => (self.string()?, Value::String(self.string()?)),
+            (_, Some((name, skip))) => (self.string()?, skip(self).map(|()| Value::Other(name))?),
+            // Only the module itself knows where such a value ends.
+            (6, None) => return Err(self.unknown("a value of a module of a release candidate of Redis 4.0")),
+            (_, None) => return Err(self.unknown(format!("a record of the type {kind}"))),
+        };
+        Ok(Part::Key { database: self.database, key, value, deadline: self.deadline.take() })
+    }
+
+    /// Reads the checksum, and checks that no data follows it.
     fn end(&mut self) -> Result<()> {
         let found = self.checksum;
-        if self.version >= 5 {
+        if self.has_checksum {
             let stated = u64::from_le_bytes(self.array()?);
             if stated != 0 && stated != found {
                 return Err(RdbError::Checksum);
             }
         }
-        match self.source.fill_buf() {
-            Ok([]) => Ok(()),
-            Ok([b'*', ..]) => Err(RdbError::Commands),
-            Ok(_) => Err(self.damaged("more bytes follow its end")),
-            Err(error) => Err(RdbError::Unreadable(error)),
-        }
-    }
-
-    /// Reads over a value that is no string, and names its type.
-    fn skip_value(&mut self, kind: u8) -> Result<&'static str> {
-        let is_valkey = self.version >= VALKEY;
-        match kind {
-            1 | 14 => self.each(|reader| reader.skip_strings(1)).map(|()| "list"),
-            10 => self.skip_strings(1).map(|()| "list"),
-            18 => self
-                .each(|reader| reader.skip_lengths(1).and_then(|()| reader.skip_strings(1)))
-                .map(|()| "list"),
-            2 => self.each(|reader| reader.skip_strings(1)).map(|()| "set"),
-            11 | 20 => self.skip_strings(1).map(|()| "set"),
-            3 => self
-                .each(|reader| reader.skip_strings(1).and_then(|()| reader.skip_score()))
-                .map(|()| "sorted set"),
-            5 => self
-                .each(|reader| reader.skip_strings(1).and_then(|()| reader.skip(8)))
-                .map(|()| "sorted set"),
-            12 | 17 => self.skip_strings(1).map(|()| "sorted set"),
-            4 => self.each(|reader| reader.skip_strings(2)).map(|()| "hash"),
-            9 | 13 | 16 => self.skip_strings(1).map(|()| "hash"),
-            22 if is_valkey => {
-                self.each(|reader| reader.skip_strings(2).and_then(|()| reader.skip(8))).map(|()| "hash")
-            }
-            // The fields end at times of their own; the first of these times comes first.
-            24 | 25 if !is_valkey => {
-                self.skip(8)?;
-                match kind {
-                    24 => self.each(|reader| reader.skip_lengths(1).and_then(|()| reader.skip_strings(2)))?,
-                    _ => self.skip_strings(1)?,
-                }
-                Ok("hash")
-            }
-            7 => self.skip_lengths(1).and_then(|()| self.skip_module()).map(|()| "value of a module"),
-            15 | 19 | 21 => self.skip_stream(kind).map(|()| "stream"),
-            _ => Err(self.damaged(format!("{kind} is no known type of a value"))),
-        }
-    }
-
-    fn skip_stream(&mut self, kind: u8) -> Result<()> {
-        let (has_counts, has_active_times) = (kind >= 19, kind >= 21);
-        self.each(|reader| reader.skip_strings(2))?;
-        // Entries and the last id; then the first id, the last deleted one, and all entries there
-        // ever were.
-        self.skip_lengths(if has_counts { 8 } else { 3 })?;
-        self.each(|group| {
-            group.skip_strings(1)?;
-            group.skip_lengths(if has_counts { 3 } else { 2 })?;
-            group.each(|pending| pending.skip(24).and_then(|()| pending.skip_lengths(1)))?;
-            group.each(|consumer| {
-                consumer.skip_strings(1)?;
-                consumer.skip(if has_active_times { 16 } else { 8 })?;
-                consumer.each(|pending| pending.skip(16))
-            })
-        })
-    }
-
-    /// The parts of a module's data say themselves what they are.
-    fn skip_module(&mut self) -> Result<()> {
-        loop {
-            match self.length()? {
-                0 => return Ok(()),
-                1 | 2 => self.skip_lengths(1)?,
-                3 => self.skip(4)?,
-                4 => self.skip(8)?,
-                5 => self.skip_strings(1)?,
-                _ => return Err(self.damaged("data of a module in an unknown form")),
-            }
-        }
-    }
-
-    /// A number as text, or one of three bytes for those that have none.
-    fn skip_score(&mut self) -> Result<()> {
-        match self.byte()? {
-            253.. => Ok(()),
-            length => self.skip(u64::from(length)),
+        let mut rest = Vec::new();
+        let mut source = self.source.by_ref().take(TRANSFER_MARK_BYTES as u64 + 1);
+        source.read_to_end(&mut rest).map_err(RdbError::Unreadable)?;
+        match &rest[..] {
+            [] => Ok(()),
+            [b'*' | b'#', ..] => Err(RdbError::Commands),
+            mark if mark.len() == TRANSFER_MARK_BYTES && mark.iter().all(u8::is_ascii_hexdigit) => Ok(()),
+            _ => Err(self.damaged("more bytes follow its end")),
         }
     }
 
     /// Reads a count, and as many things.
-    fn each(&mut self, mut thing: impl FnMut(&mut Self) -> Result<()>) -> Result<()> {
+    pub(super) fn each(&mut self, mut thing: impl FnMut(&mut Self) -> Result<()>) -> Result<()> {
         // A damaged count ends with the file.
         (0..self.length()?).try_for_each(|_| thing(self))
     }
 
-    fn skip_lengths(&mut self, count: usize) -> Result<()> {
+    pub(super) fn skip_lengths(&mut self, count: usize) -> Result<()> {
         (0..count).try_for_each(|_| self.length().map(drop))
     }
 
-    fn skip_strings(&mut self, count: usize) -> Result<()> {
+    pub(super) fn skip_strings(&mut self, count: usize) -> Result<()> {
         for _ in 0..count {
             let length = match self.length_or_form()? {
                 Ok(length) => length,
@@ -303,7 +257,8 @@ impl<R: BufRead> Reader<R> {
             Err(3) => {
                 let (compressed, length) = (self.length()?, self.length()?);
                 let bytes = self.take(compressed)?;
-                let length = usize::try_from(length).ok().filter(|length| *length as u64 <= MAX_STRING_BYTES);
+                let length =
+                    usize::try_from(length).ok().filter(|length| *length as u64 <= self.longest_bytes);
                 let string = length.and_then(|length| expand(&bytes, length));
                 return string.ok_or_else(|| self.damaged("a compressed string cannot be read"));
             }
@@ -313,10 +268,10 @@ impl<R: BufRead> Reader<R> {
     }
 
     fn unknown_form(&self, form: u8) -> RdbError {
-        self.damaged(format!("{form} is no known form of a string"))
+        self.unknown(format!("a string in the encoding {form}"))
     }
 
-    fn length(&mut self) -> Result<u64> {
+    pub(super) fn length(&mut self) -> Result<u64> {
         self.length_or_form()?.map_err(|_| self.damaged("a length is missing"))
     }
 
@@ -333,7 +288,7 @@ impl<R: BufRead> Reader<R> {
         }))
     }
 
-    fn byte(&mut self) -> Result<u8> {
+    pub(super) fn byte(&mut self) -> Result<u8> {
         self.array().map(|[byte]| byte)
     }
 
@@ -345,7 +300,7 @@ impl<R: BufRead> Reader<R> {
     }
 
     fn take(&mut self, length: u64) -> Result<Vec<u8>> {
-        if length > MAX_STRING_BYTES {
+        if length > self.longest_bytes {
             return Err(self.damaged(format!("a string of {length} bytes is longer than Redis allows")));
         }
         let mut bytes = Vec::with_capacity(length.min(STEP_BYTES) as usize);
@@ -354,7 +309,7 @@ impl<R: BufRead> Reader<R> {
         if read as u64 == length { Ok(bytes) } else { Err(RdbError::Cut(self.position)) }
     }
 
-    fn skip(&mut self, mut length: u64) -> Result<()> {
+    pub(super) fn skip(&mut self, mut length: u64) -> Result<()> {
         while length > 0 {
             let bytes = match self.source.fill_buf() {
                 Ok([]) => return Err(RdbError::Cut(self.position)),
@@ -381,6 +336,10 @@ impl<R: BufRead> Reader<R> {
             io::ErrorKind::UnexpectedEof => RdbError::Cut(self.position),
             _ => RdbError::Unreadable(error),
         }
+    }
+
+    pub(super) fn unknown(&self, record: impl Into<String>) -> RdbError {
+        RdbError::Unknown { at: self.position, record: record.into() }
     }
 
     fn damaged(&self, problem: impl Into<String>) -> RdbError {

@@ -1,5 +1,7 @@
 //! Files of Redis, whole and damaged, and files made here.
 
+mod samples;
+
 use super::*;
 
 /// Written by Redis 7.0.15, with a value of each type.
@@ -11,7 +13,6 @@ fn parts(file: &[u8]) -> Result<Vec<Part>, String> {
     while let Some(part) = reader.next().map_err(|error| error.to_string())? {
         parts.push(part);
     }
-    assert_eq!(reader.position(), file.len() as u64);
     Ok(parts)
 }
 
@@ -98,6 +99,10 @@ fn earlier_and_later_forms_are_read() {
         (vec![14, 1, b'k', 1, 1, b'z'], "list"),
         (with_expiry, "hash"),
         (listpack_with_expiry, "hash"),
+        (vec![22, 1, b'k', 1, 0, 1, b'f', 1, b'v'], "hash"),
+        (string_of(23), "hash"),
+        // No entries and no groups; one producer with one message.
+        ([&[26, 1, b'k'][..], &[0; 10], &[9, 9, 1, 1, b'p', 1, 1, b'm', 1, 1, 1, 0]].concat(), "stream"),
         (score, "sorted set"),
         (module, "value of a module"),
     ] {
@@ -111,12 +116,56 @@ fn earlier_and_later_forms_are_read() {
 }
 
 #[test]
+fn the_types_of_redis_8_8_are_named() {
+    let found = parts(include_bytes!("tests/redis-8.8.rdb")).unwrap();
+    let expected = [("arr", "array"), ("ins", "array"), ("s", "stream"), ("v", "value of a module")];
+    for (name, kind) in expected {
+        assert!(found.contains(&key(0, name.as_bytes(), Value::Other(kind), None)), "{name}: {found:?}");
+    }
+    assert_eq!(found.len(), expected.len());
+}
+
+#[test]
+fn a_file_is_refused_for_a_record_and_never_for_its_version() {
+    let plain: &[u8] = &[0, 1, b'k', 1, b'v'];
+    let read = || key(0, b"k", string(b"v"), None);
+    for header in [b"REDIS0013", b"REDIS9999", b"VALKEY081"] {
+        assert_eq!(parts(&file(header, &[plain])), Ok(vec![read()]));
+        let error = parts(&file(header, &[plain, &[99, 0x80]])).unwrap_err();
+        assert_eq!(error, "at byte 15 it has a record of the type 99, which this program does not know");
+    }
+    assert!(parts(&file(b"VALKEY081", &[&[23, 1, b'k', 0]])).unwrap_err().contains("the type 23"));
+
+    let metadata = [mark::KEY_METADATA, 1, b'n', b'a', b'm', b'e', 2, 7, 0];
+    assert_eq!(parts(&file(b"REDIS0013", &[&metadata, &[mark::LAST_USE, 9], plain])), Ok(vec![read()]));
+    let import = [mark::SLOT_IMPORT, 3, b'j', b'o', b'b', 1, 0, 9];
+    assert_eq!(parts(&file(b"VALKEY080", &[&import, plain])), Ok(vec![Part::Slot, read()]));
+}
+
+#[test]
+fn the_mark_of_a_transfer_may_follow_a_file_and_nothing_else() {
+    assert_eq!(parts(&[OF_REDIS, &b"0123abcdef".repeat(4)].concat()), parts(OF_REDIS));
+    for more in [OF_REDIS, b"0123", &[b'0'; 41]] {
+        assert!(parts(&[OF_REDIS, more].concat()).unwrap_err().contains("more bytes follow"));
+    }
+}
+
+#[test]
+fn a_file_says_that_it_has_a_part_of_the_data() {
+    let of = |record: &[u8]| parts(&file(b"REDIS0012", &[record])).unwrap();
+    assert_eq!(of(b"\xfa\x08aof-base\xc0\x01"), [Part::AofBase]);
+    assert_eq!(of(b"\xfa\x08aof-base\xc0\x00"), []);
+    assert_eq!(of(b"\xfa\x09slot-info\x051,1,0"), [Part::Slot]);
+    assert_eq!(of(&[mark::SLOT, 1, 1, 0]), [Part::Slot]);
+}
+
+#[test]
 fn files_that_are_no_rdb_are_named() {
     for (file, problem) in [
         (&b""[..], "it is empty"),
-        (b"*3\r\n$3\r\nSET\r\n", "a list of commands"),
+        (b"*3\r\n$3\r\nSET\r\n", "append-only file"),
+        (b"file appendonly.aof.1.base.rdb seq 1 type b", "append-only file"),
         (b"\x1f\x8b\x08 something", "it is compressed"),
-        (b"REDIS0099 and more", "version 99"),
         (b"hello, world", "it is no RDB file"),
     ] {
         let found = parts(file).unwrap_err();

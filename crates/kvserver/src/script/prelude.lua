@@ -228,7 +228,9 @@ function redis.breakpoint() return false end
 
 function redis.debug() end
 
+-- Valkey calls it `server`.
 globals.redis = protect(redis)
+globals.server = globals.redis
 
 -- The text of an error that ends a script, and where it was raised.
 local function describe(caught)
@@ -248,7 +250,8 @@ local registry = setmetatable({ log = redis.log }, missing)
 for name, value in pairs(redis) do
   if find(name, '^LOG_') or find(name, '^REDIS_') then registry[name] = value end
 end
-local world_of_loading = setmetatable({ redis = protect(registry) }, missing)
+local shown_registry = protect(registry)
+local world_of_loading = setmetatable({ redis = shown_registry, server = shown_registry }, missing)
 
 local function refuse_to_register()
   error('redis.register_function can only be called on FUNCTION LOAD command', 0)

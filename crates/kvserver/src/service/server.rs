@@ -177,9 +177,9 @@ impl proto::Kv for KvService {
         _request: proto::StatusRequest,
     ) -> Result<proto::StatusResponse, Status> {
         let status: NodeStatus = self.node.status_now();
-        let json = serde_json::to_string(&status)
-            .map_err(|error| Status::application(format!("the status cannot be written: {error}")))?;
-        Ok(proto::StatusResponse { json })
+        let mut json = serde_json::json!(status);
+        json["capacity"] = serde_json::json!(self.node.capacity());
+        Ok(proto::StatusResponse { json: json.to_string() })
     }
 
     fn dispatch(&self, method: &str) -> Dispatch {

@@ -25,7 +25,7 @@ use fiber_runtime::sync::Spin;
 
 use super::changes::Changes;
 use super::database::Database;
-use super::keyspace::{Keyspace, RESERVED_DATABASE, USERS};
+use super::keyspace::{Keyspace, RESERVED, RESERVED_DATABASE, USERS};
 use super::page::HeldString;
 use super::pins::{Horizon, Pins, Reach};
 use super::removals::Removals;
@@ -318,6 +318,23 @@ impl View {
     /// The users that clients have made, in a binary form.
     pub fn users(&self) -> Option<Bytes> {
         self.get_from(RESERVED_DATABASE, &Bytes::from_static(USERS))
+    }
+
+    /// How many of [`Summary::keys`] hold functions, scripts and users, which clients do not see.
+    pub(crate) fn hidden_keys(&self) -> u64 {
+        let mut count = 0;
+        if self.summary().databases[usize::from(RESERVED_DATABASE)].keys > 0 {
+            let (pin, first) = (self.pin_one(), Bytes::from_static(RESERVED));
+            pin.contents.database(RESERVED_DATABASE).visit(
+                Bound::Included(&first),
+                pin.revision,
+                |key, _, _| {
+                    count += u64::from(key.starts_with(RESERVED));
+                    key.starts_with(RESERVED)
+                },
+            );
+        }
+        count
     }
 
     pub(crate) fn get_from(&self, database: u8, key: &Bytes) -> Option<Bytes> {

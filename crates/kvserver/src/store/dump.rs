@@ -12,12 +12,11 @@
 use std::fmt::Write as _;
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
-use std::path::Path;
 
 use bytes::Bytes;
 
 use super::contents::{Item, Pin, Value};
-use super::keyspace::{RESERVED, RESERVED_DATABASE};
+use super::keyspace::is_hidden;
 use crate::command::program::DATABASES;
 
 /// Bytes of keys and values that are gathered at a time.
@@ -29,7 +28,8 @@ const READ_BYTES: usize = 1 << 20;
 /// The last command is not longer.
 const LAST_COMMAND: u64 = 256;
 
-/// How the text of the last command begins.
+/// How the last command begins, and how its text does.
+const LAST_BEGINS: &[u8] = b"*2\r\n$4\r\nECHO\r\n";
 const TITLE: &str = "kvserver backup 1: ";
 
 /// Gives the commands in parts. Values that are replaced meanwhile stay in memory until the dump is
@@ -51,18 +51,13 @@ pub(crate) struct Totals {
 }
 
 impl Totals {
-    /// Those of `keys` keys, before the checksum of their commands.
-    pub(crate) fn new(keys: u64) -> Totals {
-        Totals { keys, checksum: 0 }
-    }
-
     /// Counts further bytes.
     pub(crate) fn add(&mut self, commands: &[u8]) {
         self.checksum = crc32c::crc32c_append(self.checksum, commands);
     }
 
     /// The last command.
-    pub(crate) fn command(&self) -> Vec<u8> {
+    fn command(&self) -> Vec<u8> {
         let mut text = TITLE.to_owned();
         let _ = write!(text, "{} keys, crc32c {:08x}", self.keys, self.checksum);
         let mut command = Vec::new();
@@ -70,25 +65,28 @@ impl Totals {
         command
     }
 
-    /// Reads a file of such commands. Gives what its last command says, and the length of the file;
-    /// `None` if that is not what the file contains.
+    /// Returns the number of keys if `command` is the last one of a backup, and states the checksum
+    /// of the bytes that were counted.
+    pub(crate) fn confirmed_by(&self, command: &[u8]) -> Option<u64> {
+        let text = std::str::from_utf8(command.strip_prefix(LAST_BEGINS)?).ok()?;
+        let keys = text.split_once(TITLE)?.1.split_once(' ')?.0.parse().ok()?;
+        (Totals { keys, ..*self }.command() == command).then_some(keys)
+    }
+
+    /// Reads a file, and returns what its last command says. `None` if it is no complete backup.
     ///
     /// # Errors
     /// The file cannot be read.
-    pub(crate) fn of_file(path: &Path) -> io::Result<Option<(Totals, u64)>> {
-        let mut file = File::open(path)?;
+    pub(crate) fn of_file(mut file: &File) -> io::Result<Option<Totals>> {
         let length = file.metadata()?.len();
         let mut end = Vec::new();
         file.seek(SeekFrom::Start(length.saturating_sub(LAST_COMMAND)))?;
         file.read_to_end(&mut end)?;
-        let Some(place) = end.windows(10).rposition(|bytes| bytes == b"$4\r\nECHO\r\n") else {
+        let Some(place) = end.windows(LAST_BEGINS.len()).rposition(|bytes| bytes == LAST_BEGINS) else {
             return Ok(None);
         };
-        let text = end[place + 10..].split(|byte| *byte == b'\n').nth(1).unwrap_or_default();
-        let Some(stated) = Totals::read(text.strip_suffix(b"\r").unwrap_or(text)) else { return Ok(None) };
-        // What stands before the last command: "*2" and its line end belong to it.
-        let Some(mut left) = length.checked_sub((end.len() - place + 4) as u64) else { return Ok(None) };
-        let mut found = Totals::new(stated.keys);
+        let last = &end[place..];
+        let (mut found, mut left) = (Totals::default(), length.saturating_sub(last.len() as u64));
         file.rewind()?;
         let mut bytes = vec![0; READ_BYTES];
         while left > 0 {
@@ -97,14 +95,15 @@ impl Totals {
             found.add(&bytes[..room]);
             left -= room as u64;
         }
-        Ok((found == stated).then_some((stated, length)))
+        Ok(found.confirmed_by(last).map(|keys| Totals { keys, ..found }))
     }
 
-    /// Reads the text of the last command.
-    pub(crate) fn read(text: &[u8]) -> Option<Totals> {
-        let text = std::str::from_utf8(text).ok()?.strip_prefix(TITLE)?;
-        let (keys, checksum) = text.split_once(" keys, crc32c ")?;
-        Some(Totals { keys: keys.parse().ok()?, checksum: u32::from_str_radix(checksum, 16).ok()? })
+    /// Reads a backup that was just written.
+    ///
+    /// # Errors
+    /// The file cannot be read, or is no complete backup.
+    pub(crate) fn verify(file: &File) -> io::Result<Totals> {
+        Totals::of_file(file)?.ok_or_else(|| io::Error::other("the file does not contain what was written"))
     }
 }
 
@@ -137,8 +136,7 @@ impl Iterator for Dump {
                 put_key(&mut commands, key, item);
                 // The number is compared with that of DBSIZE, which counts neither functions nor
                 // users.
-                let is_own = self.database == RESERVED_DATABASE && key.starts_with(RESERVED);
-                self.totals.keys += u64::from(!is_own);
+                self.totals.keys += u64::from(!is_hidden(self.database, key));
             }
         }
         if commands.is_empty() {

@@ -57,6 +57,11 @@ pub(crate) const RESERVED_DATABASE: u8 = DATABASES - 1;
 /// The key among them that holds the users.
 pub(crate) const USERS: &[u8] = b"\xffmoon\xffusers";
 
+/// Whether clients do not see a key, see [`RESERVED`].
+pub(crate) fn is_hidden(database: u8, key: &[u8]) -> bool {
+    database == RESERVED_DATABASE && key.starts_with(RESERVED)
+}
+
 /// Marks what [`Keyspace::revision`] gives for a key that does not exist. No entry has such an
 /// index.
 const ABSENT: u64 = 1 << 62;

@@ -62,7 +62,7 @@ pub(crate) use attempt::{Attempt, Cost};
 pub(crate) use changes::{Compacted, Place};
 pub use contents::{Pin, Store, Summary, View};
 pub(crate) use dump::{Dump, Totals};
-pub(crate) use keyspace::{RESERVED, RESERVED_DATABASE, USERS};
+pub(crate) use keyspace::{RESERVED, RESERVED_DATABASE, USERS, is_hidden};
 pub use machine::KvMachine;
 pub use sessions::{MAX_SESSION_BYTES, MAX_SESSIONS};
 pub use snapshot::{Frozen, SnapshotError};

@@ -13,7 +13,7 @@ fn succeed(output: &Output) -> String {
 }
 
 /// A Redis server that has loaded a file; `None` if there is no such program.
-fn redis_server(file: &Path) -> Option<(Guard, u16)> {
+fn redis_server(file: &Path, settings: &str) -> Option<(Guard, u16)> {
     let port = free_listeners(1)[0].local_addr().unwrap().port();
     let mut command = Command::new("redis-server");
     command.args([
@@ -27,13 +27,19 @@ fn redis_server(file: &Path) -> Option<(Guard, u16)> {
         &port.to_string(),
     ]);
     command.arg("--dir").arg(file.parent().unwrap()).arg("--dbfilename").arg(file.file_name().unwrap());
+    command.args(settings.split_whitespace());
     let Ok(server) = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn() else {
         eprintln!("skipped: redis-server is not installed");
         return None;
     };
     let mut server = Guard(server);
     let deadline = Instant::now() + PATIENCE;
-    while TcpStream::connect(("127.0.0.1", port)).is_err() || !redis(port, "PING").starts_with("-NOAUTH") {
+    let has_loaded = || {
+        let mut client = BufReader::new(connect(port));
+        write!(client.get_mut(), "AUTH secret\r\nPING\r\n").unwrap();
+        client.lines().nth(1).unwrap().unwrap() == "+PONG"
+    };
+    while TcpStream::connect(("127.0.0.1", port)).is_err() || !has_loaded() {
         assert!(server.0.try_wait().unwrap().is_none(), "redis-server does not take the file");
         assert!(Instant::now() < deadline, "redis-server does not answer");
         std::thread::sleep(Duration::from_millis(5));
@@ -69,7 +75,7 @@ fn keys_come_from_redis_and_go_back() {
     std::fs::write(&cut, &bytes[..bytes.len() / 2]).unwrap();
     assert_fails(&place.kvctl(&["import", "--force", cut.to_str().unwrap()]), 1, "cut.rdb: it is cut");
 
-    let Some((_redis, port)) = redis_server(&file) else { return };
+    let Some((_redis, port)) = redis_server(&file, "") else { return };
     let url = format!("redis://:secret@127.0.0.1:{port}");
     let wrong = url.replace("secret", "guess");
     assert_fails(&place.kvctl(&["import", "--force", &wrong]), 1, "WRONGPASS");
@@ -94,4 +100,112 @@ fn keys_come_from_redis_and_go_back() {
     assert_fails(&place.kvctl(&["import", "--force", &url]), 1, "1 key of the type list; --skip-others");
     let report = succeed(&place.kvctl(&["import", "--force", "--skip-others", &url]));
     assert_eq!(report, "8\nkvctl: left out: 1 key of the type list\n");
+}
+
+/// An RDB file without a checksum.
+fn rdb(records: &[&[u8]]) -> Vec<u8> {
+    [b"REDIS0014", &records.concat()[..], b"\xff\0\0\0\0\0\0\0\0"].concat()
+}
+
+/// A string as RDB files have it.
+fn string(text: &str) -> Vec<u8> {
+    [&[0x80], &(text.len() as u32).to_be_bytes()[..], text.as_bytes()].concat()
+}
+
+fn key(name: &str, value: &str) -> Vec<u8> {
+    [vec![0], string(name), string(value)].concat()
+}
+
+/// Runs kvctl with a pipe as its standard input, and without the conf file.
+fn piped(port: u16, arguments: &[&str], input: &[u8]) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kvctl"));
+    command.args(["-e", &format!("127.0.0.1:{port}")]).args(arguments);
+    let mut kvctl =
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    kvctl.stdin.take().unwrap().write_all(input).unwrap();
+    kvctl.wait_with_output().unwrap()
+}
+
+#[test]
+fn an_import_does_not_take_a_part_of_the_data_for_all_of_it() {
+    let (place, ports) = Place::with_listeners("max_value_bytes=1KiB\nmax_memory=20KiB\n");
+    let _node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    place.wait_until_served();
+    succeed(&place.kvctl(&["delete", "ready"]));
+    let import = |file: &[u8]| piped(ports.rpc, &["import", "-"], file);
+    let first = key("first", "1");
+    let many: Vec<u8> = (0..30).flat_map(|number| key(&number.to_string(), &"v".repeat(1000))).collect();
+    let broken = [vec![0xf5], string("#!lua name=broken\nnonsense")].concat();
+    for (file, problem) in [
+        (rdb(&[b"\xfa\x08aof-base\xc0\x01", &first]), "the base of an append-only file"),
+        (b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n".to_vec(), "an append-only file, or a part of one. Import from"),
+        (rdb(&[&first, &key("large", &"v".repeat(1025))]), "1 key with a value longer than 1024 bytes"),
+        (rdb(&[&first, &many]), "max_memory is 20480"),
+        (rdb(&[&first, &broken]), "the library \"#!lua name=broken\" is refused"),
+    ] {
+        assert_fails(&import(&file), 1, problem);
+        assert_eq!(redis(ports.resp, "DBSIZE"), ":0", "{problem}");
+    }
+
+    let expired = [&b"\xfc\x01\0\0\0\0\0\0\0"[..], &key("old", "1")].concat();
+    let report = succeed(&import(&rdb(&[b"\xf4\x01\x02\x01", &first, &expired])));
+    assert!(report.starts_with("1\nkvctl: warning: the source has a part of the keys"), "{report}");
+    assert!(report.ends_with("left out: 1 key with an expired TTL\n"), "{report}");
+}
+
+#[test]
+fn backups_go_through_pipes_and_functions_are_no_keys() {
+    let (place, ports) = Place::with_listeners("");
+    let _node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    place.wait_until_served();
+    let load = |function: &str| {
+        let code = format!(
+            "#!lua name=l\\nserver.register_function('{function}', function() return server.call('dbsize') end)"
+        );
+        assert_eq!(redis(ports.resp, &format!("FUNCTION LOAD REPLACE \"{code}\"")), "$1");
+    };
+    load("saved");
+    assert!(http_get(ports.http, "/status").replace(' ', "").contains("\"keys\":1,"));
+    let [backup, export] = ["backup", "export"].map(|command| piped(ports.rpc, &[command, "-"], b""));
+    assert_eq!(String::from_utf8_lossy(&backup.stderr), "kvctl: 1 key written\n");
+    assert_fails(&piped(ports.rpc, &["import", "--force", "-"], &backup.stdout), 1, "`kvctl restore` reads");
+    for (arguments, file) in [(["restore", "-"], backup.stdout), (["import", "/dev/stdin"], export.stdout)] {
+        redis(ports.resp, "FLUSHALL");
+        load("replaced");
+        assert_eq!(succeed(&piped(ports.rpc, &arguments, &file)), "1\n");
+        assert_eq!(redis(ports.resp, "FCALL saved 0"), ":1");
+        assert_eq!(redis(ports.resp, "FCALL replaced 0"), "-ERR Function not found");
+    }
+}
+
+#[test]
+fn a_server_that_demands_a_client_certificate_is_imported_by_a_user_that_only_reads() {
+    let (place, _) = Place::with_listeners("");
+    let _node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    let path = |name: &str| place.folder.path().join(name).to_str().unwrap().to_owned();
+    let (certificate, private, file) = (path("cert.pem"), path("key.pem"), path("dump.rdb"));
+    let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    std::fs::write(&certificate, made.cert.pem()).unwrap();
+    std::fs::write(&private, made.signing_key.serialize_pem()).unwrap();
+    let library = string("#!lua name=l\nredis.register_function('f', function() end)");
+    let mut data = rdb(&[&[0xf5], &library, &key("a", "1")]);
+    data[..9].copy_from_slice(b"REDIS0010");
+    std::fs::write(&file, data).unwrap();
+    let listeners = free_listeners(1);
+    let port = listeners[0].local_addr().unwrap().port();
+    drop(listeners);
+    let settings = format!(
+        "--tls-port {port} --tls-cert-file {certificate} --tls-key-file {private} --tls-ca-cert-file {certificate} \
+         --user reader on >secret ~* +@read +@connection +info"
+    );
+    let Some(_redis) = redis_server(Path::new(&file), &settings) else { return };
+    place.wait_until_served();
+
+    let url = format!("rediss://reader:secret@127.0.0.1:{port}");
+    let mut arguments = vec!["import", "--force", &url, "--redis-ca", &certificate];
+    assert_fails(&place.kvctl(&arguments), 1, "--redis-cert");
+    arguments.extend(["--redis-cert", &certificate, "--redis-key", &private]);
+    assert_fails(&place.kvctl(&arguments), 1, "it needs +function|list");
+    arguments.push("--skip-others");
+    assert!(succeed(&place.kvctl(&arguments)).starts_with("1\nkvctl: warning: functions are left out"));
 }

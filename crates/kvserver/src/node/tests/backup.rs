@@ -85,29 +85,40 @@ fn a_backup_has_the_keys_of_one_moment_and_makes_them_again() {
 }
 
 #[test]
-fn scheduled_backups_take_the_place_of_old_ones_and_a_failure_is_shown() {
+fn scheduled_backups_replace_only_those_of_their_cluster_and_a_failure_is_shown() {
     in_runtime(|| {
         let folder = tempfile::tempdir().unwrap();
         let directory = folder.path().join("shared");
         std::fs::create_dir(&directory).unwrap();
-        for year in 2001..2005 {
-            let old =
-                std::fs::File::create(directory.join(format!("moon-{year}-01-01T000000Z-node0.backup")));
-            old.unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        let mut others = ["notes", "moon-before-upgrade.backup", "moon-2001-01-01T000000Z-node0.backup"]
+            .map(str::to_owned)
+            .to_vec();
+        for name in &others {
+            let file = std::fs::File::create(directory.join(name)).unwrap();
+            file.set_modified(std::time::UNIX_EPOCH).unwrap();
         }
-        std::fs::write(directory.join("notes"), "of others").unwrap();
         let path = directory.to_str().unwrap();
-        let cluster = Cluster::start(3, &[("backup_dir", path), ("backup_keep", "3")]);
-        let backup = wait("a backup", || {
-            let mut backups = cluster.running().filter_map(|node| node.status().backup);
-            backups.find(|backup| backup.last_ms > 0 && !backup.file.contains("-200"))
-        });
-        assert_eq!(backup.problem, "");
-        assert!(Totals::of_file(&directory.join(&backup.file)).unwrap().is_some());
-        let names = std::fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().file_name());
-        let names: BTreeSet<String> = names.map(|name| name.into_string().unwrap()).collect();
-        assert!(names.contains("notes") && names.contains(&backup.file), "{names:?}");
-        assert!(!names.contains("moon-2001-01-01T000000Z-node0.backup"), "{names:?}");
+        // The second cluster stands for one that replaces a lost one.
+        for _ in 0..2 {
+            let settings = [("backup_dir", path), ("backup_keep", "1"), ("backup_interval_ms", "1s")];
+            let mut cluster = Cluster::start(1, &settings);
+            let after = |time_ms| {
+                wait("a backup", || cluster.node(0).status().backup.filter(|backup| backup.last_ms > time_ms))
+            };
+            let first = after(0);
+            let second = after(first.last_ms);
+            assert!(second.last_ms >= first.last_ms + 1000, "{first:?} {second:?}");
+            assert!(!directory.join(&first.file).exists());
+            assert!(others.iter().all(|name| directory.join(name).exists()), "{others:?}");
+            cluster.stop(0);
+            let own = wait("one backup", || {
+                let names = directory.read_dir().unwrap().map(|entry| entry.unwrap().file_name());
+                let names = names.map(|name| name.into_string().unwrap());
+                <[String; 1]>::try_from(names.filter(|name| !others.contains(name)).collect::<Vec<_>>()).ok()
+            });
+            Totals::verify(&std::fs::File::open(directory.join(&own[0])).unwrap()).unwrap();
+            others.extend(own);
+        }
 
         let file = directory.join("notes");
         let alone = Cluster::start(1, &[("backup_dir", file.to_str().unwrap())]);

@@ -13,13 +13,12 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::dump;
 use super::scripts::{self, Rights, help, session};
 use super::{Keyspace, Reply, Result, Words, count, wrong_arguments};
 use crate::command::glob;
-use crate::resp;
 use crate::script::{self, Code, Function, Invocation, Session};
 use crate::store::keyspace::{RESERVED, RESERVED_DATABASE};
+use crate::{rdb, resp};
 
 const LIBRARY: &str = "library";
 const FUNCTION: &str = "function";
@@ -40,6 +39,11 @@ pub(super) fn reserved(kind: &str, name: &[u8]) -> Bytes {
 /// Whether such a key holds the code of a library.
 pub(crate) fn is_library(key: &[u8]) -> bool {
     key.starts_with(&reserved(LIBRARY, b""))
+}
+
+/// Whether such a key leads from a function to its library.
+pub(crate) fn is_function(key: &[u8]) -> bool {
+    key.starts_with(&reserved(FUNCTION, b""))
 }
 
 /// The key of a function, which is found in any case of its letters.
@@ -216,7 +220,7 @@ pub(super) fn function(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
         ("dump", 2) => {
             let names = names(space, LIBRARY);
             let codes = names.iter().filter_map(|name| kept(space, &reserved(LIBRARY, name)));
-            Ok(Reply::Bulk(dump::write(codes).into()))
+            Ok(Reply::Bulk(rdb::functions::write(codes).into()))
         }
         ("restore", 3 | 4) => restore(space, &session, words),
         ("stats", 2) => {
@@ -339,7 +343,7 @@ fn restore(space: &mut Keyspace<'_>, session: &Session, words: Words<'_>) -> Res
     if !matches!(policy.as_str(), "flush" | "append" | "replace") {
         return Err("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.".into());
     }
-    let codes = dump::read(words.get(2)).ok_or("ERR DUMP payload version or checksum are wrong")?;
+    let codes = rdb::functions::read(words.get(2))?;
     let mut libraries = Vec::with_capacity(codes.len());
     for code in codes {
         libraries.push(Library::load(session, &code.into())?);

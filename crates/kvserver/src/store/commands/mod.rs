@@ -7,8 +7,6 @@
 
 mod bitfield;
 mod bits;
-#[path = "../../rdb/functions.rs"]
-mod dump;
 mod expiry;
 mod float;
 mod functions;
@@ -29,7 +27,7 @@ use super::contents::Item;
 use super::keyspace::{Keyspace, RESERVED_DATABASE, USERS};
 use crate::command::CommandError;
 use crate::command::program::{Call, Program, Reply};
-pub(crate) use functions::is_library;
+pub(crate) use functions::{is_function, is_library};
 pub(crate) use number::parse_integer;
 pub(crate) use strings::range;
 
