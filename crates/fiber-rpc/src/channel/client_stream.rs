@@ -237,12 +237,12 @@ impl OpenStream {
     }
 
     fn push(&self, item: Outbound, size: usize) -> Result<(), CallError> {
+        // Read first: the server's answer to this very item is for the receiver, however soon it
+        // comes.
+        let before = self.call.core.outcome();
         // Others may have taken the room meanwhile: a stream may exceed the bound by one message.
         self.connection.outbox().push_over(item, size);
-        match self.call.core.outcome() {
-            Some(Err(error)) => Err(error),
-            _ => Ok(()),
-        }
+        before.unwrap_or(Ok(()))
     }
 
     fn receive(&self) -> Result<Option<Bytes>, CallError> {

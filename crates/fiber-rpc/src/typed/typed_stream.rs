@@ -22,7 +22,8 @@ use crate::stream::{ClientStream, StreamReceiver, StreamSender};
 /// Opens a call and sends its one request; the replies come one by one.
 ///
 /// # Errors
-/// As [`Caller::open`], and how the call ended if it did before the request was sent.
+/// As [`Caller::open`], and why the request was not sent. The receiver returns the errors of the
+/// server.
 pub fn server_streaming<R: Message + Default>(
     caller: &(impl Caller + ?Sized),
     service: &'static str,
@@ -31,8 +32,11 @@ pub fn server_streaming<R: Message + Default>(
     options: impl Into<CallOptions>,
 ) -> Result<TypedReceiver<R>, CallError> {
     let ClientStream { sender, receiver } = open(caller, service, method, options)?;
-    sender.send(request.encode_to_vec())?;
-    sender.finish()?;
+    match sender.send(request.encode_to_vec()).and_then(|()| sender.finish()) {
+        // A server may answer before it has read everything.
+        Err(error) if error.status().is_none() => return Err(error),
+        _ => {}
+    }
     Ok(TypedReceiver::new(receiver))
 }
 

@@ -69,17 +69,17 @@ fn many_calls_share_one_connection_and_none_gets_another_ones_reply() {
 #[test]
 fn slow_call_does_not_hold_up_a_quick_one() {
     run(1, || {
-        let server = serve(ServerLimits::default());
+        let (server, release) = serve_waiting(ServerLimits::default());
         let channel = channel(&server);
         let slow = spawn({
             let channel = channel.clone();
-            move || channel.call(ANY, "sleep", Bytes::from("400"), soon())
+            move || channel.call(ANY, "wait", Bytes::from("slow"), soon())
         });
         eventually("the slow call runs", || server.stats().calls_running == 1);
-        let begin = time::now();
         channel.call(ANY, "echo", Bytes::new(), soon()).unwrap();
-        assert!(begin.elapsed() < millis(300), "{:?}", begin.elapsed());
-        assert_eq!(slow.join().unwrap().unwrap(), "400");
+        assert!(!slow.is_finished());
+        release();
+        assert_eq!(slow.join().unwrap().unwrap(), "slow");
         server.shutdown(soon());
     });
 }

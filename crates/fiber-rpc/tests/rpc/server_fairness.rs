@@ -88,19 +88,21 @@ fn one_peer_cannot_take_the_last_places() {
 #[test]
 fn one_peer_with_many_connections_cannot_take_all_calls() {
     run(2, || {
-        let server = serve(ServerLimits { max_calls: 90, ..ServerLimits::default() });
+        let (server, release) = serve_waiting(ServerLimits { max_calls: 90, ..ServerLimits::default() });
         let mut greedy: Vec<_> = (0..5).map(|_| RawPeer::connect_from(GREEDY, server.local_addr())).collect();
         for peer in &mut greedy {
             for id in 1..=40 {
-                peer.send(&request(id, "sleep", b"1500"));
+                peer.send(&request(id, "wait", b""));
             }
         }
-        eventually("all have been looked at", || server.stats().calls == 200);
+        eventually("all have been looked at", || {
+            let stats = server.stats();
+            stats.calls_running as u64 + stats.overloaded == 200
+        });
         assert_eq!(server.stats().calls_running, 80, "eight ninths of ninety");
         assert_eq!(server.stats().overloaded, 120);
         // The other one is served while the greedy one waits.
         let mut modest = RawPeer::connect_from(MODEST, server.local_addr());
-        let begin = time::now();
         for id in 1..=5 {
             modest.send(&request(id, "sleep", b"10"));
         }
@@ -108,8 +110,8 @@ fn one_peer_with_many_connections_cannot_take_all_calls() {
             let reply = modest.receive_call().unwrap();
             assert!(!is_overloaded(&reply), "{reply:?}");
         }
-        assert!(begin.elapsed() < millis(1200), "{:?}", begin.elapsed());
-        assert_eq!(server.stats().calls_running, 80);
+        eventually("only the greedy calls are left", || server.stats().calls_running == 80);
+        release();
         let mut refused = 0;
         for peer in &mut greedy {
             for _ in 1..=40 {

@@ -69,19 +69,20 @@ fn serve_returns_after_shutdown_and_the_address_is_free() {
 #[test]
 fn calls_that_do_not_end_are_abandoned_at_the_deadline() {
     run(2, || {
-        let server = serve(ServerLimits::default());
+        let (server, release) = serve_waiting(ServerLimits::default());
         let channel = channel(&server);
         let caller = spawn({
             let channel = channel.clone();
-            move || channel.call(ANY, "sleep", Bytes::from("1500"), soon())
+            move || channel.call(ANY, "wait", Bytes::new(), soon())
         });
         eventually("the call runs", || server.stats().calls_running == 1);
         let begin = time::now();
         let report = server.shutdown(begin + millis(100));
-        assert!(begin.elapsed() < millis(1400), "{:?}", begin.elapsed());
+        assert!(begin.elapsed() < millis(5000), "{:?}", begin.elapsed());
         assert_eq!(report, ShutdownReport { abandoned_calls: 1, cut_connections: 1 });
         assert!(!caller.join().unwrap().unwrap_err().is_not_sent());
         channel.close();
+        release();
         eventually("the call ends in its own time", || server.stats().calls_running == 0);
     });
 }

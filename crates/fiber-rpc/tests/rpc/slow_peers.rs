@@ -138,14 +138,15 @@ fn tls_handshake_that_trickles_in_is_cut_off() {
 
 #[test]
 fn replies_are_not_made_for_a_peer_that_does_not_read_them() {
-    run(2, || {
+    // One worker: whenever this fiber sleeps, the server has its turn, however busy the machine is.
+    run(1, || {
         // Long replies wait beside the outbox, so that small ones pass them.
         for (size, limits) in [
             (1_000_000, ServerLimits { reply_queue_bytes: 4 << 20, ..ServerLimits::default() }),
             (2_000_000, ServerLimits { max_call_bytes_per_connection: 20 << 20, ..ServerLimits::default() }),
         ] {
             let service = Any::default();
-            let started = Arc::clone(&service.started);
+            let (started, made) = (Arc::clone(&service.started), Arc::clone(&service.made));
             let server =
                 Server::builder().service(service).limits(limits).bind(any_address()).unwrap().spawn();
             let mut peer = RawPeer::connect(server.local_addr());
@@ -158,8 +159,11 @@ fn replies_are_not_made_for_a_peer_that_does_not_read_them() {
                     }
                     time::sleep(millis(1));
                 }
+                eventually("the reply is made", || {
+                    made.load(Ordering::SeqCst) == started.load(Ordering::SeqCst)
+                });
             }
-            let made = started.load(Ordering::SeqCst);
+            let made = made.load(Ordering::SeqCst);
             assert!(made < 50, "{made} replies of {size} bytes were made that no client reads");
             // The replies are late, but all arrive.
             for _ in 1..=100 {

@@ -72,6 +72,10 @@ impl Service for Streams {
                 cx.reply_metadata("seen", cx.metadata().get("tenant").unwrap_or(b"nobody").to_vec());
                 Ok(payload)
             }
+            "echo_counted" => {
+                self.seen.messages.fetch_add(1, Ordering::SeqCst);
+                Ok(payload)
+            }
             "sleep" | "sleep_on" => {
                 let _unwound = Unwound(Arc::clone(&self.seen.unwound));
                 self.seen.messages.fetch_add(1, Ordering::SeqCst);
@@ -376,6 +380,23 @@ fn server_that_has_ended_the_call_wants_no_more() {
 }
 
 #[test]
+fn refusal_comes_from_the_receiver_however_soon_it_arrives() {
+    run(2, || {
+        let (server, _) = start(ServerLimits::default());
+        let channel = channel(&server);
+        // A thread that wakes the writer often loses its CPU to it, and then to the server.
+        fiber_runtime::offload(|| {
+            for _ in 0..500 {
+                let mut stream = open(&channel, "refuse");
+                let error = stream.receiver.recv().unwrap_err();
+                assert_eq!(error.status().map(Status::message), Some("no streams today"));
+            }
+        });
+        server.shutdown(soon());
+    });
+}
+
+#[test]
 fn message_that_is_too_large_costs_itself_and_says_nothing_about_its_call() {
     run(1, || {
         let mut limits = ServerLimits::default();
@@ -456,29 +477,26 @@ fn limit_of_a_method_holds_for_plain_long_and_compressed_arguments() {
 
 #[test]
 fn hundred_megabytes_do_not_hold_up_small_calls() {
-    run(2, || {
-        let (server, _) = start(ServerLimits::default());
+    // One worker: a busy machine slows all sides alike, and no side fills the kernel's buffers
+    // while another waits for a CPU.
+    run(1, || {
+        let (server, seen) = start(ServerLimits::default());
         let channel = channel(&server);
         let large = Bytes::from(pattern(100 << 20));
         let transfer = spawn({
             let (channel, large) = (channel.clone(), large.clone());
-            move || channel.call(SERVICE, "echo_once", large, soon()).unwrap()
+            move || channel.call(SERVICE, "echo_counted", large, soon()).unwrap()
         });
         eventually("the transfer runs", || server.stats().call_bytes > 0);
-        let (mut beside, begin, mut longest) = (0, time::now(), Duration::ZERO);
+        // Small calls that began during the request of the long one, and during its reply.
+        let mut beside = [0, 0];
         while !transfer.is_finished() {
-            let before = time::now();
+            beside[seen.messages.load(Ordering::SeqCst) as usize] += 1;
             channel.call(SERVICE, "echo_once", Bytes::from("small"), soon()).unwrap();
-            beside += 1;
-            longest = longest.max(before.elapsed());
         }
-        println!("{beside} in {:?}, longest {longest:?}", begin.elapsed());
         assert!(transfer.join().unwrap() == large, "it arrives whole");
         // 800 parts in each direction at two a send: a small call waits for a few of them at most.
-        assert!(beside > 20, "{beside} small calls were answered meanwhile");
-        // Small calls pass during the request and during the reply of the long one, each of which
-        // takes about half of the time.
-        assert!(longest < begin.elapsed() / 3, "a small call took {longest:?}");
+        assert!(beside.iter().all(|calls| *calls > 10), "{beside:?} small calls were answered meanwhile");
         assert_eq!(channel.stats().connects, 1);
         server.shutdown(soon());
     });

@@ -274,30 +274,44 @@ fn something_else_entirely_is_not_taken_for_tls() {
     });
 }
 
+/// Twenty peers that send nothing, or the beginning of a handshake.
+fn slow_peers(server: &ServerHandle) -> Vec<TcpStream> {
+    let begin = |n: usize| {
+        let mut peer = TcpStream::connect(server.local_addr()).unwrap();
+        peer.write_all(&b"\x16\x03\x01\x02\x00\x01"[..n % 6]).unwrap();
+        peer
+    };
+    (0..20).map(begin).collect()
+}
+
 #[test]
-fn slow_handshake_is_cut_and_delays_no_other_client() {
+fn slow_handshake_delays_no_other_client() {
     run(1, || {
         let authority = Authority::new();
-        let limits = ServerLimits { handshake_timeout: millis(300), ..ServerLimits::default() };
+        let limits = ServerLimits { handshake_timeout: millis(3_600_000), ..ServerLimits::default() };
         let server = serve_tls(server_tls(&authority.server("db.test")), limits);
-        let begin = time::now();
-        let slow: Vec<_> = (0..20)
-            .map(|n| {
-                let mut peer = TcpStream::connect(server.local_addr()).unwrap();
-                // Some send nothing, some the beginning of a handshake.
-                peer.write_all(&b"\x16\x03\x01\x02\x00\x01"[..n % 6]).unwrap();
-                peer
-            })
-            .collect();
+        let slow = slow_peers(&server);
         eventually("they are in", || server.stats().connections == 20);
         let channel = tls_channel(server.local_addr(), client_tls(&authority));
         channel.call(ANY, "echo", Bytes::new(), soon()).unwrap();
-        assert!(begin.elapsed() < millis(280), "the accept loop waited: {:?}", begin.elapsed());
-        eventually("they are out", || server.stats().connections == 1);
-        assert!(begin.elapsed() >= millis(290), "{:?}", begin.elapsed());
-        assert_eq!(server.stats().handshakes_failed, 20);
+        assert_eq!(server.stats().connections, 21, "the call has waited for none of them");
         drop(slow);
         channel.close();
+        server.shutdown(soon());
+    });
+}
+
+#[test]
+fn slow_handshake_is_cut() {
+    run(1, || {
+        let limits = ServerLimits { handshake_timeout: millis(300), ..ServerLimits::default() };
+        let server = serve_tls(server_tls(&Authority::new().server("db.test")), limits);
+        let begin = time::now();
+        let _slow = slow_peers(&server);
+        eventually("they are out", || {
+            server.stats().handshakes_failed == 20 && server.stats().connections == 0
+        });
+        assert!(begin.elapsed() >= millis(290), "{:?}", begin.elapsed());
         server.shutdown(soon());
     });
 }

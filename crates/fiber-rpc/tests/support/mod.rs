@@ -5,7 +5,7 @@
 
 use std::io::Write;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -49,6 +49,10 @@ pub fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
 pub struct Any {
     pub one_ways: Arc<AtomicUsize>,
     pub started: Arc<AtomicUsize>,
+    /// Replies of `make` that are complete.
+    pub made: Arc<AtomicUsize>,
+    /// Lets the calls of `wait` end.
+    pub released: Arc<AtomicBool>,
     /// Calls that sleep now, and the highest number so far. The server's own count includes a call
     /// until its reply was sent.
     pub sleeping: Arc<AtomicUsize>,
@@ -85,10 +89,18 @@ impl Service for Any {
                 self.sleeping.fetch_sub(1, Ordering::SeqCst);
                 Ok(payload)
             }
+            "wait" => {
+                while !self.released.load(Ordering::SeqCst) {
+                    time::sleep(millis(1));
+                }
+                Ok(payload)
+            }
             // The payload is a number of bytes.
             "make" | "inline_make" => {
                 let text = String::from_utf8(payload.to_vec()).unwrap();
-                Ok(Bytes::from(pattern(text.parse().unwrap())))
+                let reply = pattern(text.parse().unwrap());
+                self.made.fetch_add(1, Ordering::SeqCst);
+                Ok(Bytes::from(reply))
             }
             "note" | "inline_note" => {
                 assert!(cx.is_one_way());
@@ -124,6 +136,14 @@ pub fn any_address() -> SocketAddr {
 
 pub fn serve(limits: ServerLimits) -> ServerHandle {
     Server::builder().service(Any::default()).limits(limits).bind(any_address()).unwrap().spawn()
+}
+
+/// As [`serve`], with a function that lets the calls of `wait` end.
+pub fn serve_waiting(limits: ServerLimits) -> (ServerHandle, impl Fn()) {
+    let service = Any::default();
+    let released = Arc::clone(&service.released);
+    let server = Server::builder().service(service).limits(limits).bind(any_address()).unwrap().spawn();
+    (server, move || released.store(true, Ordering::SeqCst))
 }
 
 /// A server at an address that another one had. A connection of another test may have taken the
