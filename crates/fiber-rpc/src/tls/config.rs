@@ -13,8 +13,10 @@ use rustls::pki_types::ServerName;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
+use super::explain::explain;
 use super::reload::{ReloadStatus, Reloading};
-use super::source::{IdentitySource, Reader, Source};
+use super::source::{Identity, IdentitySource, Reader, Source};
+use super::trial::{Assessment, Trial, assess};
 use super::{TlsError, TlsStream};
 use crate::transport;
 
@@ -30,8 +32,8 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-fn unusable(what: &'static str) -> impl Fn(rustls::Error) -> TlsError {
-    move |cause| TlsError::Unusable { what, cause: cause.to_string() }
+fn unusable(what: &'static str, origin: &str) -> impl Fn(rustls::Error) -> TlsError {
+    move |cause| TlsError::Unusable { what, cause: format!("{origin}: {}", explain(&cause)) }
 }
 
 fn root_store(
@@ -42,7 +44,7 @@ fn root_store(
     let mut roots = RootCertStore::empty();
     for source in sources {
         for certificate in reader.certificates(what, source)? {
-            roots.add(certificate).map_err(unusable(what))?;
+            roots.add(certificate).map_err(unusable(what, &source.origin()))?;
         }
     }
     Ok(roots)
@@ -77,6 +79,7 @@ pub struct ClientTls {
 pub struct ClientTlsBuilder {
     roots: Vec<Source>,
     identity: Option<IdentitySource>,
+    trial: Option<Trial>,
     name: Option<String>,
     protocols: Option<Vec<Vec<u8>>>,
     reload_interval: Option<Duration>,
@@ -130,7 +133,7 @@ impl ClientTls {
     }
 }
 
-fn server_name(name: &str) -> Result<ServerName<'static>, TlsError> {
+pub(super) fn server_name(name: &str) -> Result<ServerName<'static>, TlsError> {
     ServerName::try_from(name.to_owned()).map_err(|_| TlsError::BadServerName { name: name.to_owned() })
 }
 
@@ -164,6 +167,12 @@ impl ClientTlsBuilder {
         self
     }
 
+    /// Tries this client's certificate as its peers will, whenever the files are read.
+    pub fn trial(mut self, trial: Trial) -> ClientTlsBuilder {
+        self.trial = Some(trial);
+        self
+    }
+
     /// The name that the server's certificate must contain: a host name or an IP address. Default:
     /// the IP address that the channel connects to.
     pub fn server_name(mut self, name: impl Into<String>) -> ClientTlsBuilder {
@@ -179,7 +188,7 @@ impl ClientTlsBuilder {
     }
 
     /// How often the files are checked for changes. Default 60 s; [`Duration::ZERO`] for never. The
-    /// checks begin with the first connection.
+    /// checks begin at once if `build` is called in a fiber, else with the first connection.
     pub fn reload_interval(mut self, interval: Duration) -> ClientTlsBuilder {
         self.reload_interval = Some(interval);
         self
@@ -198,9 +207,18 @@ impl ClientTlsBuilder {
         let interval = interval(files, self.reload_interval);
         let protocols = self.protocols.unwrap_or_else(|| vec![PROTOCOL.to_vec()]);
         let recipe = move |reader: &mut Reader| {
-            let mut config = client_config(&self.roots, self.identity.as_ref(), reader)?;
+            let identity = self
+                .identity
+                .as_ref()
+                .map(|source| reader.identity("client certificate", source))
+                .transpose()?;
+            let mut config = client_config(&self.roots, identity.as_ref(), reader)?;
             config.alpn_protocols.clone_from(&protocols);
-            Ok(config)
+            let assessment = match &identity {
+                Some(identity) => assess(identity, self.trial.as_ref(), reader)?,
+                None => Assessment::default(),
+            };
+            Ok((config, assessment))
         };
         let reloading = Reloading::new("the TLS configuration of a client", interval, Box::new(recipe))?;
         Ok(ClientTls { reloading: Arc::new(reloading), name })
@@ -216,25 +234,21 @@ fn interval(files: bool, wanted: Option<Duration>) -> Option<Duration> {
     (files && !interval.is_zero()).then_some(interval)
 }
 
-fn client_config(
+pub(super) fn client_config(
     roots: &[Source],
-    identity: Option<&IdentitySource>,
+    identity: Option<&Identity>,
     reader: &mut Reader,
 ) -> Result<ClientConfig, TlsError> {
     let roots = root_store("root certificates", roots, reader)?;
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
-        .map_err(unusable("the protocol versions"))?
+        .expect("ring supports TLS 1.3 and 1.2")
         .with_root_certificates(roots);
     let mut config = match identity {
         None => builder.with_no_client_auth(),
-        Some(identity) => {
-            let chain = reader.certificates("client certificate", &identity.chain)?;
-            let key = reader.private_key(&identity.key)?;
-            builder
-                .with_client_auth_cert(chain, key)
-                .map_err(unusable("the client certificate with its key"))?
-        }
+        Some(Identity { chain, key, origin }) => builder
+            .with_client_auth_cert(chain.clone(), key.clone_key())
+            .map_err(unusable("the client certificate with its key", origin))?,
     };
     config.resumption = Resumption::in_memory_sessions(REMEMBERED_SESSIONS);
     Ok(config)
@@ -255,6 +269,7 @@ pub struct ServerTls {
 #[must_use = "a builder does nothing until `build`"]
 pub struct ServerTlsBuilder {
     identity: Option<IdentitySource>,
+    trial: Option<Trial>,
     client_roots: Vec<Source>,
     client_auth: Option<ClientAuth>,
     protocols: Option<Vec<Vec<u8>>>,
@@ -315,6 +330,12 @@ impl ServerTlsBuilder {
         self
     }
 
+    /// Tries the server's certificate as its peers will, whenever the files are read.
+    pub fn trial(mut self, trial: Trial) -> ServerTlsBuilder {
+        self.trial = Some(trial);
+        self
+    }
+
     /// Asks clients for certificates whose chain leads to one of the certificates in this PEM file.
     /// Clients without one are rejected, unless [`client_auth`](Self::client_auth) is set
     /// otherwise. May be called several times.
@@ -345,7 +366,7 @@ impl ServerTlsBuilder {
     }
 
     /// How often the files are checked for changes. Default 60 s; [`Duration::ZERO`] for never. The
-    /// checks begin with the first connection.
+    /// checks begin at once if `build` is called in a fiber, else with the first connection.
     pub fn reload_interval(mut self, interval: Duration) -> ServerTlsBuilder {
         self.reload_interval = Some(interval);
         self
@@ -373,26 +394,25 @@ impl ServerTlsBuilder {
         let client_roots = self.client_roots;
         let protocols = self.protocols.unwrap_or_else(|| vec![PROTOCOL.to_vec()]);
         let recipe = move |reader: &mut Reader| {
+            let identity = reader.identity("server certificate", &identity)?;
             let mut config = server_config(&identity, client_auth, &client_roots, reader)?;
             config.alpn_protocols.clone_from(&protocols);
-            Ok(config)
+            Ok((config, assess(&identity, self.trial.as_ref(), reader)?))
         };
         let reloading = Reloading::new("the TLS configuration of a server", interval, Box::new(recipe))?;
         Ok(ServerTls { reloading: Arc::new(reloading) })
     }
 }
 
-fn server_config(
-    identity: &IdentitySource,
+pub(super) fn server_config(
+    Identity { chain, key, origin }: &Identity,
     client_auth: ClientAuth,
     client_roots: &[Source],
     reader: &mut Reader,
 ) -> Result<ServerConfig, TlsError> {
     let builder = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
-        .map_err(unusable("the protocol versions"))?;
-    let chain = reader.certificates("server certificate", &identity.chain)?;
-    let key = reader.private_key(&identity.key)?;
+        .expect("ring supports TLS 1.3 and 1.2");
     let builder = match client_auth {
         ClientAuth::None => builder.with_no_client_auth(),
         ClientAuth::Optional | ClientAuth::Required => {
@@ -409,5 +429,7 @@ fn server_config(
             builder.with_client_cert_verifier(verifier)
         }
     };
-    builder.with_single_cert(chain, key).map_err(unusable("the server certificate with its key"))
+    builder
+        .with_single_cert(chain.clone(), key.clone_key())
+        .map_err(unusable("the server certificate with its key", origin))
 }

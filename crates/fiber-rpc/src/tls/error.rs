@@ -28,7 +28,7 @@ pub enum TlsError {
         cause: &'static str,
     },
     /// The PEM text has no item of the expected kind.
-    #[error("{origin} has no {what}")]
+    #[error("{origin} has no {what} in PEM form")]
     Missing {
         /// The expected content.
         what: &'static str,
@@ -41,7 +41,15 @@ pub enum TlsError {
     Unusable {
         /// The rejected item.
         what: &'static str,
-        /// The TLS library's error message.
+        /// What is wrong with it.
+        cause: String,
+    },
+    /// The own certificate can be loaded, but peers would reject it.
+    #[error("{origin} does not work: {cause}")]
+    Flawed {
+        /// The file's path, or a note that the text was passed directly.
+        origin: String,
+        /// Why peers would reject it.
         cause: String,
     },
     /// A necessary setting is missing, or contradicts another.

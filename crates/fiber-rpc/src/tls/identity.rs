@@ -1,10 +1,11 @@
 //! The identity of the peer of a TLS connection: its certificate, and the names in it.
 //!
-//! The certificate was verified before this code reads it. A small DER reader takes the names. It
-//! skips the parts that it does not understand: it cannot fail, only find fewer names.
+//! A small DER reader takes the names and the expiry date; it verifies nothing. It skips the parts
+//! that it does not understand: it cannot fail, only find less.
 
 use std::fmt;
 use std::net::IpAddr;
+use std::time::{Duration, SystemTime};
 
 use rustls::pki_types::CertificateDer;
 
@@ -75,6 +76,8 @@ const SET: u8 = 0x31;
 const OBJECT_IDENTIFIER: u8 = 0x06;
 const BOOLEAN: u8 = 0x01;
 const OCTET_STRING: u8 = 0x04;
+const UTC_TIME: u8 = 0x17;
+const GENERALIZED_TIME: u8 = 0x18;
 /// `[0]` and `[3]` of a certificate's body: its version and its extensions.
 const VERSION: u8 = 0xa0;
 const EXTENSIONS: u8 = 0xa3;
@@ -110,17 +113,49 @@ impl<'a> Der<'a> {
     }
 }
 
-/// The subject's common name and the alternative names of a certificate.
-fn names_of(certificate: &[u8]) -> Option<(Option<String>, Vec<PeerName>)> {
+/// The elements of a certificate's body, from its validity on.
+fn from_validity(certificate: &[u8]) -> Option<Der<'_>> {
     let mut body = Der(Der(Der(certificate).expect(SEQUENCE)?).expect(SEQUENCE)?);
     let mut versioned = body;
     if versioned.expect(VERSION).is_some() {
         body = versioned;
     }
-    // Serial number, signature algorithm, issuer, validity.
-    for _ in 0..4 {
+    // Serial number, signature algorithm, issuer.
+    for _ in 0..3 {
         body.next()?;
     }
+    Some(body)
+}
+
+/// When a certificate expires (RFC 5280, 4.1.2.5).
+pub(super) fn not_after(certificate: &[u8]) -> Option<SystemTime> {
+    let mut validity = Der(from_validity(certificate)?.expect(SEQUENCE)?);
+    validity.next()?;
+    let (tag, text) = validity.next()?;
+    let digit = |byte: &u8| char::from(*byte).to_digit(10).map(u64::from);
+    let pairs =
+        text.strip_suffix(b"Z")?.chunks(2).map(|pair| Some(digit(&pair[0])? * 10 + digit(pair.get(1)?)?));
+    let pairs: Vec<u64> = pairs.collect::<Option<_>>()?;
+    let (year, rest) = match (tag, &pairs[..]) {
+        (UTC_TIME, [year @ ..50, rest @ ..]) => (2000 + year, rest),
+        (UTC_TIME, [year, rest @ ..]) => (1900 + year, rest),
+        (GENERALIZED_TIME, [century, year, rest @ ..]) => (century * 100 + year, rest),
+        _ => return None,
+    };
+    let &[month @ 1..=12, day @ 1..=31, hour, minute, second] = rest else { return None };
+    let is_leap = |year: u64| {
+        u64::from(year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400)))
+    };
+    let months = [31, 28 + is_leap(year), 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
+    let years = (1970..year).map(|year| 365 + is_leap(year));
+    let days = years.chain(months.into_iter().take(month as usize - 1)).sum::<u64>() + day - 1;
+    Some(SystemTime::UNIX_EPOCH + Duration::from_secs(((days * 24 + hour) * 60 + minute) * 60 + second))
+}
+
+/// The subject's common name and the alternative names of a certificate.
+fn names_of(certificate: &[u8]) -> Option<(Option<String>, Vec<PeerName>)> {
+    let mut body = from_validity(certificate)?;
+    body.next()?;
     let common_name = common_name(Der(body.expect(SEQUENCE)?));
     // The public key, then perhaps unique identifiers.
     body.next()?;
@@ -240,8 +275,21 @@ mod tests {
         for bit in 0..whole.len() * 8 {
             let mut damaged = whole.to_vec();
             damaged[bit / 8] ^= 1 << (bit % 8);
+            not_after(&damaged);
             let (_, names) = names_of(&damaged).unwrap_or_default();
             assert!(names.len() <= all.len() + 1, "bit {bit} made names up: {names:?}");
+        }
+    }
+
+    #[test]
+    fn expiry_is_read_in_both_formats_of_dates() {
+        for (year, month, day) in
+            [(1999, 12, 31), (2028, 2, 29), (2028, 3, 1), (2049, 12, 31), (2050, 1, 1), (2100, 3, 1)]
+        {
+            let mut params = CertificateParams::new(vec![]).unwrap();
+            params.not_after = rcgen::date_time_ymd(year, month, day) + Duration::from_secs(45_296);
+            let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+            assert_eq!(not_after(certificate.der()), Some(params.not_after.into()), "{year}-{month}-{day}");
         }
     }
 

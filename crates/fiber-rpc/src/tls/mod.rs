@@ -4,6 +4,8 @@
 //! |---|---|
 //! | `config` | [`ClientTls`], [`ServerTls`]: roots, certificates, keys, names |
 //! | `source`, `reload` | PEM text and files; changed files are loaded without a restart |
+//! | `trial` | [`Trial`]: finds certificates that peers would reject |
+//! | `explain` | errors of rustls in an operator's words |
 //! | `stream` | one session, read and written at the same time |
 //! | `identity` | the peer's identity, for services: [`CallContext::peer_identity`](crate::CallContext::peer_identity) |
 //!
@@ -86,10 +88,12 @@
 
 mod config;
 mod error;
+mod explain;
 mod identity;
 mod reload;
 mod source;
 mod tls_stream;
+mod trial;
 
 pub use self::config::{ClientAuth, ClientTls, ClientTlsBuilder, ServerTls, ServerTlsBuilder};
 pub use self::error::TlsError;
@@ -97,6 +101,7 @@ pub use self::identity::{PeerIdentity, PeerName};
 pub use self::reload::ReloadStatus;
 pub(crate) use self::tls_stream::HandshakeError;
 pub use self::tls_stream::TlsStream;
+pub use self::trial::Trial;
 
 use std::io;
 use std::net::SocketAddr;

@@ -2,11 +2,12 @@
 //!
 //! New connections use the configuration that was loaded last; existing connections do not change.
 //! Files that cannot be used leave the old configuration in place: one may be broken, or the
-//! certificate may have been replaced and its key not yet.
+//! certificate may have been replaced and its key not yet. So does a certificate that peers would
+//! reject, unless they would reject the old one too.
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use fiber_runtime::sync::channel::RecvTimeoutError;
 use fiber_runtime::sync::{Mutex, Spin, oneshot};
@@ -14,13 +15,14 @@ use fiber_runtime::{FiberBuilder, Handle, time};
 
 use super::TlsError;
 use super::source::Reader;
+use super::trial::Assessment;
 
 /// How long a file must be unchanged before it is reloaded automatically: a file that is being
 /// written may end between two certificates, and then looks complete.
 const SETTLE: Duration = Duration::from_secs(1);
 
 /// Makes the configuration from its files.
-type Recipe<C> = Box<dyn Fn(&mut Reader) -> Result<C, TlsError> + Send + Sync>;
+type Recipe<C> = Box<dyn Fn(&mut Reader) -> Result<(C, Assessment), TlsError> + Send + Sync>;
 
 /// Figures of a configuration that is reloaded when its files change.
 #[derive(Clone, Debug)]
@@ -30,6 +32,11 @@ pub struct ReloadStatus {
     pub generation: u64,
     /// Why the files that were checked last are not in use; `None` if they are.
     pub error: Option<TlsError>,
+    /// Why peers would reject the own certificate that is in use: it is expired, or has failed its
+    /// [`Trial`](super::Trial).
+    pub flaw: Option<TlsError>,
+    /// When the first certificate of the own chain that is in use expires; `None` without one.
+    pub expires: Option<SystemTime>,
 }
 
 struct Loaded<C> {
@@ -59,19 +66,22 @@ pub(super) struct Reloading<C> {
 
 impl<C: Send + Sync + 'static> Reloading<C> {
     /// Loads for the first time. The files are checked every `interval` once [`watch`](Self::watch)
-    /// was called.
+    /// has found a runtime.
     pub(super) fn new(
         what: &'static str,
         interval: Option<Duration>,
         recipe: Recipe<C>,
     ) -> Result<Reloading<C>, TlsError> {
         let mut reader = Reader::default();
-        let config = Arc::new(recipe(&mut reader)?);
+        let (config, Assessment { expires, flaw }) = recipe(&mut reader)?;
         let digest = reader.digest();
-        let status = ReloadStatus { generation: 1, error: None };
-        let loaded = Spin::new(Loaded { config, digest, seen: digest, status });
+        let status = ReloadStatus { generation: 1, error: None, flaw, expires };
+        let loaded = Spin::new(Loaded { config: Arc::new(config), digest, seen: digest, status });
         let files = Arc::new(Files { what, recipe, loaded, reloading: Mutex::new(()) });
-        Ok(Reloading { files, interval, watcher: Spin::new(None) })
+        let reloading = Reloading { files, interval, watcher: Spin::new(None) };
+        // Otherwise the first connection after a long time would get an expired certificate.
+        reloading.watch();
+        Ok(reloading)
     }
 
     pub(super) fn current(&self) -> Arc<C> {
@@ -137,30 +147,37 @@ impl<C> Files<C> {
     fn reload(&self, settle: Duration) -> Result<bool, TlsError> {
         let _turn = self.reloading.lock();
         let mut reader = Reader::default();
-        let outcome = (self.recipe)(&mut reader).map(Arc::new);
+        let outcome = (self.recipe)(&mut reader).map(|(config, assessment)| (Arc::new(config), assessment));
         if reader.is_fresh(settle) {
             return Ok(false);
         }
         let digest = reader.digest();
-        // The old configuration is dropped outside the lock.
-        let (result, _old) = self.loaded.lock(|loaded| {
-            loaded.seen = digest;
-            match outcome {
-                Err(error) => {
-                    loaded.status.error = Some(error.clone());
-                    (Err(error), None)
-                }
-                Ok(_) if digest == loaded.digest => {
-                    loaded.status.error = None;
-                    (Ok(false), None)
-                }
-                Ok(config) => {
-                    loaded.digest = digest;
-                    loaded.status = ReloadStatus { generation: loaded.status.generation + 1, error: None };
-                    (Ok(true), Some(std::mem::replace(&mut loaded.config, config)))
-                }
+        let (is_same, status) = self.loaded.lock(|loaded| (loaded.digest == digest, loaded.status.clone()));
+        let is_sound = status.flaw.is_none();
+        let (config, Assessment { expires, flaw }) = match outcome {
+            Ok((_, Assessment { flaw: Some(error), .. })) if is_sound && !is_same => {
+                return self.refuse(digest, error);
             }
+            Err(error) => return self.refuse(digest, error),
+            Ok(made) => made,
+        };
+        // Unchanged files get a flaw when their certificate expires.
+        if let Some(flaw) = flaw.as_ref().filter(|_| is_sound || !is_same) {
+            tracing::warn!(%flaw, "{} has a certificate that peers reject", self.what);
+        }
+        let status =
+            ReloadStatus { generation: status.generation + u64::from(!is_same), error: None, flaw, expires };
+        // The old configuration is dropped outside the lock.
+        let _old = self.loaded.lock(|loaded| {
+            let config = if is_same { Arc::clone(&loaded.config) } else { config };
+            std::mem::replace(loaded, Loaded { config, digest, seen: digest, status })
         });
-        result
+        Ok(!is_same)
+    }
+
+    /// Records why the files with this digest are not used.
+    fn refuse(&self, digest: u64, error: TlsError) -> Result<bool, TlsError> {
+        self.loaded.lock(|loaded| (loaded.seen, loaded.status.error) = (digest, Some(error.clone())));
+        Err(error)
     }
 }

@@ -25,7 +25,7 @@ impl Source {
         matches!(self, Source::File(_))
     }
 
-    fn origin(&self) -> String {
+    pub(super) fn origin(&self) -> String {
         match self {
             Source::File(path) => path.display().to_string(),
             Source::Text(_) => "the given text".to_owned(),
@@ -38,6 +38,15 @@ impl Source {
 pub(super) struct IdentitySource {
     pub(super) chain: Source,
     pub(super) key: Source,
+}
+
+/// The contents of an [`IdentitySource`].
+pub(super) struct Identity {
+    /// Not empty.
+    pub(super) chain: Vec<CertificateDer<'static>>,
+    pub(super) key: PrivateKeyDer<'static>,
+    /// Where the chain is from.
+    pub(super) origin: String,
 }
 
 /// Reads sources, and computes a digest of everything that it has read.
@@ -97,10 +106,30 @@ impl Reader {
         Ok(found)
     }
 
-    pub(super) fn private_key(&mut self, source: &Source) -> Result<PrivateKeyDer<'static>, TlsError> {
+    pub(super) fn identity(
+        &mut self,
+        what: &'static str,
+        source: &IdentitySource,
+    ) -> Result<Identity, TlsError> {
+        let chain = self.certificates(what, &source.chain)?;
+        Ok(Identity { chain, key: self.private_key(&source.key)?, origin: source.chain.origin() })
+    }
+
+    fn private_key(&mut self, source: &Source) -> Result<PrivateKeyDer<'static>, TlsError> {
         let what = "private key";
         let bytes = self.read(what, source)?;
+        // The marks of PKCS#8 and of the older format of OpenSSL.
+        let text = String::from_utf8_lossy(&bytes);
+        let is_encrypted =
+            text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED");
         PrivateKeyDer::from_pem_slice(&bytes).map_err(|cause| match cause {
+            _ if is_encrypted => TlsError::Unusable {
+                what: "the private key",
+                cause: format!(
+                    "{} is encrypted; `openssl pkey` writes it without a passphrase",
+                    source.origin()
+                ),
+            },
             pem::Error::NoItemsFound => TlsError::Missing { what, origin: source.origin() },
             cause => bad_pem(what, source, &cause),
         })

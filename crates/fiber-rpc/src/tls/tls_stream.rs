@@ -29,6 +29,7 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 
 use super::PeerIdentity;
+use super::explain::explain;
 
 /// Bytes that a read asks for: at first the memory of an idle connection, later a few records of
 /// 16 KiB.
@@ -47,7 +48,7 @@ pub(crate) enum HandshakeError {
     /// The peer does not speak TLS. `first` are its first bytes.
     #[error("the peer does not speak TLS")]
     NotTls { first: Vec<u8> },
-    #[error("{0}")]
+    #[error("{}", explain(.0))]
     Tls(#[from] rustls::Error),
     #[error("the peer closed the connection during the handshake")]
     Closed,

@@ -38,7 +38,7 @@ impl Authority {
         Authority { root, issuer: Issuer::new(params, key) }
     }
 
-    fn issue(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Identity {
+    pub fn issue(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Identity {
         let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         params.distinguished_name.push(DnType::CommonName, format!("{name} of the tests"));
         change(&mut params);

@@ -27,4 +27,5 @@ mod shutdown;
 mod slow_peers;
 mod streams;
 mod tls;
+mod tls_trial;
 mod wire;
