@@ -50,8 +50,9 @@ voters when it is elected, every two seconds, and when its date jumps:
 
 ## Scripts
 
-- A script runs at the leader and does not stop other commands. Either all its changes happen or none. If a key that it has read changes
-  meanwhile, the script runs again, so `redis.log` may write a line twice.
+- A script runs at the leader and does not stop other commands. Other clients see all its changes at once. If a key that it has read
+  changes meanwhile, the script runs again, so `redis.log` may write a line twice.
+- There is no rollback, as in Redis: a script that raises an error keeps the changes that it made before. Do not retry it blindly.
 - A script may run for `request_timeout_ms`, use 256 MiB of memory, and change as much as one command (`max_command_bytes`). One that is
   stopped, by its time, by a limit or by `SCRIPT KILL`, has changed nothing.
 - The reply of a script, and the result of one of its functions such as `string.rep` or `cjson.encode`, has at most 64 MiB. A pattern

@@ -292,7 +292,7 @@ impl Calls<'_, '_> {
         if !spec.fits(count) {
             return wrong_number();
         }
-        // A script that failed has changed nothing, so it needs no ONCE.
+        // Scripts do not nest. A script that must take effect once checks a key of its own.
         if super::SCRIPTS.contains(&spec.name) || spec.name == "once" {
             return Err("ERR This Redis command is not allowed from script".to_owned());
         }
