@@ -92,6 +92,21 @@ groups:
         annotations:
           summary: "Clients of node {{ $labels.instance }} have given {{ $value }} wrong passwords in 10 minutes"
 
+      - alert: KvCertificateExpires
+        expr: kv_tls_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of node {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "After that, neither peers nor clients can connect. Renew the files: the node reloads them within a minute."
+
+      - alert: KvCertificateReloadFails
+        expr: kv_tls_reload_failed == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} cannot use its changed TLS files"
+          description: "It keeps the old certificate, but may not start again. Its log and `kvserver check` say why."
+
       - alert: KvBackupFailed
         expr: kv_backup_failed == 1
         for: 15m

@@ -45,11 +45,9 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
-            - name: KVSERVER_PASSWORD
-              valueFrom:
-                secretKeyRef:
-                  name: kvserver
-                  key: password
+            # A file keeps every character of the secret. KVSERVER_PASSWORD is read like a line of a conf file.
+            - name: KVSERVER_PASSWORD_FILE
+              value: /secrets/password
           ports:
             - name: rpc
               containerPort: 21920
@@ -94,7 +92,17 @@ spec:
             - name: conf
               mountPath: /etc/kvserver
               readOnly: true
+            - name: secrets
+              mountPath: /secrets
+              readOnly: true
       volumes:
+        - name: secrets
+          secret:
+            secretName: kvserver
+            defaultMode: 0440
+            items:
+              - key: password
+                path: password
         - name: conf
           configMap:
             name: kvserver

@@ -32,9 +32,10 @@ fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Cow<'_, str> {
 
 /// The assignments of a file, and remarks on it.
 ///
-/// A key that is given twice is an error, with one exception: files of KVstorageBaseRaft-cpp, which
-/// have addresses of nodes and nothing else. The programs of that project append lines to the file
-/// and read the first one of a key.
+/// A key that is given twice is an error, with two exceptions. A line with an empty value gives way
+/// to a later one: `kvserver reference` of 0.2.0 wrote such lines for all optional keys. And files
+/// of KVstorageBaseRaft-cpp, which have addresses of nodes and nothing else, may repeat keys: the
+/// programs of that project append lines to the file and read the first one of a key.
 pub(super) fn parse(path: &Path, text: &str) -> Result<(Assignments, Vec<String>), ConfigError> {
     let mut assignments: Assignments = BTreeMap::new();
     let mut repeated = Vec::new();
@@ -50,7 +51,7 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<(Assignments, Vec<String>
             let text = if line.to_lowercase().contains(SECRET) { "a line with a password" } else { line };
             return Err(ConfigError::Syntax { origin, text: text.to_owned() });
         };
-        if let Some((_, first)) = assignments.get(&key) {
+        if let Some((_, first)) = assignments.get(&key).filter(|(value, _)| !value.is_empty()) {
             repeated.push(ConfigError::Duplicate { origin, key, first: first.clone() });
             continue;
         }

@@ -153,8 +153,9 @@ impl Config {
         Config::parse(file, &read_file(file)?, environment, flags)
     }
 
-    /// As [`Config::load`], but returns remarks for the user: on variables that name no key, and on
-    /// lines of a file of KVstorageBaseRaft-cpp that are ignored.
+    /// As [`Config::load`], but returns remarks for the user: on variables that name no key, on a
+    /// password that has lost characters, and on lines of a file of KVstorageBaseRaft-cpp that are
+    /// ignored.
     ///
     /// # Errors
     /// The first thing that is wrong.
@@ -190,14 +191,15 @@ impl Config {
         environment: impl IntoIterator<Item = (String, String)>,
         flags: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(Config, Vec<String>, Vec<String>), ConfigError> {
-        let (mut assignments, remarks) = file::parse(file, text)?;
+        let (mut assignments, mut remarks) = file::parse(file, text)?;
         let mut ignored = Vec::new();
         for (name, value) in environment {
             let Some(key) = name.strip_prefix(ENVIRONMENT_PREFIX).map(str::to_lowercase) else { continue };
             let origin = Origin::Environment(name.clone());
             if settings::is_key(&key) || nodes::is_key(&key) {
-                let value = read_value(&key, &value, &origin)?;
-                assignments.insert(key, (value, origin));
+                let read = read_value(&key, &value, &origin)?;
+                remarks.extend(altered_secret(&key, &value, &read, &origin));
+                assignments.insert(key, (read, origin));
             } else if name == logging::FILTER_VARIABLE {
                 // Logging takes it from the environment when it starts; what it would refuse is
                 // refused here.
@@ -218,8 +220,9 @@ impl Config {
             if let Some((_, first)) = given.get(&key) {
                 return Err(ConfigError::Duplicate { origin, key, first: first.clone() });
             }
-            let value = read_value(&key, &value, &origin)?;
-            given.insert(key, (value, origin));
+            let read = read_value(&key, &value, &origin)?;
+            remarks.extend(altered_secret(&key, &value, &read, &origin));
+            given.insert(key, (read, origin));
         }
         assignments.extend(given);
 
@@ -296,9 +299,18 @@ fn read_file(path: &Path) -> Result<String, ConfigError> {
 fn read_value(key: &str, value: &str, origin: &Origin) -> Result<String, ConfigError> {
     written::read(value).map_err(|problem| {
         // The problem quotes the value.
-        let hidden = "put single quotes around it, and write a single quote in it twice";
+        let hidden =
+            "put single quotes around it, and write a single quote in it twice; or use password_file";
         let problem = if key == SECRET { hidden.to_owned() } else { problem };
         ConfigError::Value { origin: origin.clone(), key: key.to_owned(), problem }
+    })
+}
+
+/// A remark if a password has lost characters. Programs put secrets into variables and flags as
+/// they are, and no output shows what the node has made of them.
+fn altered_secret(key: &str, given: &str, read: &str, origin: &Origin) -> Option<String> {
+    (key == SECRET && given != read).then(|| {
+        format!("{origin}: quotes, a comment or blanks are no part of the password; password_file keeps them")
     })
 }
 

@@ -36,13 +36,16 @@ impl Settings {
     /// `password_file`.
     ///
     /// # Errors
-    /// The file cannot be read, or begins with an empty line.
+    /// The file cannot be read, or its first line is empty or not text.
     pub fn client_password(&self) -> io::Result<Password> {
         let Some(path) = &self.password_file else { return Ok(self.password.clone()) };
         let failed = |reason: &dyn fmt::Display| format!("{}: {reason}", path.display());
         let bytes = std::fs::read(path).map_err(|error| io::Error::new(error.kind(), failed(&error)))?;
         let text = file::decode(&bytes);
         match text.trim_start_matches('\u{feff}').lines().next() {
+            Some(line) if line.contains(char::REPLACEMENT_CHARACTER) => {
+                Err(io::Error::new(io::ErrorKind::InvalidData, failed(&"its first line is not UTF-8 text")))
+            }
             Some(line) if !line.is_empty() => Ok(Password::new(line)),
             _ => Err(io::Error::new(io::ErrorKind::InvalidData, failed(&"its first line is empty"))),
         }

@@ -109,7 +109,7 @@ settings! {
     rpc_plaintext: Plaintext = "loopback", "loopback or anywhere", one_of(&[("loopback", Plaintext::Loopback), ("anywhere", Plaintext::Anywhere)]),
         "Where nodes without TLS listen for their peers and for clerks. On other addresses than loopback ones only if this says anywhere: any machine that reaches such a network can read and write all data.";
     tls_cert: Option<PathBuf> = "", "file, none without TLS", file,
-        "The certificate chain of this node, in PEM form. Relative to the working directory, as all files. With it all listeners of the node speak TLS and nothing else. Needs tls_key and tls_ca. The nodes of a cluster change to TLS together. Renewed files are used within a minute, without a restart.";
+        "The certificate chain of this node, in PEM form. Relative to the working directory, as all files. With it all listeners of the node speak TLS and nothing else. Needs tls_key and tls_ca. Nodes use it as a server and as a client certificate. The nodes of a cluster change to TLS together. Renewed files are used within a minute, without a restart.";
     tls_key: Option<PathBuf> = "", "file", file,
         "The private key of tls_cert, in PEM form.";
     tls_ca: Option<PathBuf> = "", "file", file,
@@ -123,7 +123,7 @@ settings! {
     password: Password = "", "text", Password::read,
         "Redis clients must give this password, with AUTH or in their URL. It belongs to the user default. Equal on all nodes. Other users of the machine may see the environment and the flags of a program, so password_file is the better place.";
     password_file: Option<PathBuf> = "", "file", file,
-        "A file whose first line is the password. It is read when the node starts, and when it reads its settings again.";
+        "A file whose first line is the password, as it stands: quotes, # and $ belong to it. It is read when the node starts, and when it reads its settings again.";
     protected_mode: bool = "off", "on or off", switch,
         "Whether a node without a password refuses Redis clients of other machines. Conf files of earlier releases, which do not have this key, go on working as with off.";
     tick_ms: Duration = "10", "milliseconds, 1 to 1000", milliseconds(1, 1_000),
@@ -342,7 +342,7 @@ pub fn reference() -> String {
 /// As [`reference()`], for a cluster of so many nodes on this machine.
 pub fn reference_for(nodes: usize) -> String {
     let mut out = String::from(
-        "# Every key of a conf file, with its default. A file needs only the nodes; give other keys to change them.\n\
+        "# Every key of a conf file, with its default. A file needs only the nodes. To change a key, remove its #, or add a line.\n\
          # Made by `kvserver reference`. Lines are key=value; # begins a comment, alone or after a blank.\n\
          # Quotes keep what is between them: data=\"disk # 1\". Sizes: 4096, 64KiB, 8MiB, 1GiB. Times: 500, 500ms, 5s.\n\
          # A value comes from the highest of: a flag (--data, --set key=value), the environment (KVSERVER_TICK_MS=20),\n\
@@ -369,8 +369,10 @@ pub fn reference_for(nodes: usize) -> String {
             line.push_str(word);
         }
         // New files are safe from the start; files without the key are those of earlier releases.
-        let value = if key.name == "protected_mode" { "on" } else { key.default };
-        out.push_str(&format!("{line}\n# Value: {}.\n{}={value}\n", key.unit, key.name));
+        // Other keys are comments, so that they can be added, and follow the defaults of later
+        // releases.
+        let (mark, value) = if key.name == "protected_mode" { ("", "on") } else { ("#", key.default) };
+        out.push_str(&format!("{line}\n# Value: {}.\n{mark}{}={value}\n", key.unit, key.name));
     }
     out
 }

@@ -42,7 +42,10 @@ fn the_reference_lists_exactly_the_known_keys_with_their_defaults() {
     let path = conf_file("reference.conf");
     let text = std::fs::read_to_string(&path).unwrap();
     assert_eq!(text, reference(), "run: kvserver reference > conf/reference.conf");
-    let (mut given, _) = file::parse(&path, &text).unwrap();
+    let uncommented = KEYS.iter().fold(text.clone(), |text, Key { name, .. }| {
+        text.replace(&format!("\n#{name}="), &format!("\n{name}="))
+    });
+    let (mut given, _) = file::parse(&path, &uncommented).unwrap();
     given.retain(|key, _| !nodes::is_key(key));
     let given: Vec<(&str, &str)> =
         given.iter().map(|(key, (value, _))| (key.as_str(), value.as_str())).collect();
@@ -53,6 +56,38 @@ fn the_reference_lists_exactly_the_known_keys_with_their_defaults() {
     assert_eq!(given, known);
     let settings = Settings { protected_mode: true, ..Settings::default() };
     assert_eq!(parse(&text).unwrap().settings, settings);
+    assert_eq!(parse(&uncommented).unwrap().settings, settings);
+}
+
+#[test]
+fn keys_can_be_added_to_a_reference() {
+    for Key { name, default, .. } in KEYS.iter().filter(|key| key.name != "protected_mode") {
+        parse(&format!("{}{name}={default}\n", reference())).unwrap();
+    }
+    // As 0.2.0 wrote it.
+    let config = parse(&format!("{NODES}backup_dir=\npassword=\nbackup_dir=copies\n")).unwrap();
+    assert_eq!(config.settings.backup_dir, Some("copies".into()));
+}
+
+#[test]
+fn a_generated_password_is_kept_in_a_file_and_never_altered_in_silence() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("password");
+    let settings = Settings { password_file: Some(path.clone()), ..Settings::default() };
+    for secret in ["s3cr$et", "ab\"cd", "abc #def", "'quoted'", " blank "] {
+        std::fs::write(&path, secret).unwrap();
+        assert_eq!(settings.client_password().unwrap().reveal(), Some(secret));
+        let (variable, flag) = (pairs(&[("KVSERVER_PASSWORD", secret)]), pairs(&[("password", secret)]));
+        for (environment, flags) in [(variable, vec![]), (vec![], flag)] {
+            let said = match Config::assemble(Path::new("t.conf"), NODES, environment, flags) {
+                Ok((_, _, remarks)) => remarks.concat(),
+                Err(error) => error.to_string(),
+            };
+            assert!(said.contains("password_file") && !said.contains(secret), "{secret}: {said}");
+        }
+    }
+    std::fs::write(&path, b"ab\xffcd").unwrap();
+    assert!(settings.client_password().unwrap_err().to_string().ends_with("is not UTF-8 text"));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use fiber_rpc::tls::{ClientTls, ServerTls, TlsError};
+use fiber_rpc::tls::{ClientAuth, ClientTls, ClientTlsBuilder, ServerTls, ServerTlsBuilder, TlsError, Trial};
 
 use super::{Config, Settings};
 
@@ -39,6 +39,10 @@ impl Settings {
     /// # Errors
     /// A file is missing or unusable.
     pub fn node_tls(&self) -> Result<Option<NodeTls>, TlsError> {
+        self.tried_node_tls(None)
+    }
+
+    fn tried_node_tls(&self, trial: Option<Trial>) -> Result<Option<NodeTls>, TlsError> {
         let (Some(cert), Some(key), Some(ca)) = (&self.tls_cert, &self.tls_key, &self.tls_ca) else {
             return Ok(None);
         };
@@ -50,13 +54,14 @@ impl Settings {
             if let Some(clients) = clients {
                 builder = builder.client_root_file(clients);
             }
-            builder.build()
+            trial.iter().cloned().fold(builder, ServerTlsBuilder::trial).build()
         };
+        let peers = trial.iter().cloned().fold(self.client(Some((cert, key)), ca), ClientTlsBuilder::trial);
         let clients = self.tls_client_ca.as_ref().or(Some(ca));
         Ok(Some(NodeTls {
             clients: server(Some(&[]), clients.filter(|_| self.tls_clients == TlsClients::All))?,
             rpc: server(None, Some(ca).filter(|_| self.tls_clients != TlsClients::None))?,
-            peers: self.client(Some((cert, key)), ca)?,
+            peers: peers.build()?,
         }))
     }
 
@@ -64,10 +69,10 @@ impl Settings {
     pub(crate) fn client_tls(&self) -> Result<Option<ClientTls>, TlsError> {
         let Some(ca) = &self.tls_ca else { return Ok(None) };
         let identity = self.tls_cert.as_ref().zip(self.tls_key.as_ref());
-        self.client(identity.filter(|_| self.tls_clients != TlsClients::None), ca).map(Some)
+        self.client(identity.filter(|_| self.tls_clients != TlsClients::None), ca).build().map(Some)
     }
 
-    fn client(&self, identity: Option<(&PathBuf, &PathBuf)>, ca: &PathBuf) -> Result<ClientTls, TlsError> {
+    fn client(&self, identity: Option<(&PathBuf, &PathBuf)>, ca: &PathBuf) -> ClientTlsBuilder {
         let mut builder = ClientTls::builder().root_file(ca);
         if let Some((cert, key)) = identity {
             builder = builder.identity_files(cert, key);
@@ -75,7 +80,7 @@ impl Settings {
         if let Some(name) = &self.tls_name {
             builder = builder.server_name(name);
         }
-        builder.build()
+        builder
     }
 
     /// Returns the key `tls_*` that does not fit the others, and the reason.
@@ -93,6 +98,24 @@ impl Settings {
 }
 
 impl Config {
+    /// As [`Settings::node_tls`], with a [`Trial`] of the certificate as the peers of node `id` see
+    /// it.
+    ///
+    /// # Errors
+    /// A file is missing or unusable.
+    pub(crate) fn node_tls(&self, id: u64) -> Result<Option<NodeTls>, TlsError> {
+        let settings = &self.settings;
+        let Some(ca) = &settings.tls_ca else { return Ok(None) };
+        let address = match settings.advertised.get(&id) {
+            Some(place) => place.host.clone(),
+            None => self.nodes[&id].rpc.ip().to_string(),
+        };
+        let client_auth =
+            if settings.tls_clients == TlsClients::None { ClientAuth::None } else { ClientAuth::Required };
+        let trial = Trial::new(ca, settings.tls_name.as_ref().unwrap_or(&address), client_auth)?;
+        settings.tried_node_tls(Some(trial))
+    }
+
     /// TLS for clerks of this cluster that may read the files of its nodes. Nothing without TLS.
     ///
     /// # Errors

@@ -12,6 +12,8 @@ mod arrival;
 
 mod backups;
 
+mod certificates;
+
 mod clock;
 
 mod descriptors;
@@ -103,6 +105,7 @@ use fiber_runtime::time;
 use raft_core::core::NodeId;
 use raft_core::replica::{Replica, RpcTransport};
 
+pub use certificates::check_certificates;
 pub(crate) use execute::{ExecuteOptions, Forwarding};
 pub use formation::VOTE_FLAG;
 use growth::Growth;
@@ -114,7 +117,7 @@ use crate::command::since::USERS_SINCE;
 use crate::command::{
     Backend, DatabaseCounts, Health, KeyPage, KvError, NodeStatus, Program, ReadMode, Request, Response,
 };
-use crate::config::Config;
+use crate::config::{Config, NodeTls};
 use crate::metrics::Registry;
 use crate::stop::Stop;
 use crate::store::{KvMachine, RESERVED_DATABASE, Store};
@@ -157,6 +160,8 @@ pub struct Node {
     forwards: vanished::Forwards,
     names: names::Names,
     observations: health::Observations,
+    /// Set at the start, if the node speaks TLS.
+    tls: OnceLock<NodeTls>,
     /// Set when the node listens.
     openings: OnceLock<openings::Openings>,
     /// The members as another one tells them, if no leader talks to this node.
@@ -217,6 +222,7 @@ impl Node {
             forwards: vanished::Forwards::default(),
             names: names::Names::default(),
             observations: health::Observations::new(),
+            tls: OnceLock::new(),
             openings: OnceLock::new(),
             report: Spin::new(None),
             misses_leader: AtomicBool::new(false),

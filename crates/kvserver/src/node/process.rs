@@ -15,8 +15,8 @@ use signal_hook::iterator::Signals;
 
 use super::reload::{self, Reload};
 use super::signals::stop_signals;
-use super::startup::{load_password, load_tls, no_traces, start_with};
-use super::{Node, directory, manager};
+use super::startup::{load_password, no_traces, start_with};
+use super::{Node, check_certificates, directory, manager};
 use crate::command::APPLICATION_VERSION;
 use crate::config::{Config, LogFormat, Settings};
 use crate::logging;
@@ -127,7 +127,7 @@ impl Options {
 /// # Errors
 /// The error of the first such node.
 pub fn check(config: &Config) -> Result<(), NodeError> {
-    load_tls(&config.settings)?;
+    check_certificates(config)?;
     load_password(&config.settings)?;
     Traces::check(&config.settings).map_err(no_traces)?;
     config.nodes.keys().try_for_each(|id| directory::check(&config.settings.data, NodeId(*id)))
@@ -200,7 +200,6 @@ fn run_node(config: Config, id: u64, options: Options, read: Option<reload::Read
         log,
         node: Arc::clone(&running.node),
         resp: running.resp.as_ref().map(|(handle, _)| handle.clone()),
-        tls: running.tls.clone(),
     });
     let reason = runtime.block_on({
         let (node, forming) = (Arc::clone(&running.node), running.forming.take());

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use fiber_runtime::offload;
 
 use super::Node;
-use crate::config::{Config, NodeTls, Settings};
+use crate::config::{Config, Settings};
 use crate::{logging, resp};
 
 /// Reads the configuration again.
@@ -26,7 +26,6 @@ pub(super) struct Reload {
     pub(super) log: logging::Control,
     pub(super) node: Arc<Node>,
     pub(super) resp: Option<resp::ServerHandle>,
-    pub(super) tls: Option<NodeTls>,
 }
 
 impl Reload {
@@ -50,12 +49,7 @@ impl Reload {
             }
             Err(error) => tracing::error!(%error, "the password stays as it was"),
         }
-        if let Some(NodeTls { clients, rpc, peers }) = &self.tls {
-            let results = offload(|| [clients.reload(), rpc.reload(), peers.reload()]);
-            if let Some(error) = results.into_iter().find_map(Result::err) {
-                tracing::error!(%error, "the certificates stay as they were");
-            }
-        }
+        self.node.reload_certificates();
         tracing::info!("log level, password and certificates were read again");
         let others = Settings {
             log_level: settings.log_level.clone(),

@@ -11,7 +11,6 @@ use raft_core::replica::{Replica, RpcTransport};
 
 use super::Node;
 use super::process::NodeError;
-use crate::config::NodeTls;
 use crate::store::KvMachine;
 use crate::{http, resp};
 
@@ -37,7 +36,6 @@ pub(super) struct Running {
     pub(super) resp: Option<(resp::ServerHandle, JoinHandle<()>)>,
     pub(super) http: Option<(http::ServerHandle, JoinHandle<()>)>,
     pub(super) rpc: ServerHandle,
-    pub(super) tls: Option<NodeTls>,
 }
 
 impl Running {

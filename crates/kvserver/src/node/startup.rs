@@ -35,7 +35,7 @@ use super::starts::Starts;
 use super::vanished::leave_vanished_leaders;
 use super::versions::record_versions;
 use super::watches::tell_watches;
-use super::{Node, directory};
+use super::{Node, certificates, directory};
 use crate::command::Backend;
 use crate::config::{Config, NodeTls, Password, Settings, SyncMode, TlsClients};
 use crate::service::KvService;
@@ -59,11 +59,11 @@ pub(super) fn start(config: Config, id: NodeId) -> Result<Running, NodeError> {
 pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result<Running, NodeError> {
     let addresses = listen_addresses(&config, id.0)?;
     let settings = config.settings.clone();
+    let tls = certificates::load(&config, id.0)?;
     let path = directory::prepare(&settings.data, id)?;
     let has_data =
         directory::has_data(&path).map_err(|source| NodeError::Data { path: path.clone(), source })?;
 
-    let tls = load_tls(&settings)?;
     let channels = channel_config(&settings, tls.as_ref());
     let machine = KvMachine::new();
     machine.store().changes().set_limit(settings.watch_history_bytes);
@@ -71,6 +71,9 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
     let node = Arc::new(Node::new(id, options.application(), config.clone(), machine.store(), pool));
     if let Some(traces) = Traces::start(&settings, id.0, node.registry()).map_err(no_traces)? {
         assert!(node.traces.set(traces).is_ok(), "a node starts once");
+    }
+    if let Some(tls) = &tls {
+        assert!(node.tls.set(tls.clone()).is_ok(), "a node starts once");
     }
     let limits = limit_connections(&settings, config.nodes.len() - 1);
     let http = match addresses.http {
@@ -240,19 +243,11 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
     FiberBuilder::new().name("leave-vanished").spawn(move || leave_vanished_leaders(&member)).detach();
     let member = Arc::clone(&node);
     FiberBuilder::new().name("write-backups").spawn(move || write_backups(&member)).detach();
-    Ok(Running { node, forming, checking, under_way, transport, resp, http, rpc, tls })
+    Ok(Running { node, forming, checking, under_way, transport, resp, http, rpc })
 }
 
 pub(super) fn no_traces(reason: String) -> NodeError {
     NodeError::System { action: "send traces", source: io::Error::new(io::ErrorKind::InvalidInput, reason) }
-}
-
-pub(super) fn load_tls(settings: &Settings) -> Result<Option<NodeTls>, NodeError> {
-    let failed = |error| NodeError::System {
-        action: "set up TLS",
-        source: io::Error::new(io::ErrorKind::InvalidInput, error),
-    };
-    settings.node_tls().map_err(failed)
 }
 
 /// Whether all Redis clients must show a certificate.

@@ -143,6 +143,7 @@ impl Node {
             let has_failed = u64::from(!backup.problem.is_empty());
             text.gauge("kv_backup_failed", "1 if the last backup of this node has failed.", has_failed);
         }
+        self.write_certificates(&mut text);
         if let Some(replica) = self.replica.get() {
             write_replica(&mut text, &replica.status());
         }

@@ -2,6 +2,7 @@
 //! has the shared helpers, and the tests of a single `kvserver`.
 #![allow(clippy::unwrap_used, reason = "a test says what it expects by unwrapping it")]
 
+mod certificates;
 mod cluster;
 mod console;
 mod data;
@@ -294,7 +295,7 @@ fn check_and_reference_print_the_settings() {
         assert!(text(&output).contains(expected), "{}", text(&output));
     }
     let output = Command::new(env!("CARGO_BIN_EXE_kvserver")).arg("reference").output().unwrap();
-    assert!(output.status.success() && text(&output).contains("\ntick_ms=10\n"), "{}", text(&output));
+    assert!(output.status.success() && text(&output).contains("\n#tick_ms=10\n"), "{}", text(&output));
 }
 
 #[test]

@@ -216,6 +216,9 @@ fn run_node(arguments: &NodeArguments) -> Result<(), String> {
 fn check(settings: &SettingArguments) -> Result<(), String> {
     let config = settings.load()?;
     node::check(&config).map_err(|error| error.to_string())?;
+    for remark in node::check_certificates(&config).map_err(|error| error.to_string())? {
+        say!("kvserver: note: {remark}");
+    }
     print_config(&config);
     Ok(())
 }

@@ -104,10 +104,13 @@ fn nodes_clerks_and_clients_talk_over_tls() {
         assert_eq!(&reply[..7], b"+PONG\r\n");
 
         let mut browser = files.connect(http, false);
-        browser.write_all(b"GET /livez HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
+        browser.write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
         let mut page = String::new();
         browser.read_to_string(&mut page).unwrap();
         assert!(page.starts_with("HTTP/1.1 200 "), "{page}");
+        let expires = CertificateParams::default().not_after.unix_timestamp();
+        let metrics = format!("\nkv_tls_certificate_expiry_timestamp_seconds {expires}\n");
+        assert!(page.contains(&metrics) && page.contains("\nkv_tls_reload_failed 0\n"), "{page}");
     });
 }
 

@@ -1,0 +1,118 @@
+//! Certificates with which no cluster forms: `check`, the start, and SIGHUP.
+
+use rcgen::{
+    BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, date_time_ymd,
+};
+
+use super::*;
+
+/// A CA and the files of a node.
+struct Files {
+    folder: TempDir,
+    issuer: Issuer<'static, KeyPair>,
+}
+
+impl Files {
+    fn new() -> Files {
+        let folder = tempfile::tempdir().unwrap();
+        let mut params = CertificateParams::new(vec![]).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let key = KeyPair::generate().unwrap();
+        std::fs::write(folder.path().join("ca"), params.self_signed(&key).unwrap().pem()).unwrap();
+        Files { folder, issuer: Issuer::new(params, key) }
+    }
+
+    /// Writes a certificate for 127.0.0.1.
+    fn issue(&self, change: impl FnOnce(&mut CertificateParams)) {
+        let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
+        change(&mut params);
+        let key = KeyPair::generate().unwrap();
+        std::fs::write(self.folder.path().join("cert"), params.signed_by(&key, &self.issuer).unwrap().pem())
+            .unwrap();
+        std::fs::write(self.folder.path().join("key"), key.serialize_pem()).unwrap();
+    }
+
+    fn keys(&self) -> String {
+        let folder = self.folder.path().display();
+        format!("tls_cert={folder}/cert\ntls_key={folder}/key\ntls_ca={folder}/ca\n")
+    }
+}
+
+fn expired(params: &mut CertificateParams) {
+    params.not_after = date_time_ymd(2001, 1, 1);
+}
+
+fn for_servers_only(params: &mut CertificateParams) {
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+}
+
+#[test]
+fn check_and_start_refuse_a_certificate_with_which_no_cluster_forms() {
+    let files = Files::new();
+    for (change, more, reason) in [
+        (expired as fn(&mut _), "", "the certificate expired"),
+        (for_servers_only, "", "lacks clientAuth"),
+        (|_| (), "tls_name=kv.test\n", "not valid for name kv.test: its subjectAltName has 127.0.0.1"),
+    ] {
+        files.issue(change);
+        let place = Place::new(3, &(files.keys() + more));
+        for arguments in [&["check"][..], &["--id", "1", "--stop-with-stdin"]] {
+            let output = place.kvserver(arguments).output().unwrap();
+            assert!(!output.status.success() && text(&output).contains(reason), "{}", text(&output));
+        }
+        assert!(!place.data().exists(), "a refused start writes nothing");
+    }
+}
+
+#[test]
+fn check_asks_of_a_certificate_only_what_the_peers_do() {
+    let files = Files::new();
+    files.issue(for_servers_only);
+    let more = "tls_clients=none\nnode2ip=127.0.0.2\nnode2port=1000\n";
+    let output = Place::new(2, &(files.keys() + more)).kvserver(&["check"]).output().unwrap();
+    let said = text(&output);
+    assert!(output.status.success(), "{said}");
+    assert!(
+        said.contains("node 2 needs a certificate of its own") && !said.contains("node 1 needs"),
+        "{said}"
+    );
+}
+
+/// Waits until the log has this text.
+fn wait_for_line(log: &Path, line: &str) {
+    let deadline = Instant::now() + PATIENCE;
+    while !std::fs::read_to_string(log).unwrap_or_default().contains(line) {
+        assert!(Instant::now() < deadline, "no {line:?} in {:?}", std::fs::read_to_string(log));
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+#[test]
+fn a_single_node_starts_with_a_certificate_that_only_redis_clients_accept() {
+    let files = Files::new();
+    files.issue(for_servers_only);
+    let log = files.folder.path().join("log");
+    let place = Place::new(1, &format!("{}log_file={}\n", files.keys(), log.display()));
+    let _node = Guard::start(&mut place.kvserver(&["--id", "0"]));
+    wait_for_line(&log, "lacks clientAuth");
+    wait_for_line(&log, "listening");
+}
+
+#[test]
+fn sighup_keeps_a_good_certificate_and_says_why() {
+    let files = Files::new();
+    files.issue(|_| ());
+    let log = files.folder.path().join("log");
+    let place = Place::new(1, &format!("{}log_file={}\n", files.keys(), log.display()));
+    let mut command = Command::new("env");
+    command.args(["--default-signal=HUP", env!("CARGO_BIN_EXE_kvserver")]);
+    let node = Guard::start(&mut place.run_with(command, &["--id", "0"]));
+    place.wait_until_served();
+    files.issue(expired);
+    node.signal("HUP");
+    wait_for_line(&log, "the certificate expired");
+    wait_for_line(&log, "were read again");
+    // For kvctl, which shares the files.
+    files.issue(|_| ());
+    place.wait_until_served();
+}
