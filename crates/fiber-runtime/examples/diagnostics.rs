@@ -44,8 +44,9 @@ fn main() -> ExitCode {
 }
 
 fn run(duration: Duration, clients: u64) -> std::io::Result<()> {
+    // SAFETY: no fiber waits while it uses a thread-local.
     let runtime =
-        Runtime::builder().workers(2).name("demo").dump_on_signal(true).stack_probe(true).build()?;
+        unsafe { Runtime::builder().workers(2).name("demo").dump_on_signal(true).stack_probe(true).start() }?;
     println!("kill -USR1 {}", std::process::id());
     let handle = runtime.handle();
     let end = Instant::now() + duration;

@@ -28,7 +28,8 @@ fn main() -> ExitCode {
     let settings = Settings { connections, bytes: bytes.max(1) as usize, std_sockets: std_sockets != 0 };
     let limit = (seconds > 0).then(|| Duration::from_secs(seconds));
     let outcome = u16::try_from(port).map_err(io::Error::other).and_then(|port| {
-        let runtime = Runtime::builder().workers(workers.max(1) as usize).name("echo").build()?;
+        // SAFETY: no fiber waits while it uses a thread-local.
+        let runtime = unsafe { Runtime::builder().workers(workers.max(1) as usize).name("echo").start() }?;
         runtime.block_on(|| run(port, settings, limit))
     });
     match outcome {

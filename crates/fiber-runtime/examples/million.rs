@@ -129,7 +129,8 @@ fn run(arguments: &Arguments) -> Result<(), String> {
     if let Some(workers) = arguments.workers {
         builder = builder.workers(workers);
     }
-    let runtime = builder.build().map_err(|error| format!("cannot start the runtime: {error}"))?;
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let runtime = unsafe { builder.start() }.map_err(|error| format!("cannot start the runtime: {error}"))?;
     let limit = fs::read_to_string("/proc/sys/vm/max_map_count").unwrap_or_default();
     println!("{count} fibers on {} workers; vm.max_map_count is {}", runtime.workers(), limit.trim());
     let (before, _) = memory();

@@ -12,7 +12,8 @@ use fiber_runtime::{Runtime, hook, spawn, time};
 /// may leak it.
 #[unsafe(no_mangle)]
 pub extern "C" fn hook_state() -> *mut c_char {
-    let line = match Runtime::builder().workers(1).build() {
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let line = match unsafe { Runtime::builder().workers(1).start() } {
         Ok(runtime) => {
             let slept = runtime.block_on(|| {
                 let fibers: Vec<_> =

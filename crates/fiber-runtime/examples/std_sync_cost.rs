@@ -23,7 +23,8 @@ fn main() -> ExitCode {
         "What locks of std::sync cost in fibers and threads.",
         [Flag { name: "--turns", default: 200_000, help: "turns in a run" }],
     );
-    let runtime = match Runtime::builder().workers(1).build() {
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let runtime = match unsafe { Runtime::builder().workers(1).start() } {
         Ok(runtime) => runtime,
         Err(error) => {
             eprintln!("{error}");

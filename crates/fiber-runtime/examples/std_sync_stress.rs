@@ -70,7 +70,9 @@ fn main() -> ExitCode {
 
 fn run([fibers, workers, threads, locks, seconds]: [u64; 5], hooks: bool) -> Result<(), String> {
     let failed = |error: std::io::Error| error.to_string();
-    let runtime = Runtime::builder().workers(workers as usize).name("stress").build().map_err(failed)?;
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let runtime =
+        unsafe { Runtime::builder().workers(workers as usize).name("stress").start() }.map_err(failed)?;
     let mut places = Vec::new();
     for _ in 0..locks.max(1) {
         let (peer, mut here) = UnixStream::pair().map_err(failed)?;

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use common::{Flag, numbers};
-use fiber_runtime::{IoManager, hook};
+use fiber_runtime::{IoManager, Runtime, hook};
 
 fn main() -> ExitCode {
     let [seconds, second_ms] = numbers(
@@ -35,8 +35,9 @@ fn main() -> ExitCode {
     let together = Arc::new(AtomicBool::new(false));
     let start = Instant::now();
 
-    let manager = match IoManager::new(1, false, "test_hook") {
-        Ok(manager) => manager,
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let manager = match unsafe { Runtime::builder().workers(1).name("test_hook").start() } {
+        Ok(runtime) => IoManager::from(runtime),
         Err(error) => {
             eprintln!("error: starting the manager: {error}");
             return ExitCode::FAILURE;

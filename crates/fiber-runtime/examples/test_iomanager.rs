@@ -23,7 +23,7 @@ use std::time::Duration;
 use common::{Flag, numbers};
 use fiber_runtime::io_manager::{Event, IoHandle};
 use fiber_runtime::net::TcpListener;
-use fiber_runtime::{IoManager, time};
+use fiber_runtime::{IoManager, Runtime, time};
 use socket2::{Domain, Socket, Type};
 
 fn main() -> ExitCode {
@@ -49,7 +49,8 @@ fn main() -> ExitCode {
 }
 
 fn run(threads: usize, delay: Duration, patience: Duration) -> io::Result<()> {
-    let manager = IoManager::new(threads.max(1), false, "test_iomanager")?;
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let manager = IoManager::from(unsafe { Runtime::builder().workers(threads.max(1)).start() }?);
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let address = listener.local_addr()?;
     manager.schedule(move || {

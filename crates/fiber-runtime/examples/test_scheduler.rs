@@ -21,8 +21,10 @@ fn main() -> ExitCode {
         ],
     );
     println!("main begin");
-    let built =
-        Runtime::builder().workers(workers.max(1) as usize).use_caller(true).name("scheduler").build();
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let built = unsafe {
+        Runtime::builder().workers(workers.max(1) as usize).use_caller(true).name("scheduler").start()
+    };
     let runtime = match built {
         Ok(runtime) => runtime,
         Err(error) => {

@@ -31,7 +31,8 @@ fn main() -> ExitCode {
 }
 
 fn run(threads: u64, rounds: u64) -> std::io::Result<bool> {
-    let runtime = Runtime::builder().workers(2).name("test_thread").build()?;
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let runtime = unsafe { Runtime::builder().workers(2).name("test_thread").start() }?;
     let counter = Arc::new(Mutex::new(0_u64));
     // None begins before all are there.
     let started = WaitGroup::new();

@@ -22,8 +22,8 @@ use std::sync::Once;
 
 use libc::c_int;
 
-use crate::reactor::table;
-use crate::scheduler::worker::Worker;
+use crate::engine::reactor::table;
+use crate::engine::scheduler::worker::Worker;
 #[cfg(feature = "hook")]
 use crate::sys;
 

@@ -7,7 +7,7 @@
 //! [`crate::offload`] of your own, or through a `BufReader`.
 //!
 //! ```
-//! # let runtime = fiber_runtime::Runtime::builder().workers(1).build()?;
+//! # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }?;
 //! # let directory = tempfile::tempdir()?;
 //! # let path = directory.path().join("greeting");
 //! # runtime.block_on(|| {
@@ -32,7 +32,7 @@ use std::path::{Path, PathBuf};
 
 pub use std::fs::{FileType, Metadata, OpenOptions, Permissions};
 
-use crate::offload;
+use crate::engine::blocking::offload;
 
 /// Functions of one or two paths.
 macro_rules! path_functions {

@@ -3,16 +3,17 @@
 //! A fiber is a function with its own stack. Where a thread would block, a fiber parks, and its
 //! thread runs other fibers. A [`Runtime`] runs any number of fibers on a few threads, its workers.
 //!
-//! [`spawn`] is a safe function: a fiber stays on the worker that starts it, so its stack never
-//! changes threads. Idle workers steal only fibers that have not started. One condition remains for
-//! code that waits while it uses
-//! [thread-locals](crate::soundness#the-condition-that-remains-thread-locals-across-a-wait).
+//! A fiber stays on the worker that starts it, so its stack never changes threads. Idle workers
+//! steal only fibers that have not started. The fibers of a worker share its thread-locals, so no
+//! fiber may wait in the middle of some uses of those. A program promises that once, when it calls
+//! the unsafe [`Builder::start`]. Under this condition [`spawn`] and all else is safe.
 //!
 //! ```
 //! use fiber_runtime::{Runtime, spawn, time};
 //! use std::time::Duration;
 //!
-//! let runtime = Runtime::builder().workers(2).build().unwrap();
+//! // SAFETY: no fiber waits while it uses a thread-local.
+//! let runtime = unsafe { Runtime::builder().workers(2).start() }.unwrap();
 //! let total: u64 = runtime.block_on(|| {
 //!     let sleepers: Vec<_> = (0..1000)
 //!         .map(|n| spawn(move || { time::sleep(Duration::from_millis(5)); n }))
@@ -40,8 +41,19 @@
 //! - [`exposition`]: metrics as text, for people and for Prometheus.
 //! - [`cache`]: a prefetch for code without `unsafe`.
 //! - [`sim`]: the same runtime on virtual time, from a seed.
-//! - [`soundness`]: why all this is safe, and which test shows it.
+//! - [`soundness`]: when all this is safe, and which test shows it.
+//!
+//! # Features
+//! All are on by default.
+//!
+//! | feature | what it adds |
+//! |---|---|
+//! | `hook` | the libc calls of other code park the fiber; without it, only this crate's types do |
+//! | `diagnostics` | [`diagnostics`], its settings of [`Builder`], and the list of fibers in a [`StopReport`] |
+//! | `io_manager` | [`io_manager`] |
+//! | `sim` | running simulations: [`sim::Sim`], [`sim::explore`], [`sim::Group`] |
 
+#[cfg(feature = "diagnostics")]
 pub mod diagnostics;
 mod engine;
 pub mod exposition;
@@ -49,6 +61,7 @@ pub mod fd;
 mod forked;
 pub mod fs;
 pub mod hook;
+#[cfg(feature = "io_manager")]
 pub mod io_manager;
 mod metrics;
 pub mod net;
@@ -56,33 +69,33 @@ mod panic_hook;
 pub mod pipe;
 mod primitive;
 pub mod process;
+mod profile;
 mod random;
 mod runtime;
 pub mod signal;
 pub mod sim;
-#[doc = include_str!("../../../docs/soundness.md")]
+#[doc = include_str!("../docs/soundness.md")]
 pub mod soundness {}
 mod spawning;
 mod spin;
 pub mod sync;
 mod sys;
+#[cfg(test)]
+mod testing;
 pub mod time;
 pub mod trace;
 
-// Short paths for the rest of the crate.
-use diagnostics::{dump, monitor};
-use engine::{blocking, clock, config, fiber, reactor, scheduler, stack, timer, waiter};
-
-pub use blocking::offload;
+pub use engine::blocking::offload;
 pub use engine::cache;
-pub use fiber::{
-    AccessError, Cancelled, Elapsed, Fiber, FiberLocal, JoinError, JoinHandle, Priority, Wake, current,
-    current_deadline, in_fiber, no_yield, park, park_until, shielded, try_current, with_deadline,
+pub use engine::fiber::{
+    AccessError, Cancelled, Elapsed, Fiber, FiberLocal, JoinError, JoinFuture, JoinHandle, Priority, Wake,
+    current, current_deadline, in_fiber, no_yield, park, park_until, shielded, try_current, with_deadline,
     with_timeout, yield_last, yield_now,
 };
+#[cfg(feature = "io_manager")]
 pub use io_manager::IoManager;
 pub use metrics::{Metrics, RunTimes, WorkerMetrics};
-pub use runtime::{Builder, Handle, Runtime, StopReport};
+pub use runtime::{Builder, Runtime, StopReport};
 pub use spawning::{
-    CancelToken, FiberBuilder, JoinSet, Scope, ScopedJoinHandle, scope, spawn, spawn_local, spawn_on,
+    CancelToken, FiberBuilder, Handle, JoinSet, Scope, ScopedJoinHandle, scope, spawn, spawn_local, spawn_on,
 };

@@ -11,8 +11,8 @@ use std::io::Write;
 use std::panic::PanicHookInfo;
 use std::sync::Once;
 
-use crate::fiber::Cancelled;
-use crate::scheduler::worker::Worker;
+use crate::engine::fiber::Cancelled;
+use crate::engine::scheduler::worker::Worker;
 
 /// Installs the hook once for the process.
 pub(crate) fn install() {

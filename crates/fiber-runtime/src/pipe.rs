@@ -30,10 +30,10 @@ use std::time::{Duration, Instant};
 
 use libc::{c_int, iovec};
 
+use crate::engine::reactor::Interest;
 use crate::net::{
     Endpoint, MAX_BUFFERS, impl_fd, impl_read, impl_read_limit, impl_write, impl_write_limit, native, op,
 };
-use crate::reactor::Interest;
 use crate::{sys, time};
 
 /// The end of a pipe that is read. Clones share the descriptor and its limits.

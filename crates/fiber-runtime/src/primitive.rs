@@ -15,9 +15,6 @@ pub(crate) use std::sync::atomic::{
 #[cfg(feature = "hook")]
 pub(crate) use std::sync::atomic::AtomicU32;
 
-/// The lock of a static. (A static outlives an iteration of a model, and loom's types do not.)
-pub(crate) use crate::spin::Spin as StaticLock;
-
 /// The deques of un-started fibers, which threads steal from.
 pub(crate) mod deque {
     pub(crate) use crossbeam_deque::{Injector, Steal, Stealer, Worker};

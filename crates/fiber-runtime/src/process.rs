@@ -14,7 +14,7 @@
 //! ```
 //! use fiber_runtime::process::Command;
 //!
-//! # let runtime = fiber_runtime::Runtime::builder().workers(1).build()?;
+//! # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }?;
 //! # runtime.block_on(|| {
 //! let output = Command::new("echo").arg("from a child").output()?;
 //! assert!(output.status.success());
@@ -34,13 +34,14 @@ pub use std::process::{ExitStatus, Output, Stdio};
 
 use libc::pollfd;
 
+use crate::engine::blocking::offload;
+use crate::engine::reactor::several;
 use crate::fd::{AsyncFd, Interest};
 use crate::net::native;
 use crate::pipe::{Receiver, Sender};
-use crate::reactor::several;
 use crate::signal::Signal;
 use crate::spin::Spin;
-use crate::{offload, sys, time};
+use crate::{sys, time};
 
 /// A process to be started: `std::process::Command`, whose methods have their meaning here.
 #[derive(Debug)]

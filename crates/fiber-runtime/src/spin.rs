@@ -5,6 +5,12 @@ use std::fmt;
 
 use crate::primitive::{AtomicBool, Ordering, UnsafeCell, spin_loop};
 
+/// The lock of a static. A static outlives an iteration of a model, and loom's types do not.
+#[cfg(not(fiber_model))]
+pub(crate) type StaticLock<T> = Spin<T>;
+#[cfg(fiber_model)]
+pub(crate) use crate::primitive::StaticLock;
+
 /// How often a contender looks again before it gives its processor away. On a machine with one core
 /// the holder cannot make progress while the contender spins, so the number is small.
 const SPINS_BEFORE_YIELD: u32 = 64;

@@ -8,12 +8,12 @@ mod interval;
 
 use std::time::{Duration, Instant};
 
-use crate::fiber::wake::Signals;
-use crate::fiber::{cancel, deadline as limit, park};
-use crate::scheduler::worker::Worker;
-use crate::waiter::Woken;
+use crate::engine::fiber::wake::Signals;
+use crate::engine::fiber::{cancel, deadline as limit, park};
+use crate::engine::scheduler::worker::Worker;
+use crate::engine::waiter::Woken;
 
-pub use crate::clock::{now, since_boot};
+pub use crate::engine::clock::{now, since_boot};
 pub use interval::{Interval, interval, interval_at};
 
 /// Waits for `duration`. In a plain thread the thread sleeps.

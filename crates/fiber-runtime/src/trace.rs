@@ -38,8 +38,8 @@ use tracing::subscriber::Interest;
 use tracing::{Dispatch, Event, Metadata, Subscriber, level_filters::LevelFilter};
 use tracing_core::span::Current;
 
-use crate::fiber::plain_calls::disabled;
-use crate::fiber::spans::with_spans;
+use crate::engine::fiber::plain_calls::disabled;
+use crate::engine::fiber::spans::with_spans;
 
 /// Whether a subscriber hears the events of the calling thread.
 pub(crate) fn has_subscriber() -> bool {

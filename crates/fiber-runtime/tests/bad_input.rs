@@ -74,7 +74,7 @@ fn message(payload: Box<dyn std::any::Any + Send>) -> String {
 #[test]
 fn a_stack_of_0_2_or_endless_bytes_is_brought_within_the_limits() {
     for bytes in [0, 2, 16 * 1024, usize::MAX] {
-        let runtime = Runtime::builder().workers(1).stack_size(bytes).build().unwrap();
+        let runtime = common::start(Runtime::builder().workers(1).stack_size(bytes)).unwrap();
         assert_eq!(runtime.spawn(move || bytes).join().unwrap(), bytes);
     }
     on_fibers(1, || {
@@ -88,12 +88,12 @@ fn a_stack_of_0_2_or_endless_bytes_is_brought_within_the_limits() {
 #[test]
 fn numbers_of_workers_and_threads_outside_their_limits_are_refused_by_name() {
     for workers in [0, 1025, usize::MAX] {
-        let error = Runtime::builder().workers(workers).build().unwrap_err();
+        let error = common::start(Runtime::builder().workers(workers)).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::InvalidInput);
         assert!(error.to_string().contains(&workers.to_string()), "{error}");
     }
     for builder in [Runtime::builder().blocking_threads(0), Runtime::builder().blocking_queue(0)] {
-        assert_eq!(builder.workers(1).build().unwrap_err().kind(), io::ErrorKind::InvalidInput);
+        assert_eq!(common::start(builder.workers(1)).unwrap_err().kind(), io::ErrorKind::InvalidInput);
     }
 }
 
@@ -133,7 +133,7 @@ fn descriptors_that_are_closed_or_of_another_kind_give_the_kernels_error() {
             }
         }
     });
-    let manager = IoManager::new(1, false, "bad").unwrap();
+    let manager = IoManager::from(common::runtime(1));
     assert!(manager.add_event(-1, Event::Read, || {}).is_err());
     // What is no descriptor now is for the callback to find out: it is called, and its own read
     // fails.
@@ -159,7 +159,7 @@ fn waits_of_the_longest_duration_are_for_ever_and_can_be_left() {
                 }),
             ),
             #[cfg(feature = "hook")]
-            ("thread::sleep", spawn(|| (0..2).for_each(|_| std::thread::sleep(Duration::MAX)))),
+            ("thread::sleep", spawn(|| std::thread::sleep(Duration::MAX))),
         ];
         (0..20).for_each(|_| yield_now());
         time::sleep(Duration::from_millis(5));
@@ -259,13 +259,13 @@ fn without_descriptors_a_runtime_is_not_built_and_says_why() {
     limit(libc::RLIMIT_NOFILE, 64);
     let held = use_up_descriptors();
     for workers in [1, 4] {
-        let error = Runtime::builder().workers(workers).build().unwrap_err();
+        let error = common::start(Runtime::builder().workers(workers)).unwrap_err();
         assert_eq!(error.raw_os_error(), Some(libc::EMFILE), "{error}");
     }
     // Half of the workers could start: those end again.
     let mut held = held;
     held.truncate(held.len() - 5);
-    let error = Runtime::builder().workers(8).build().unwrap_err();
+    let error = common::start(Runtime::builder().workers(8)).unwrap_err();
     assert_eq!(error.raw_os_error(), Some(libc::EMFILE), "{error}");
     drop(held);
     assert_eq!(runtime(4).block_on(|| 7), 7, "with descriptors it works again");

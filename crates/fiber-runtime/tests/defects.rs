@@ -137,7 +137,7 @@ fn blocking_calls_work_in_a_plain_runtime() {
 
 #[test]
 fn hooks_are_off_after_the_runtime_has_ended() {
-    let runtime = Runtime::builder().workers(1).use_caller(true).build().unwrap();
+    let runtime = common::start(Runtime::builder().workers(1).use_caller(true)).unwrap();
     assert!(runtime.block_on(|| fiber_runtime::hook::enabled() || cfg!(not(feature = "hook"))));
     assert!(!fiber_runtime::hook::enabled());
     let _ = runtime.stop(PATIENCE);
@@ -282,7 +282,7 @@ fn an_unfinished_fiber_is_unwound_not_asserted() {
 
 #[test]
 fn events_of_many_descriptors_added_by_many_threads_all_fire() {
-    let manager = IoManager::new(2, false, "events").unwrap();
+    let manager = IoManager::from(common::runtime(2));
     let fired = Arc::new(AtomicUsize::new(0));
     let pairs: Vec<_> = (0..200).map(|_| UnixStream::pair().unwrap()).collect();
     // High and low numbers side by side, so that a table by number grows while others use it.
@@ -307,7 +307,7 @@ fn events_of_many_descriptors_added_by_many_threads_all_fire() {
 
 #[test]
 fn a_large_descriptor_number_is_a_number_like_any_other() {
-    let manager = IoManager::new(1, false, "large").unwrap();
+    let manager = IoManager::from(common::runtime(1));
     let (one, mut other) = UnixStream::pair().unwrap();
     // SAFETY: the descriptor is duplicated to a number that the call finds free, and owned by no
     // other code.
@@ -438,7 +438,7 @@ fn a_timeout_is_one_deadline_for_the_call() {
 #[test]
 fn long_timers_do_not_overflow() {
     const MONTH: Duration = Duration::from_secs(30 * 24 * 3600);
-    let manager = IoManager::new(1, false, "long").unwrap();
+    let manager = IoManager::from(common::runtime(1));
     let early = Arc::new(AtomicUsize::new(0));
     for delay in [MONTH, 1_000 * MONTH, Duration::MAX] {
         let early = Arc::clone(&early);
@@ -479,7 +479,7 @@ fn long_timers_do_not_overflow() {
 fn the_runtime_prints_nothing() {
     const TEST: &str = "the_runtime_prints_nothing";
     if is_child(TEST) {
-        let manager = IoManager::new(2, false, "quiet").unwrap();
+        let manager = IoManager::from(common::runtime(2));
         let (one, mut other) = UnixStream::pair().unwrap();
         manager.add_event(one.as_raw_fd(), Event::Read, || {}).unwrap();
         manager.add_timer(Duration::from_millis(1), false, || {});

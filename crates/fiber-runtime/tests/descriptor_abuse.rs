@@ -331,7 +331,7 @@ fn everything_that_needs_a_descriptor_says_so_and_works_again_later() {
             ("eventfd", |_| EventFd::new().map(drop)),
             ("signals", |_| signal::Signals::new([signal::Signal::USER2]).map(drop)),
             ("process", |_| process::Command::new("true").output().map(drop)),
-            ("runtime", |_| Runtime::builder().workers(2).build().map(drop)),
+            ("runtime", |_| common::start(Runtime::builder().workers(2)).map(drop)),
         ];
         for (what, attempt) in attempts {
             let error = attempt(address).expect_err(what);

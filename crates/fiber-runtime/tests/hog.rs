@@ -33,12 +33,13 @@ fn watched(workers: usize, limit: Duration) -> (Runtime, Reports) {
     });
     let reports = Reports::default();
     let collected = reports.clone();
-    let runtime = Runtime::builder()
-        .workers(workers)
-        .hog_limit(limit)
-        .on_hog(move |report| collected.lock().unwrap().push(report.clone()))
-        .build()
-        .unwrap();
+    let runtime = common::start(
+        Runtime::builder()
+            .workers(workers)
+            .hog_limit(limit)
+            .on_hog(move |report| collected.lock().unwrap().push(report.clone())),
+    )
+    .unwrap();
     (runtime, reports)
 }
 
@@ -160,15 +161,12 @@ fn fibers_behind_a_hog_that_have_not_started_run_elsewhere() {
 fn a_callback_that_panics_does_not_end_the_monitor() {
     let calls = Arc::new(AtomicU32::new(0));
     let called = calls.clone();
-    let runtime = Runtime::builder()
-        .workers(1)
-        .hog_limit(Duration::from_millis(2))
-        .on_hog(move |_| {
+    let runtime =
+        common::start(Runtime::builder().workers(1).hog_limit(Duration::from_millis(2)).on_hog(move |_| {
             called.fetch_add(1, Ordering::Relaxed);
             // Without the panic hook: a backtrace would hold up the monitor of all tests.
             std::panic::resume_unwind(Box::new("the callback's own"));
-        })
-        .build()
+        }))
         .unwrap();
     for wanted in 1..=2 {
         runtime.block_on(|| spins_until(|| calls.load(Ordering::Relaxed) >= wanted));
@@ -259,7 +257,7 @@ fn hogs_are_warned_of_through_tracing_at_most_once_a_second() {
     let lines = Arc::new(Mutex::new(Vec::new()));
     tracing::subscriber::set_global_default(Recorder(lines.clone(), tracing::Level::DEBUG)).unwrap();
     let builder: Builder = Runtime::builder();
-    let runtime = builder.workers(1).hog_limit(Duration::from_millis(5)).build().unwrap();
+    let runtime = common::start(builder.workers(1).hog_limit(Duration::from_millis(5))).unwrap();
     let handle = runtime.handle();
     let began = Instant::now();
     let done = AtomicBool::new(false);
@@ -293,7 +291,7 @@ fn a_hog_is_not_interrupted_when_no_stack_is_wanted() {
     }
     let lines = Arc::new(Mutex::new(Vec::new()));
     tracing::subscriber::set_global_default(Recorder(lines.clone(), tracing::Level::WARN)).unwrap();
-    let runtime = Runtime::builder().workers(1).hog_limit(Duration::from_millis(5)).build().unwrap();
+    let runtime = common::start(Runtime::builder().workers(1).hog_limit(Duration::from_millis(5))).unwrap();
     let (ours, mut theirs) = UnixStream::pair().unwrap();
     // A signal would end this call with an error.
     let poll = move || {
@@ -319,7 +317,7 @@ fn without_a_subscriber_a_blocked_worker_is_told_of_on_standard_error_once() {
         assert!(line.contains("'reader'") && line.contains("fiber_runtime::offload"), "{line}");
         return;
     }
-    let runtime = Runtime::builder().workers(1).hog_limit(Duration::from_millis(100)).build().unwrap();
+    let runtime = common::start(Runtime::builder().workers(1).hog_limit(Duration::from_millis(100))).unwrap();
     let hogs = || runtime.metrics().total().hogs;
     for _ in 0..3 {
         let before = hogs();

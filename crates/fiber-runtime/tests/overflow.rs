@@ -38,8 +38,13 @@ fn recurse(depth: u64) -> u64 {
     recurse(depth + 1) + frame[3]
 }
 
+fn start(builder: fiber_runtime::Builder) -> std::io::Result<Runtime> {
+    // SAFETY: no fiber waits while it uses a thread-local.
+    unsafe { builder.start() }
+}
+
 fn small(workers: usize) -> Runtime {
-    Runtime::builder().workers(workers).stack_size(64 << 10).build().unwrap()
+    start(Runtime::builder().workers(workers).stack_size(64 << 10)).unwrap()
 }
 
 #[test]
@@ -107,7 +112,7 @@ fn a_frame_larger_than_the_guard_does_not_jump_over_it() {
 #[test]
 fn the_callers_worker_reports_too() {
     if is_child() {
-        let runtime = Runtime::builder().workers(1).use_caller(true).stack_size(64 << 10).build().unwrap();
+        let runtime = start(Runtime::builder().workers(1).use_caller(true).stack_size(64 << 10)).unwrap();
         let sum = runtime.block_on(|| recurse(0));
         unreachable!("the overflow gave {sum}");
     }

@@ -266,11 +266,10 @@ fn runtimes_come_and_go_without_a_trace() {
     }
     let runtimes = size("STRESS_RUNTIMES", 100, 1000);
     let one = |number: u64| {
-        let runtime = Runtime::builder()
-            .workers(1 + number as usize % 4)
-            .use_caller(number.is_multiple_of(3))
-            .build()
-            .unwrap();
+        let runtime = common::start(
+            Runtime::builder().workers(1 + number as usize % 4).use_caller(number.is_multiple_of(3)),
+        )
+        .unwrap();
         let sum: u64 = runtime.block_on(|| {
             let fibers: Vec<_> = (0..10)
                 .map(|value| {

@@ -33,11 +33,17 @@ mod primitive;
 mod world;
 
 // The names under which the shipped files find each other, and their surroundings.
-use world::{blocking, config, fiber, scheduler, stack, sync, sys, time, waiter};
+use world::{sync, sys, time};
+
+mod engine {
+    pub(crate) use crate::world::{blocking, config, fiber, scheduler, stack, waiter};
+}
+
+mod spawning {
+    pub(crate) use crate::world::fiber::Handle;
+}
 
 #[path = "../../src/metrics.rs"]
 mod metrics;
 #[path = "../../src/spin.rs"]
 mod spin;
-
-use fiber::{Fiber, Handle, park_until};

@@ -11,7 +11,7 @@ mod wake;
 
 use std::ptr::NonNull;
 
-use crate::fiber::header::Header;
+use crate::engine::fiber::header::Header;
 use crate::world::eventfd;
 
 /// Explores `model`. `preemptions` bounds how often a thread may be interrupted where it does not

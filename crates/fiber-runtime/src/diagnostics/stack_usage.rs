@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::fiber::header::Phase;
-use crate::scheduler::port::{Control, State};
-use crate::scheduler::shared::Shared;
-use crate::scheduler::worker::Worker;
-use crate::stack::marks::{Mark, Marks, used_between};
-use crate::stack::stack_size;
+use crate::engine::fiber::header::Phase;
+use crate::engine::scheduler::port::{Control, State};
+use crate::engine::scheduler::shared::Shared;
+use crate::engine::scheduler::worker::Worker;
+use crate::engine::stack::marks::{Mark, Marks, used_between};
+use crate::engine::stack::stack_size;
 use crate::sync::oneshot;
 
 /// How long a worker has to look at the next stacks of fibers that have not ended.

@@ -29,13 +29,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 
-use crate::config::Config;
-use crate::fiber::cancel::Shield;
-use crate::fiber::unwinding;
+use crate::engine::config::Config;
+use crate::engine::fiber::cancel::Shield;
+use crate::engine::fiber::unwinding;
+use crate::engine::scheduler::worker::Worker;
+use crate::engine::waiter::{self, Waiter};
 use crate::metrics::Metrics;
-use crate::scheduler::worker::Worker;
 use crate::spin::Spin;
-use crate::waiter::{self, Waiter};
 
 /// Runs `body` on a thread of the blocking pool and waits for it. Meanwhile the worker runs other
 /// fibers. `body` may borrow from the caller, because the caller always waits until it has ended.
@@ -45,7 +45,7 @@ use crate::waiter::{self, Waiter};
 /// A cancelled fiber ends after `body` has ended.
 ///
 /// ```
-/// # let runtime = fiber_runtime::Runtime::builder().workers(1).build().unwrap();
+/// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap();
 /// # runtime.block_on(|| {
 /// let name = String::from("/proc/self/status");
 /// let length = fiber_runtime::offload(|| std::fs::read(&name)).unwrap().len();
@@ -259,7 +259,7 @@ impl Pool {
         let cancelled = shield.take().is_some();
         let result = call.result.lock(Option::take).expect("a call that is done has a result");
         match result {
-            Ok(_) if cancelled => crate::fiber::cancel::unwind(),
+            Ok(_) if cancelled => crate::engine::fiber::cancel::unwind(),
             Ok(value) => value,
             Err(payload) => resume_unwind(payload),
         }
@@ -315,7 +315,7 @@ impl Pool {
                     self.inner.full.fetch_add(1, Ordering::Relaxed);
                     if waiter::wait("room in the blocking pool", None) == waiter::Woken::Cancelled {
                         self.leave_line(kind, &me);
-                        crate::fiber::cancel::unwind();
+                        crate::engine::fiber::cancel::unwind();
                     }
                 }
             }
@@ -412,7 +412,7 @@ impl Inner {
     }
 
     fn count_wait(&self, waited: Duration) {
-        let nanos = crate::clock::saturating_nanos(waited);
+        let nanos = crate::engine::clock::saturating_nanos(waited);
         self.wait_nanos.fetch_add(nanos, Ordering::Relaxed);
         self.max_wait_nanos.fetch_max(nanos, Ordering::Relaxed);
     }

@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use crate::scheduler::worker::Worker;
+use crate::engine::scheduler::worker::Worker;
 
 /// The instant from which workers count nanoseconds: the first time the process asked.
 pub(crate) fn base() -> Instant {

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use crate::stack;
+use crate::engine::stack;
 
 /// Bytes of stack a fiber gets unless told otherwise, the guard page not counted. Unoptimised code
 /// needs more: frames are several times larger.
@@ -39,6 +39,10 @@ pub(crate) struct Config {
     pub(crate) blocking_keep_alive: Duration,
     /// Whether libc calls of its fibers are hooked.
     pub(crate) hooks: bool,
+    /// Whether the program accepts what `panic = "abort"` means for fibers.
+    pub(crate) allow_panic_abort: bool,
+    /// Whether it accepts what the lack of symbols means.
+    pub(crate) allow_stripped: bool,
     /// Whether to measure how deep stacks are used.
     pub(crate) stack_probe: bool,
     /// Whether SIGUSR1 gives a dump.
@@ -88,6 +92,8 @@ impl Default for Config {
             blocking_lookups: None,
             blocking_queue: DEFAULT_BLOCKING_QUEUE,
             hooks: true,
+            allow_panic_abort: false,
+            allow_stripped: false,
             stack_probe: false,
             dump_on_signal: false,
             hog_limit: DEFAULT_HOG_LIMIT,

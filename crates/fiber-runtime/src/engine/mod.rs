@@ -15,6 +15,10 @@
 //! - [`waiter`]: waits of a fiber or a thread, for locks and channels.
 //! - [`blocking`]: threads for calls that would block a worker.
 //! - [`config`]: the settings of a runtime. [`cache`]: hints for the processor.
+#![cfg_attr(
+    not(all(feature = "diagnostics", feature = "sim")),
+    allow(dead_code, reason = "the engine is the same with and without the layers that use these parts")
+)]
 
 pub(crate) mod blocking;
 pub mod cache;

@@ -6,17 +6,19 @@
 //! lock inside a library does not take an `unpark` of the user's.
 
 use std::os::fd::{AsRawFd, OwnedFd};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::ptr::NonNull;
 use std::sync::Arc;
+use std::task::Waker;
 use std::thread::Thread;
 use std::time::Instant;
 
-use crate::fiber::Fiber;
-use crate::fiber::deadline as limit;
-use crate::fiber::header::{Header, handle};
-use crate::fiber::park;
-use crate::fiber::wake::Signals;
-use crate::scheduler::worker::Worker;
+use crate::engine::fiber::Fiber;
+use crate::engine::fiber::deadline as limit;
+use crate::engine::fiber::header::{Header, handle};
+use crate::engine::fiber::park;
+use crate::engine::fiber::wake::Signals;
+use crate::engine::scheduler::worker::Worker;
 
 /// The label of a wait for a lock of `std::sync`.
 #[cfg(feature = "hook")]
@@ -31,6 +33,8 @@ pub(crate) enum Waiter {
     Thread(Thread),
     /// A plain thread that polls descriptors, among them this eventfd.
     Event(Arc<OwnedFd>),
+    /// A task of an executor. Behind a pointer, so that every waiter is two words.
+    Task(Arc<Waker>),
 }
 
 impl PartialEq for Waiter {
@@ -39,7 +43,8 @@ impl PartialEq for Waiter {
             (Waiter::Fiber(one), Waiter::Fiber(other)) => one == other,
             (Waiter::Thread(one), Waiter::Thread(other)) => one.id() == other.id(),
             (Waiter::Event(one), Waiter::Event(other)) => Arc::ptr_eq(one, other),
-            (Waiter::Fiber(_) | Waiter::Thread(_) | Waiter::Event(_), _) => false,
+            (Waiter::Task(one), Waiter::Task(other)) => one.will_wake(other),
+            (Waiter::Fiber(_) | Waiter::Thread(_) | Waiter::Event(_) | Waiter::Task(_), _) => false,
         }
     }
 }
@@ -99,7 +104,8 @@ pub(crate) enum Woken {
     /// The deadline has passed.
     TimedOut,
     /// The fiber was cancelled, or the deadline of a scope around the wait has passed: clean up,
-    /// then [`crate::fiber::cancel::unwind`], which tells the two apart (or report it, in a hook).
+    /// then [`crate::engine::fiber::cancel::unwind`], which tells the two apart (or report it, in a
+    /// hook).
     Cancelled,
 }
 
@@ -107,7 +113,7 @@ impl Waiter {
     /// The calling fiber, or the calling thread when it is not in one.
     #[inline]
     pub(crate) fn current() -> Waiter {
-        match crate::fiber::try_current() {
+        match crate::engine::fiber::try_current() {
             Some(fiber) => Waiter::Fiber(fiber),
             None => Waiter::Thread(std::thread::current()),
         }
@@ -120,15 +126,24 @@ impl Waiter {
             Waiter::Fiber(fiber) => fiber.wake(),
             Waiter::Thread(thread) => thread.unpark(),
             Waiter::Event(event) => crate::sys::eventfd_signal(event.as_raw_fd()),
+            Waiter::Task(waker) => wake_task(waker),
         }
     }
+}
+
+/// A waker is foreign code, and its panic must not unwind into the scheduler. The panic hook has
+/// reported it.
+#[cold]
+#[inline(never)]
+fn wake_task(waker: &Waker) {
+    drop(catch_unwind(AssertUnwindSafe(|| waker.wake_by_ref())));
 }
 
 /// Waits for [`Waiter::wake`] of the calling fiber or thread. `label` says in a dump what it waits
 /// for.
 ///
 /// Never unwinds. May be called in a destructor while a fiber unwinds: see
-/// [`crate::fiber::unwinding`].
+/// [`crate::engine::fiber::unwinding`].
 #[inline(always)]
 pub(crate) fn wait(label: &'static str, deadline: Option<Instant>) -> Woken {
     // SAFETY: the references end with this function.

@@ -80,7 +80,7 @@ impl Metrics {
     /// `fiber_runtime`, say.
     ///
     /// ```
-    /// # let runtime = fiber_runtime::Runtime::builder().workers(1).build().unwrap();
+    /// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap();
     /// let text = runtime.metrics().prometheus("fiber_runtime");
     /// assert!(text.contains("fiber_runtime_fibers_alive{worker=\"0\"} 0"));
     /// ```

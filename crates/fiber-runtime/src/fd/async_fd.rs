@@ -5,8 +5,8 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 use std::time::Instant;
 
+use crate::engine::reactor::{self, Interest};
 use crate::net::{native, op};
-use crate::reactor::{self, Interest};
 use crate::{hook, sys};
 
 /// A descriptor, or something that has one, whose readiness is waited for: by the fiber, or by the
@@ -17,7 +17,7 @@ use crate::{hook, sys};
 /// use std::os::unix::net::UnixStream;
 /// use fiber_runtime::fd::{AsyncFd, Interest};
 ///
-/// # let runtime = fiber_runtime::Runtime::builder().workers(1).build()?;
+/// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }?;
 /// # runtime.block_on(|| {
 /// let (one, mut other) = UnixStream::pair()?;
 /// one.set_nonblocking(true)?;

@@ -8,6 +8,6 @@
 mod async_fd;
 mod event_fd;
 
-pub use crate::reactor::Interest;
+pub use crate::engine::reactor::Interest;
 pub use async_fd::AsyncFd;
 pub use event_fd::EventFd;

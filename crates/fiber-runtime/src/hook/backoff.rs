@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use libc::c_int;
 
-use crate::fiber::{cancel, unwinding};
+use crate::engine::fiber::{cancel, unwinding};
+use crate::engine::reactor::Interest;
+use crate::engine::scheduler::worker::Worker;
 use crate::net::op::{self, Stop};
-use crate::reactor::Interest;
-use crate::scheduler::worker::Worker;
 use crate::time;
 
 const SHORTEST: Duration = Duration::from_micros(50);

@@ -6,11 +6,11 @@
 use libc::{FILE, c_void};
 use libc::{c_int, c_uint};
 
+use crate::engine::reactor;
 #[cfg(not(target_feature = "crt-static"))]
 use crate::hook::libc_symbol::LibcSymbol;
 use crate::hook::outcome::plain;
 use crate::hook::symbols::Symbol;
-use crate::reactor;
 use crate::sys;
 #[cfg(not(target_feature = "crt-static"))]
 use crate::sys::errno;

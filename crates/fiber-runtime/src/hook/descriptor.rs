@@ -5,13 +5,13 @@ use std::ptr;
 
 use libc::{c_int, c_void, linger, socklen_t};
 
+use crate::engine::reactor::{self, blocking_mode};
 use crate::hook::lock;
 use crate::hook::outcome::{Errno, plain};
 use crate::hook::self_test::Probe;
 use crate::hook::socket;
 use crate::hook::symbols::Symbol;
 use crate::hook::symbols::in_fiber;
-use crate::reactor::{self, blocking_mode};
 use crate::sys;
 
 /// The libc functions that this file defines.

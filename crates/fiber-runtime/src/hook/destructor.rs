@@ -6,7 +6,7 @@
 
 use libc::{c_int, c_void};
 
-use crate::fiber::thread_locals;
+use crate::engine::fiber::thread_locals;
 use crate::hook::initialiser;
 use crate::hook::libc_symbol::LibcSymbol;
 use crate::hook::symbols::Symbol;

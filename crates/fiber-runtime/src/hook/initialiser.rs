@@ -22,10 +22,10 @@
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::dump::registers;
-use crate::fiber::header::{Header, Phase};
+use crate::engine::fiber::header::{Header, Phase};
+use crate::engine::scheduler::worker::Worker;
+use crate::engine::stack::registers;
 use crate::hook::outcome::Errno;
-use crate::scheduler::worker::Worker;
 use crate::trace;
 
 /// Fibers whose stacks are searched: a millisecond's work.

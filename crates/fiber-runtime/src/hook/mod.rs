@@ -58,12 +58,12 @@
 //!   vain.
 //! - A call on a descriptor that another fiber or thread closes, or of a fiber that is cancelled,
 //!   fails with `ECANCELED`; but a cancelled fiber still writes to descriptors with `O_NONBLOCK`,
-//!   as signal handlers do. Sleeps of a cancelled fiber end early and report success, because no
-//!   caller expects anything else.
+//!   as signal handlers do. The first sleep of a cancelled fiber ends early and reports success,
+//!   because no caller expects anything else. Later ones take their time.
 //! - Past the deadline of a scope ([`crate::with_deadline`]) a call fails as if a time-out of its
 //!   own had expired: `EAGAIN` for sockets and pipes, `EINPROGRESS` for `connect`; `poll`, `select`
-//!   and `epoll_wait` report nothing ready, sleeps end early. What does not wait in any case, on a
-//!   descriptor with `O_NONBLOCK`, is done as ever.
+//!   and `epoll_wait` report nothing ready, the first sleep ends early. What does not wait in any
+//!   case, on a descriptor with `O_NONBLOCK`, is done as ever.
 //! - A hook never unwinds, and blocks the thread instead of switching while its fiber runs the
 //!   panic hook.
 //! - A fiber may hold a lock of `std::sync` across a hooked call. Writes to a log file or to
@@ -77,9 +77,9 @@
 //! - An `accept` that fails for want of descriptors or memory says so after a millisecond, so that
 //!   a loop that goes on accepting does not keep the worker.
 
-use crate::fiber::plain_calls::is_cooperative;
+use crate::engine::fiber::plain_calls::is_cooperative;
 #[cfg(feature = "hook")]
-use crate::fiber::plain_calls::is_off_for_thread;
+use crate::engine::fiber::plain_calls::is_off_for_thread;
 
 mod self_test;
 
@@ -112,7 +112,7 @@ mod process;
 #[cfg(feature = "hook")]
 mod readiness;
 #[cfg(feature = "hook")]
-pub(crate) mod report;
+mod report;
 #[cfg(feature = "hook")]
 pub(crate) mod socket;
 #[cfg(feature = "hook")]
@@ -124,11 +124,13 @@ mod time;
 #[cfg(feature = "hook")]
 mod transfer;
 
-#[doc = include_str!("../../../../docs/blocking-code.md")]
+#[doc = include_str!("../../docs/blocking-code.md")]
 pub mod guide {}
 
-pub use crate::fiber::plain_calls::disabled;
-pub use crate::fiber::thread_locals::{PrivateThreadLocals, ThreadLocalsError, private_thread_locals};
+pub use crate::engine::fiber::plain_calls::disabled;
+pub use crate::engine::fiber::thread_locals::{
+    PrivateThreadLocals, ThreadLocalsError, private_thread_locals,
+};
 pub use self_test::{HookError, self_test};
 pub(crate) use self_test::{check_at_start, sees_closes};
 
@@ -162,7 +164,7 @@ mod tests {
 
     /// The first column of the documented table.
     fn documented() -> BTreeSet<&'static str> {
-        let page = include_str!("../../../../docs/blocking-code.md");
+        let page = include_str!("../../docs/blocking-code.md");
         let table = page.split("| Symbol | In a fiber | Outside a fiber |").nth(1).expect("it has the table");
         let rows = table.lines().skip(2).take_while(|line| !line.is_empty());
         rows.flat_map(|row| row.split('|').nth(1).unwrap_or_default().split('`').skip(1).step_by(2)).collect()

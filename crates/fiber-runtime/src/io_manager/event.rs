@@ -10,11 +10,12 @@ use std::sync::Arc;
 use rustc_hash::FxHashMap;
 
 use super::spawn_named;
+use crate::engine::fiber::Fiber;
+use crate::engine::reactor::Interest;
 use crate::net::op;
-use crate::reactor::Interest;
+use crate::spawning::Handle;
 use crate::spin::Spin;
 use crate::sync::oneshot;
-use crate::{Fiber, Handle};
 
 /// The operations that a descriptor is ready for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

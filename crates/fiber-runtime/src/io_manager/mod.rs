@@ -14,9 +14,10 @@
 //!
 //! ```
 //! use std::time::Duration;
-//! use fiber_runtime::io_manager::IoManager;
+//! use fiber_runtime::{IoManager, Runtime};
 //!
-//! let manager = IoManager::new(2, false, "demo")?;
+//! // SAFETY: no fiber waits while it uses a thread-local.
+//! let manager = IoManager::from(unsafe { Runtime::builder().workers(2).name("demo").start() }?);
 //! manager.schedule(|| println!("on a fiber"));
 //! manager.add_timer(Duration::from_millis(1), false, || println!("a little later"));
 //! assert!(manager.stop(Duration::from_secs(5)).is_clean());
@@ -34,8 +35,9 @@ use std::os::fd::RawFd;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use crate::runtime::{Runtime, StopReport};
+use crate::spawning::{FiberBuilder, Handle};
 use crate::spin::Spin;
-use crate::{FiberBuilder, Handle, Runtime, StopReport};
 use event::{Events, Target};
 use timer::Timers;
 
@@ -79,23 +81,35 @@ pub struct IoHandle {
     timers: Arc<Timers>,
 }
 
-impl IoManager {
-    /// Starts `threads` workers. With `use_caller` the calling thread is one of them: it works
-    /// whenever it waits in [`Runtime::block_on`] or [`IoManager::stop`].
-    ///
-    /// # Errors
-    /// The system gives no more threads or descriptors.
-    pub fn new(threads: usize, use_caller: bool, name: &str) -> io::Result<Self> {
-        let runtime = Runtime::builder().workers(threads).use_caller(use_caller).name(name).build()?;
+/// A manager on a runtime, with the name of that runtime.
+impl From<Runtime> for IoManager {
+    fn from(runtime: Runtime) -> Self {
         let remote = IoHandle {
-            name: name.into(),
+            name: runtime.handle().shared.config().name.as_str().into(),
             runtime: runtime.handle(),
             events: Arc::default(),
             timers: Arc::default(),
         };
         MANAGERS.lock(|managers| managers.push(remote.clone()));
         let listed = Listed(Arc::clone(&remote.events));
-        Ok(Self { runtime, remote, listed })
+        Self { runtime, remote, listed }
+    }
+}
+
+impl IoManager {
+    /// Starts `threads` workers, as [`Builder::build`](crate::Builder::build) does. With
+    /// `use_caller` the calling thread is one of them: it works whenever it waits in
+    /// [`Runtime::block_on`] or [`IoManager::stop`].
+    ///
+    /// # Errors
+    /// The system gives no more threads or descriptors.
+    #[deprecated(
+        since = "0.3.0",
+        note = "hides a safety condition: use `IoManager::from` with the unsafe `Builder::start`"
+    )]
+    pub fn new(threads: usize, use_caller: bool, name: &str) -> io::Result<Self> {
+        #[expect(deprecated, reason = "deprecated itself")]
+        Runtime::builder().workers(threads).use_caller(use_caller).name(name).build().map(Self::from)
     }
 
     /// The runtime below.
@@ -186,7 +200,7 @@ impl IoHandle {
     /// # Panics
     /// Outside a fiber.
     pub fn add_event_for_fiber(&self, fd: RawFd, event: Event) -> io::Result<()> {
-        self.events.add(&self.runtime, fd, event, Target::Fiber(crate::current()))
+        self.events.add(&self.runtime, fd, event, Target::Fiber(crate::engine::fiber::current()))
     }
 
     /// Forgets an event without firing it. False if there is none.
@@ -260,6 +274,10 @@ impl IoHandle {
 }
 
 /// Spawns one of the manager's own fibers.
-fn spawn_named(runtime: &Handle, name: &'static str, body: impl FnOnce() + Send + 'static) -> crate::Fiber {
+fn spawn_named(
+    runtime: &Handle,
+    name: &'static str,
+    body: impl FnOnce() + Send + 'static,
+) -> crate::engine::fiber::Fiber {
     runtime.spawn_with(FiberBuilder::new().name(name), body).fiber().clone()
 }

@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::spawn_named;
+use crate::engine::fiber::{Fiber, park_until};
+use crate::spawning::Handle;
 use crate::spin::Spin;
-use crate::{Fiber, Handle, park_until, time};
+use crate::time;
 
 /// A timer of an [`super::IoManager`]. Dropping the handle leaves the timer running.
 #[derive(Clone)]

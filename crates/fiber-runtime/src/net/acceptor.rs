@@ -12,8 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{TcpListener, TcpStream, UnixListener, UnixStream};
+use crate::engine::fiber::Cancelled;
+use crate::spawning::FiberBuilder;
 use crate::sync::Semaphore;
-use crate::{Cancelled, FiberBuilder, time};
+use crate::time;
 
 /// Connections that an [`Acceptor`] serves at the same time unless told otherwise.
 const DEFAULT_MAX_CONNECTIONS: usize = 100_000;
@@ -67,7 +69,7 @@ impl sealed::Listener for UnixListener {
 /// use fiber_runtime::net::{Acceptor, TcpListener, TcpStream};
 /// use fiber_runtime::spawn;
 ///
-/// # let runtime = fiber_runtime::Runtime::builder().workers(2).build()?;
+/// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(2).start() }?;
 /// # runtime.block_on(|| {
 /// let listener = TcpListener::bind("127.0.0.1:0")?;
 /// let address = listener.local_addr()?;

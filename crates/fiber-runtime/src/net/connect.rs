@@ -15,7 +15,7 @@ use libc::pollfd;
 use socket2::SockAddr;
 
 use super::endpoint::{Endpoint, native};
-use crate::reactor::several;
+use crate::engine::reactor::several;
 use crate::{sys, time};
 
 /// How long an attempt may be alone (RFC 8305, section 5: the Connection Attempt Delay).

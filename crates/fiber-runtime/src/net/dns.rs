@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use super::op::Stop;
-use crate::blocking::offload_lookup;
-use crate::fiber::cancel::{self, Shield};
-use crate::fiber::unwinding;
-use crate::scheduler::worker::Worker;
+use crate::engine::blocking::offload_lookup;
+use crate::engine::fiber::cancel::{self, Shield};
+use crate::engine::fiber::unwinding;
+use crate::engine::fiber::with_deadline;
+use crate::engine::scheduler::worker::Worker;
+use crate::engine::waiter::{self, Waiter, Woken};
+use crate::spawning::FiberBuilder;
 use crate::spin::Spin;
-use crate::waiter::{self, Waiter, Woken};
-use crate::{FiberBuilder, with_deadline};
 
 type Answer = io::Result<Vec<SocketAddr>>;
 
@@ -82,7 +83,7 @@ impl<F, T> Drop for Answering<F, T> {
 /// Looks a name up without holding the worker, and for no longer than the fiber may wait.
 pub(super) fn look_up(name: impl net::ToSocketAddrs + Send + 'static) -> Answer {
     let find = move || net::ToSocketAddrs::to_socket_addrs(&name).map(Iterator::collect);
-    let interruptible = crate::in_fiber() && !unwinding::keeps_worker();
+    let interruptible = crate::engine::fiber::in_fiber() && !unwinding::keeps_worker();
     if !interruptible || Worker::with_current(|worker| worker.sim().is_some()) == Some(true) {
         return offload_lookup(find);
     }

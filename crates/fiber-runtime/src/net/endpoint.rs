@@ -12,7 +12,7 @@ use libc::{c_int, iovec};
 use socket2::{Domain, SockAddr, SockRef, Socket, Type};
 
 use super::op::{self, Stop};
-use crate::reactor;
+use crate::engine::reactor;
 use crate::spin::Spin;
 use crate::{sys, time};
 

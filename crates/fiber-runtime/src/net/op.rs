@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 
 use libc::{c_int, c_void, iovec, msghdr, pollfd, sockaddr, socklen_t};
 
-use crate::fiber::{cancel, park};
+use crate::engine::fiber::{cancel, park};
 #[cfg(feature = "hook")]
-pub(crate) use crate::reactor::block::stop_of;
-pub(crate) use crate::reactor::block::{Stop, check, is_ready, poll, sleep_until, wait};
-use crate::reactor::{self, Interest, socket_buffer};
+pub(crate) use crate::engine::reactor::block::stop_of;
+pub(crate) use crate::engine::reactor::block::{Stop, check, is_ready, poll, sleep_until, until_ready, wait};
+use crate::engine::reactor::{self, Interest, socket_buffer};
 use crate::{sys, time};
 
 /// Called before the first wait of an operation: returns its deadline, or why it must not wait.
@@ -133,29 +133,6 @@ fn drive_from(
                 return Ok(result);
             }
             stop => return stop,
-        }
-    }
-}
-
-/// Waits until `poll(2)` says that `fd` is ready for `interest`, has failed or has ended. Asked
-/// each time, because readiness may be reported early, and because what was left unread makes no
-/// new edge.
-pub(crate) fn until_ready(fd: RawFd, interest: Interest, deadline: Option<Instant>) -> Result<(), Stop> {
-    let events = match interest {
-        Interest::Read => libc::POLLIN | libc::POLLPRI | libc::POLLRDHUP,
-        Interest::Write => libc::POLLOUT,
-    };
-    if let Some(stop) = cancel::stop_of_call() {
-        return Err(stop);
-    }
-    loop {
-        let mut asked = [pollfd { fd, events, revents: 0 }];
-        match poll(&mut asked, Some(Duration::ZERO)) {
-            Ok(0) => wait(fd, interest, deadline)?,
-            Ok(_) if asked[0].revents & libc::POLLNVAL != 0 => return Err(Stop::Errno(libc::EBADF)),
-            Ok(_) => return Ok(()),
-            Err(Stop::Errno(libc::EINTR)) => {}
-            Err(stop) => return Err(stop),
         }
     }
 }

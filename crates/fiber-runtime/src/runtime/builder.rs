@@ -7,26 +7,33 @@ use std::time::Duration;
 use crossbeam_deque::Worker as Deque;
 
 use super::{CallerWorker, Runtime};
-use crate::CancelToken;
-use crate::config::Config;
-use crate::fiber::header::Unstarted;
-use crate::monitor::{HogReport, OnHog};
-use crate::scheduler::port::{Port, State};
-use crate::scheduler::shared::Shared;
-use crate::scheduler::worker::Worker;
-use crate::stack::{self, overflow};
+#[cfg(feature = "diagnostics")]
+use crate::diagnostics::monitor::{HogReport, OnHog};
+use crate::engine::config::Config;
+use crate::engine::fiber::header::Unstarted;
+use crate::engine::scheduler::port::{Port, State};
+use crate::engine::scheduler::shared::Shared;
+use crate::engine::scheduler::worker::Worker;
+use crate::engine::stack::{self, overflow};
+use crate::profile;
+use crate::spawning::CancelToken;
 
 /// Settings for a [`Runtime`].
 #[derive(Clone, Debug)]
-#[must_use = "a builder does nothing until `build`"]
+#[must_use = "a builder does nothing until `start`"]
 pub struct Builder {
     config: Config,
+    #[cfg(feature = "diagnostics")]
     on_hog: Option<OnHog>,
 }
 
 impl Builder {
     pub(super) fn new() -> Self {
-        Builder { config: Config::default(), on_hog: None }
+        Builder {
+            config: Config::default(),
+            #[cfg(feature = "diagnostics")]
+            on_hog: None,
+        }
     }
 
     /// The number of workers, 1 to 1024. Default: one per available processor.
@@ -35,7 +42,7 @@ impl Builder {
         self
     }
 
-    /// Whether the thread that calls [`build`](Builder::build) is worker 0 while it is inside
+    /// Whether the thread that calls [`start`](Builder::start) is worker 0 while it is inside
     /// `block_on` or `stop`. Then one thread fewer is started. Default: no. Between these calls the
     /// fibers of worker 0 do not run. At the end of the thread, its started fibers are cancelled,
     /// and the thread waits for them, because they may use its thread-locals.
@@ -96,6 +103,7 @@ impl Builder {
     /// Whether to measure how deep fibers use their stacks, for
     /// [`Handle::stack_usage`](crate::Handle::stack_usage). Default: no. It makes the end of each
     /// fiber cost some microseconds more; see [`diagnostics`](crate::diagnostics#stack-sizes).
+    #[cfg(feature = "diagnostics")]
     pub fn stack_probe(mut self, probe: bool) -> Self {
         self.config.stack_probe = probe;
         self
@@ -104,6 +112,7 @@ impl Builder {
     /// Whether SIGUSR1 makes the process write a dump of its fibers to the standard error. Default:
     /// no. See [`diagnostics::dump_on_signal`](crate::diagnostics::dump_on_signal), which takes
     /// other signals too.
+    #[cfg(feature = "diagnostics")]
     pub fn dump_on_signal(mut self, dump: bool) -> Self {
         self.config.dump_on_signal = dump;
         self
@@ -113,6 +122,7 @@ impl Builder {
     /// reported as a warning through `tracing`, to [`on_hog`](Builder::on_hog), and in
     /// [`WorkerMetrics::hogs`](crate::WorkerMetrics::hogs). Zero switches it off. Default: 10 ms.
     /// See [`diagnostics`](crate::diagnostics#hogs).
+    #[cfg(feature = "diagnostics")]
     pub fn hog_limit(mut self, limit: Duration) -> Self {
         self.config.hog_limit = limit;
         self
@@ -121,19 +131,85 @@ impl Builder {
     /// Calls `callback` for every hog, on the monitor's thread. It must not block for long, because
     /// the monitor does not work meanwhile. The report contains the stack of the fiber. To read it,
     /// the monitor [interrupts](crate::diagnostics#the-signal-and-system-calls) the fiber.
+    #[cfg(feature = "diagnostics")]
     pub fn on_hog(mut self, callback: impl Fn(&HogReport) + Send + Sync + 'static) -> Self {
         self.on_hog = Some(OnHog(Arc::new(callback)));
         self
     }
 
+    /// Whether [`start`](Builder::start) accepts a program that was built with `panic = "abort"`.
+    /// Default: no. Timeouts and cancellations unwind, so in such a program these abort the process
+    /// if they meet a fiber that waits: [`with_timeout`](crate::with_timeout),
+    /// [`Fiber::cancel`](crate::Fiber::cancel), and stopping or dropping the runtime.
+    pub fn allow_panic_abort(mut self, allow: bool) -> Self {
+        self.config.allow_panic_abort = allow;
+        self
+    }
+
+    /// Whether [`start`](Builder::start) accepts a program without symbols (`strip = true`), or one
+    /// whose symbols it cannot use, as with a statically linked libc. Default: no. In such a
+    /// program `std::sync::mpsc`, `std::thread::park` and `parking_lot` block the worker, fibers
+    /// share the thread-locals of tokio, and fibers must not call `rayon`. The types of this crate,
+    /// sockets, sleeps and the locks of `std::sync` work as ever.
+    pub fn allow_stripped(mut self, allow: bool) -> Self {
+        self.config.allow_stripped = allow;
+        self
+    }
+
     /// Starts the workers.
+    ///
+    /// ```
+    /// // SAFETY: no fiber waits while it uses a thread-local.
+    /// let runtime = unsafe { fiber_runtime::Runtime::builder().workers(2).start() }?;
+    /// assert_eq!(runtime.block_on(|| fiber_runtime::spawn(|| 6 * 7).join().unwrap()), 42);
+    /// # Ok::<(), std::io::Error>(())
+    /// ```
+    ///
+    /// # Safety
+    /// The fibers of a worker share the thread-locals of its thread, and take turns wherever one
+    /// waits. So no code that runs in a fiber of this runtime, libraries included, may wait
+    /// - in the initialiser of a `thread_local!`, or
+    /// - while unsafe code relies on having a thread-local for itself. `scoped-tls` does, and so do
+    ///   `wasmtime`, `pyo3` and LMDB, and `rayon` in a program without symbols.
+    ///
+    /// A wait is any call that can block or yield: I/O, a sleep, a channel, and also a lock of
+    /// `std::sync` that is held elsewhere. Inside [`no_yield`](crate::no_yield) and
+    /// [`offload`](crate::offload) code may do both. [`soundness`](crate::soundness) has the
+    /// details.
+    ///
+    /// # Errors
+    /// - `Unsupported` for a program that was built with `panic = "abort"` or has no symbols,
+    ///   unless [`allow_panic_abort`](Builder::allow_panic_abort) or
+    ///   [`allow_stripped`](Builder::allow_stripped) accepts that.
+    /// - `InvalidInput` for settings outside their limits.
+    /// - What the system says when it has no threads or descriptors.
+    pub unsafe fn start(self) -> io::Result<Runtime> {
+        self.validate()?;
+        profile::check(&self.config)?;
+        self.start_workers()
+    }
+
+    /// As [`start`](Builder::start), whose condition holds here, too. Where that refuses a program,
+    /// this writes a warning to standard error, once.
     ///
     /// # Errors
     /// `InvalidInput` for settings outside their limits; what the system says when it has no
     /// threads or descriptors.
+    #[deprecated(since = "0.3.0", note = "hides a safety condition: use the unsafe `Builder::start`")]
     pub fn build(self) -> io::Result<Runtime> {
-        let Builder { config, on_hog } = self;
-        config.validate()?;
+        self.validate()?;
+        profile::warn(&self.config);
+        self.start_workers()
+    }
+
+    fn validate(&self) -> io::Result<()> {
+        self.config.validate()?;
+        // Symbols are read once for the process, so a lack of descriptors must show before that.
+        crate::sys::eventfd().map(drop)
+    }
+
+    fn start_workers(self) -> io::Result<Runtime> {
+        let config = self.config;
         overflow::install();
         crate::panic_hook::install();
         crate::forked::install();
@@ -141,8 +217,9 @@ impl Builder {
         if config.hooks {
             crate::hook::check_at_start();
         }
+        #[cfg(feature = "diagnostics")]
         if config.dump_on_signal {
-            crate::dump::dump_on_signal(libc::SIGUSR1)?;
+            crate::diagnostics::dump::dump_on_signal(libc::SIGUSR1)?;
         }
         let count = config.workers;
         let use_caller = config.use_caller;
@@ -151,7 +228,8 @@ impl Builder {
         let deques: Vec<Deque<Unstarted>> = (0..count).map(|_| Deque::new_lifo()).collect();
         let stealers = deques.iter().map(Deque::stealer).collect();
         let shared = Arc::new(Shared::new(config, ports, stealers, Box::new(CancelToken::new())));
-        crate::dump::register(&shared);
+        #[cfg(feature = "diagnostics")]
+        crate::diagnostics::dump::register(&shared);
         // From here on dropping `runtime` ends the workers started so far.
         let mut runtime = Runtime { shared, threads: Vec::new(), caller: None, stopped: false };
         for (index, deque) in deques.into_iter().enumerate() {
@@ -163,7 +241,7 @@ impl Builder {
             runtime.shared.ports()[index].eventfd()?;
             // Its thread will drive it, perhaps a while from now: fibers placed by load may be sent
             // there already.
-            runtime.shared.ports()[index].set_state(crate::scheduler::port::State::Running);
+            runtime.shared.ports()[index].set_state(crate::engine::scheduler::port::State::Running);
             let shared = runtime.shared.clone();
             let (report, started) = std::sync::mpsc::sync_channel(1);
             let thread = std::thread::Builder::new().name(format!("{name}-{index}")).spawn(move || {
@@ -178,8 +256,9 @@ impl Builder {
             runtime.threads.push(Some(thread));
             started.recv().unwrap_or_else(|_| Err(io::Error::other("a worker ended before it started")))?;
         }
+        #[cfg(feature = "diagnostics")]
         if !runtime.shared.config().hog_limit.is_zero() {
-            crate::monitor::watch(&runtime.shared, on_hog)?;
+            crate::diagnostics::monitor::watch(&runtime.shared, self.on_hog)?;
         }
         Ok(runtime)
     }

@@ -26,9 +26,9 @@ use std::ptr::{NonNull, null};
 use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 
-use crate::scheduler::port::State;
-use crate::scheduler::worker::{Entered, Worker};
-use crate::stack::overflow::AlternateStack;
+use crate::engine::scheduler::port::State;
+use crate::engine::scheduler::worker::{Entered, Worker};
+use crate::engine::stack::overflow::AlternateStack;
 use crate::sys::thread_end;
 
 /// How long the end of the thread waits for fibers before it says so.
@@ -151,7 +151,7 @@ impl<'a> Running<'a> {
         let alternate = AlternateStack::for_this_thread();
         let entered = worker.enter();
         worker.port().set_state(State::Running);
-        crate::scheduler::alarm::worker_awake();
+        crate::engine::scheduler::alarm::worker_awake();
         Running { worker, _entered: entered, _alternate: alternate }
     }
 }

@@ -9,7 +9,6 @@ mod stop;
 
 use std::fmt;
 use std::io;
-use std::sync::Arc;
 use std::thread::JoinHandle as ThreadHandle;
 use std::time::Duration;
 
@@ -17,12 +16,15 @@ pub use builder::Builder;
 use caller::CallerWorker;
 pub use stop::StopReport;
 
-use crate::diagnostics::{RuntimeDump, StackUsageTable, stack_usage};
-use crate::fiber::{JoinError, JoinHandle, Placement, SpawnOptions, Spawner, cancel, spawn_unchecked};
+#[cfg(feature = "diagnostics")]
+use crate::diagnostics::{RuntimeDump, StackUsageTable};
+use crate::engine::fiber::{
+    JoinError, JoinHandle, Placement, SpawnOptions, Spawner, cancel, spawn_unchecked,
+};
+use crate::engine::scheduler::shared::SharedRef;
+use crate::engine::scheduler::worker::Worker;
 use crate::metrics::Metrics;
-use crate::scheduler::shared::{Shared, SharedRef};
-use crate::scheduler::worker::Worker;
-use crate::{CancelToken, FiberBuilder};
+use crate::spawning::{CancelToken, FiberBuilder, Handle, spawn_from_outside, stop_token_of};
 
 /// How long dropping a runtime waits for its fibers before it cancels them.
 const DROP_DEADLINE: Duration = Duration::from_millis(100);
@@ -30,7 +32,8 @@ const DROP_DEADLINE: Duration = Duration::from_millis(100);
 /// Worker threads and everything that runs on them.
 ///
 /// ```
-/// let runtime = fiber_runtime::Runtime::builder().workers(2).name("demo").build().unwrap();
+/// // SAFETY: no fiber waits while it uses a thread-local.
+/// let runtime = unsafe { fiber_runtime::Runtime::builder().workers(2).name("demo").start() }.unwrap();
 /// let sum = runtime.block_on(|| {
 ///     let halves: Vec<_> = (0..2).map(|half| fiber_runtime::spawn(move || half * 21)).collect();
 ///     halves.into_iter().map(|half| half.join().unwrap()).sum::<i32>() * 2
@@ -50,21 +53,20 @@ pub struct Runtime {
 
 impl Runtime {
     /// A runtime with a worker for each available processor and the other defaults of
-    /// [`Runtime::builder`].
-    ///
-    /// ```
-    /// let runtime = fiber_runtime::Runtime::new()?;
-    /// assert_eq!(runtime.block_on(|| fiber_runtime::spawn(|| 6 * 7).join().unwrap()), 42);
-    /// # Ok::<(), std::io::Error>(())
-    /// ```
+    /// [`Runtime::builder`], as [`Builder::build`] makes it.
     ///
     /// # Errors
     /// The system gives no more threads or descriptors.
+    #[deprecated(
+        since = "0.3.0",
+        note = "hides a safety condition: use the unsafe `Runtime::builder().start()`"
+    )]
     pub fn new() -> io::Result<Self> {
+        #[expect(deprecated, reason = "deprecated itself")]
         Self::builder().build()
     }
 
-    /// Settings for a runtime.
+    /// Settings for a runtime. [`Builder::start`] starts it.
     pub fn builder() -> Builder {
         Builder::new()
     }
@@ -130,7 +132,8 @@ impl Runtime {
     /// `body` may be called on another thread.
     #[track_caller]
     unsafe fn run_to_end(&self, body: &mut dyn FnMut()) -> Result<(), JoinError> {
-        assert!(!crate::sim::is_simulated(), "Runtime::block_on is called in a simulation");
+        let is_simulated = Worker::with_current(|worker| worker.sim().is_some()) == Some(true);
+        assert!(!is_simulated, "Runtime::block_on is called in a simulation");
         let options = SpawnOptions { name: Some("block_on".into()), ..SpawnOptions::default() };
         match self.caller_here() {
             Some(caller) => {
@@ -169,7 +172,8 @@ impl Runtime {
     /// ```
     /// use std::time::Duration;
     ///
-    /// let runtime = fiber_runtime::Runtime::builder().workers(1).build().unwrap();
+    /// // SAFETY: no fiber waits while it uses a thread-local.
+    /// let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap();
     /// let stop = runtime.stop_token();
     /// let server = runtime.spawn(move || stop.cancelled());
     /// assert!(runtime.stop(Duration::from_secs(10)).is_clean());
@@ -185,14 +189,16 @@ impl Runtime {
     }
 
     /// Describes every fiber; see [`diagnostics::dump`](crate::diagnostics::dump).
+    #[cfg(feature = "diagnostics")]
     pub fn dump(&self) -> RuntimeDump {
-        crate::dump::dump_one(&self.shared)
+        self.handle().dump()
     }
 
     /// How deep fibers have used their stacks, by name. Empty unless the runtime was built with
     /// [`stack_probe`](Builder::stack_probe).
+    #[cfg(feature = "diagnostics")]
     pub fn stack_usage(&self) -> StackUsageTable {
-        stack_usage::table(&self.shared)
+        self.handle().stack_usage()
     }
 
     /// The number of workers.
@@ -243,121 +249,6 @@ impl fmt::Debug for Runtime {
             .field("workers", &self.workers())
             .finish()
     }
-}
-
-/// The right to spawn on a runtime. A handle does not keep the runtime running: after its stop,
-/// fibers spawned through it do not run.
-#[derive(Clone)]
-pub struct Handle {
-    shared: SharedRef,
-}
-
-impl Handle {
-    /// The runtime of the calling fiber.
-    ///
-    /// # Panics
-    /// Outside a fiber.
-    #[track_caller]
-    pub fn current() -> Handle {
-        Handle::try_current().expect("Handle::current() is called in a fiber")
-    }
-
-    /// The runtime of the calling fiber, if the caller is in one.
-    pub fn try_current() -> Option<Handle> {
-        Worker::with_current(|worker| Handle { shared: worker.shared_ref().clone() })
-    }
-
-    /// Spawns a fiber: from a fiber of this runtime as [`spawn`](crate::spawn) does, from elsewhere
-    /// on the less loaded of two workers.
-    pub fn spawn<F, T>(&self, body: F) -> JoinHandle<T>
-    where
-        F: FnOnce() -> T + Send + 'static,
-        T: Send + 'static,
-    {
-        self.spawn_with(FiberBuilder::new(), body)
-    }
-
-    /// Spawns a fiber on worker `worker`.
-    ///
-    /// # Panics
-    /// When that worker does not exist.
-    #[track_caller]
-    pub fn spawn_on<F, T>(&self, worker: usize, body: F) -> JoinHandle<T>
-    where
-        F: FnOnce() -> T + Send + 'static,
-        T: Send + 'static,
-    {
-        self.spawn_with(FiberBuilder::new().worker(worker), body)
-    }
-
-    /// Spawns a fiber with settings.
-    ///
-    /// # Panics
-    /// When the worker asked for does not exist.
-    #[track_caller]
-    pub fn spawn_with<F, T>(&self, builder: FiberBuilder, body: F) -> JoinHandle<T>
-    where
-        F: FnOnce() -> T + Send + 'static,
-        T: Send + 'static,
-    {
-        let here = Worker::with_current(|worker| Arc::ptr_eq(worker.shared_ref(), &self.shared));
-        if here == Some(true) { builder.spawn(body) } else { spawn_from_outside(&self.shared, builder, body) }
-    }
-
-    /// The number of workers.
-    pub fn workers(&self) -> usize {
-        self.shared.ports().len()
-    }
-
-    /// Whether both are of the same runtime.
-    pub(crate) fn is_of(&self, other: &Handle) -> bool {
-        Arc::ptr_eq(&self.shared, &other.shared)
-    }
-
-    /// As [`Runtime::stop_token`].
-    pub fn stop_token(&self) -> CancelToken {
-        stop_token_of(&self.shared).child_token()
-    }
-
-    /// A reading of the counters.
-    pub fn metrics(&self) -> Metrics {
-        self.shared.metrics()
-    }
-
-    /// Describes every fiber; see [`diagnostics::dump`](crate::diagnostics::dump).
-    pub fn dump(&self) -> RuntimeDump {
-        crate::dump::dump_one(&self.shared)
-    }
-
-    /// How deep fibers have used their stacks, by name. Empty unless the runtime was built with
-    /// [`stack_probe`](Builder::stack_probe).
-    pub fn stack_usage(&self) -> StackUsageTable {
-        stack_usage::table(&self.shared)
-    }
-}
-
-impl fmt::Debug for Handle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Handle")
-            .field("name", &self.shared.config().name)
-            .field("workers", &self.workers())
-            .finish()
-    }
-}
-
-#[track_caller]
-fn spawn_from_outside<F, T>(shared: &Shared, builder: FiberBuilder, body: F) -> JoinHandle<T>
-where
-    F: FnOnce() -> T + Send + 'static,
-    T: Send + 'static,
-{
-    builder.spawn_by(&Spawner::Outside(shared), body)
-}
-
-/// The token that is cancelled when the runtime begins to stop. Its children are handed out: to
-/// cancel one stops nothing.
-fn stop_token_of(shared: &Shared) -> &CancelToken {
-    shared.stop_token().downcast_ref().expect("Builder::build makes a stop token")
 }
 
 #[cfg(test)]

@@ -12,9 +12,11 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use super::{CallerWorker, Runtime, stop_token_of};
-use crate::dump::{self, FiberDump, RuntimeDump};
-use crate::scheduler::worker::Worker;
+use super::Runtime;
+#[cfg(feature = "diagnostics")]
+use crate::diagnostics::dump::{self, FiberDump};
+use crate::engine::scheduler::worker::Worker;
+use crate::spawning::stop_token_of;
 
 /// How long cancelled fibers may take to unwind.
 const GRACE: Duration = Duration::from_secs(1);
@@ -32,7 +34,8 @@ const LOOK: Duration = Duration::from_millis(5);
 /// use std::time::Duration;
 /// use fiber_runtime::{FiberBuilder, Runtime, shielded, time};
 ///
-/// let runtime = Runtime::builder().workers(1).build().unwrap();
+/// // SAFETY: no fiber waits while it uses a thread-local.
+/// let runtime = unsafe { Runtime::builder().workers(1).start() }.unwrap();
 /// let stubborn = || shielded(|| time::sleep(Duration::from_secs(3600)));
 /// runtime.handle().spawn_with(FiberBuilder::new().name("stubborn"), stubborn).detach();
 /// # while runtime.metrics().workers[0].switches == 0 { std::thread::yield_now(); }
@@ -47,22 +50,33 @@ pub struct StopReport {
     /// Fibers that had not ended by the deadline and were cancelled.
     pub cancelled: u64,
     /// Fibers that did not end when they were cancelled. Their workers' threads run on.
+    #[cfg(feature = "diagnostics")]
     pub leftover: Vec<FiberDump>,
     /// Fibers that did not end and about which nothing is known, because no thread drives their
-    /// worker: it is that of the thread that built the runtime, and another one stopped it.
+    /// worker: it is that of the thread that built the runtime, and another one stopped it. Without
+    /// the feature `diagnostics`, all that did not end.
     pub unlisted: u64,
 }
 
 impl StopReport {
     /// Whether every fiber ended by itself, in time.
     pub fn is_clean(&self) -> bool {
-        self.cancelled == 0 && self.leftover.is_empty() && self.unlisted == 0
+        self.cancelled == 0 && self.listed() == 0 && self.unlisted == 0
+    }
+
+    /// How many of the fibers that did not end are described.
+    fn listed(&self) -> usize {
+        #[cfg(feature = "diagnostics")]
+        return self.leftover.len();
+        #[cfg(not(feature = "diagnostics"))]
+        0
     }
 }
 
 impl fmt::Display for StopReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} fibers cancelled, {} left over", self.cancelled, self.leftover.len())?;
+        write!(f, "{} fibers cancelled, {} left over", self.cancelled, self.listed())?;
+        #[cfg(feature = "diagnostics")]
         for fiber in &self.leftover {
             write!(f, "\n{fiber}")?;
             if !fiber.backtrace.is_empty() {
@@ -71,7 +85,10 @@ impl fmt::Display for StopReport {
         }
         match self.unlisted {
             0 => Ok(()),
+            #[cfg(feature = "diagnostics")]
             unlisted => write!(f, "\n  and {unlisted} fibers of a worker that no thread drives"),
+            #[cfg(not(feature = "diagnostics"))]
+            unlisted => write!(f, "\n  and {unlisted} fibers that only the feature `diagnostics` can list"),
         }
     }
 }
@@ -111,8 +128,7 @@ impl Runtime {
             report.cancelled = shared.metrics().alive();
             shared.begin_cancel();
             if !self.wait_for_fibers(GRACE) {
-                let left = self.dump_leftovers();
-                (report.leftover, report.unlisted) = (left.fibers, left.unlisted);
+                self.note_leftovers(&mut report);
             }
         }
         shared.pool.close();
@@ -178,17 +194,25 @@ impl Runtime {
         true
     }
 
-    /// The fibers that are left. Those of the caller's worker, which the calling thread does not
-    /// drive at the moment, stand still.
-    fn dump_leftovers(&self) -> RuntimeDump {
-        dump::dump_with(&self.shared, self.caller_here().map(CallerWorker::worker))
+    /// Describes the fibers that are left. Those of the caller's worker, which the calling thread
+    /// does not drive at the moment, stand still.
+    #[cfg(feature = "diagnostics")]
+    fn note_leftovers(&self, report: &mut StopReport) {
+        let left = dump::dump_with(&self.shared, self.caller_here().map(super::CallerWorker::worker));
+        (report.leftover, report.unlisted) = (left.fibers, left.unlisted);
+    }
+
+    /// Counts the fibers that are left.
+    #[cfg(not(feature = "diagnostics"))]
+    fn note_leftovers(&self, report: &mut StopReport) {
+        report.unlisted = self.shared.metrics().alive();
     }
 }
 
 impl Drop for Runtime {
     fn drop(&mut self) {
         let report = self.stop_now(super::DROP_DEADLINE);
-        if !report.leftover.is_empty() {
+        if report.listed() > 0 || report.unlisted > 0 {
             tracing::warn!("a runtime was dropped, but some of its fibers still run: {report}");
         }
     }

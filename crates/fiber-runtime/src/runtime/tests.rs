@@ -12,7 +12,7 @@ use crate::{
 };
 
 fn runtime(workers: usize) -> Runtime {
-    Runtime::builder().workers(workers).name("test").build().unwrap()
+    crate::testing::start(Runtime::builder().workers(workers).name("test")).unwrap()
 }
 
 /// Runs `body` as a fiber of a one-worker runtime that then stops cleanly.
@@ -354,7 +354,9 @@ fn stop_is_prompt_for_any_number_of_workers() {
     for workers in 1..=16 {
         for use_caller in [false, true] {
             let stop = |_| {
-                let runtime = Runtime::builder().workers(workers).use_caller(use_caller).build().unwrap();
+                let runtime =
+                    crate::testing::start(Runtime::builder().workers(workers).use_caller(use_caller))
+                        .unwrap();
                 runtime.block_on(|| spawn(yield_now).join().unwrap());
                 let began = Instant::now();
                 let report = runtime.stop(Duration::from_secs(5));
@@ -371,7 +373,7 @@ fn stop_is_prompt_for_any_number_of_workers() {
 #[test]
 fn stop_waits_for_fibers_that_end_in_time() {
     for use_caller in [false, true] {
-        let runtime = Runtime::builder().workers(2).use_caller(use_caller).build().unwrap();
+        let runtime = crate::testing::start(Runtime::builder().workers(2).use_caller(use_caller)).unwrap();
         let done = Arc::new(AtomicBool::new(false));
         let flag = done.clone();
         runtime
@@ -389,7 +391,7 @@ fn stop_waits_for_fibers_that_end_in_time() {
 #[test]
 fn stop_cancels_what_does_not_end() {
     for use_caller in [false, true] {
-        let runtime = Runtime::builder().workers(2).use_caller(use_caller).build().unwrap();
+        let runtime = crate::testing::start(Runtime::builder().workers(2).use_caller(use_caller)).unwrap();
         let handles: Vec<_> = (0..10).map(|n| runtime.spawn_on(n % 2, park)).collect();
         let report = runtime.stop(Duration::from_millis(10));
         assert_eq!(report.cancelled, 10);
@@ -429,7 +431,7 @@ fn a_spawn_after_the_stop_is_cancelled() {
 
 #[test]
 fn use_caller_runs_on_the_calling_thread() {
-    let runtime = Runtime::builder().workers(1).use_caller(true).build().unwrap();
+    let runtime = crate::testing::start(Runtime::builder().workers(1).use_caller(true)).unwrap();
     let thread = std::thread::current().id();
     assert!(runtime.block_on(move || std::thread::current().id() == thread));
     assert!(runtime.block_on(move || spawn(move || std::thread::current().id() == thread).join().unwrap()));
@@ -437,7 +439,7 @@ fn use_caller_runs_on_the_calling_thread() {
 
 #[test]
 fn use_caller_helps_other_workers() {
-    let runtime = Runtime::builder().workers(2).use_caller(true).build().unwrap();
+    let runtime = crate::testing::start(Runtime::builder().workers(2).use_caller(true)).unwrap();
     let other = runtime.block_on(|| spawn_on(1, || std::thread::current().id()).join().unwrap());
     assert_ne!(other, std::thread::current().id());
 }

@@ -5,9 +5,7 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
-use super::{Sim, SimState};
-use crate::fiber::park;
-use crate::scheduler::worker::Worker;
+use super::Sim;
 
 /// How often a long search says that it is alive.
 const PROGRESS: Duration = Duration::from_secs(10);
@@ -269,19 +267,6 @@ impl fmt::Display for Failure {
             Some(test) if test != "main" => write!(f, " {test}"),
             Some(_) | None => Ok(()),
         }
-    }
-}
-
-/// Marks a place where another fiber may run. In a simulation the caller yields here at about every
-/// second call, as the seed decides. Elsewhere nothing happens.
-///
-/// A simulation runs all fibers on one thread and switches only where they wait. Outside, fibers of
-/// several workers run at the same time. Code that shares atomics calls this between its steps, so
-/// that the search tries switches there.
-pub fn preemption_point() {
-    let preempt = Worker::with_current(|worker| worker.sim().is_some_and(SimState::flip_coin));
-    if preempt == Some(true) {
-        park::yield_now();
     }
 }
 

@@ -3,9 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::fiber::group::GroupCore;
-use crate::fiber::{Fiber, JoinHandle, Placement, SpawnOptions, Spawner, park, spawn_unchecked};
-use crate::scheduler::worker::Worker;
+use crate::engine::fiber::group::GroupCore;
+use crate::engine::fiber::{Fiber, JoinHandle, Placement, SpawnOptions, Spawner, park, spawn_unchecked};
+use crate::engine::scheduler::worker::Worker;
 
 /// The fibers of one simulated machine. Fibers belong to the group of the fiber that spawned them.
 ///
@@ -53,7 +53,7 @@ impl Group {
     /// returns; the caller itself, if it belongs to the group, does not return but unwinds. In a
     /// real runtime they end at their next suspension.
     pub fn cancel(&self) {
-        let me = crate::fiber::try_current();
+        let me = crate::engine::fiber::try_current();
         self.core.cancel().iter().for_each(Fiber::cancel);
         if !crate::sim::is_simulated() {
             return;
@@ -71,7 +71,7 @@ impl Group {
             park::yield_uncancelled();
         }
         if me.is_some_and(|me| me.header().must_end()) {
-            crate::fiber::cancel::unwind();
+            crate::engine::fiber::cancel::unwind();
         }
     }
 

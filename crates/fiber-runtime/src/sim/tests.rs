@@ -231,8 +231,8 @@ fn sleepers_wake_in_the_order_of_their_deadlines() {
 
 #[test]
 fn descriptors_are_refused() {
-    let error =
-        Sim::new(1).run(|| crate::reactor::wait(0, crate::reactor::Interest::Read, None).unwrap_err());
+    let error = Sim::new(1)
+        .run(|| crate::engine::reactor::wait(0, crate::engine::reactor::Interest::Read, None).unwrap_err());
     assert_eq!(error.kind(), std::io::ErrorKind::Unsupported);
 }
 

@@ -4,14 +4,16 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::CancelToken;
-use crate::fiber::{JoinHandle, Placement, Priority, SpawnOptions, Spawner, Tracker, spawn_unchecked};
-use crate::scheduler::shared::Shared;
-use crate::scheduler::worker::Worker;
+use crate::engine::fiber::{
+    JoinHandle, Placement, Priority, SpawnOptions, Spawner, Tracker, spawn_unchecked,
+};
+use crate::engine::scheduler::shared::Shared;
+use crate::engine::scheduler::worker::Worker;
 
 /// Settings for one fiber.
 ///
 /// ```
-/// # let runtime = fiber_runtime::Runtime::builder().workers(1).build().unwrap();
+/// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap();
 /// # runtime.block_on(|| {
 /// let handle = fiber_runtime::FiberBuilder::new().name("parser").stack_size(256 * 1024).spawn(|| 6 * 7);
 /// assert_eq!(handle.fiber().name(), Some("parser"));
@@ -57,7 +59,7 @@ impl FiberBuilder {
     /// no effect on a fiber with a given worker, with `spawn_local`, or in a scope.
     ///
     /// ```
-    /// # let runtime = fiber_runtime::Runtime::builder().workers(2).build().unwrap();
+    /// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(2).start() }.unwrap();
     /// # runtime.block_on(|| {
     /// let session = fiber_runtime::FiberBuilder::new().name("session").balanced().spawn(|| "served");
     /// assert_eq!(session.join().unwrap(), "served");

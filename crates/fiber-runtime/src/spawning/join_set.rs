@@ -5,11 +5,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::FiberBuilder;
-use crate::fiber::{Fiber, JoinError, JoinHandle, Tracker, cancel};
-use crate::runtime::Handle;
+use super::{FiberBuilder, Handle};
+use crate::engine::fiber::{Fiber, JoinError, JoinHandle, Tracker, cancel};
+use crate::engine::waiter::{self, Waiter, Woken};
 use crate::spin::Spin;
-use crate::waiter::{self, Waiter, Woken};
 
 /// A set of fibers that returns their results in the order in which they end. Dropping it cancels
 /// the remaining fibers, and does not wait for them.
@@ -18,7 +17,7 @@ use crate::waiter::{self, Waiter, Woken};
 /// use fiber_runtime::{JoinSet, time};
 /// # use std::time::Duration;
 ///
-/// # let runtime = fiber_runtime::Runtime::builder().workers(1).build().unwrap();
+/// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap();
 /// # runtime.block_on(|| {
 /// let mut set = JoinSet::new();
 /// for millis in [30, 1] {

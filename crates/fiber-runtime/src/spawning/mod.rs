@@ -1,16 +1,19 @@
 //! Spawning as programs see it: single fibers, scopes, sets, and tokens that cancel them.
 
 mod builder;
+mod handle;
 mod join_set;
 mod scope;
 mod token;
 
 pub use builder::FiberBuilder;
+pub use handle::Handle;
+pub(crate) use handle::{spawn_from_outside, stop_token_of};
 pub use join_set::JoinSet;
 pub use scope::{Scope, ScopedJoinHandle, scope};
 pub use token::CancelToken;
 
-use crate::fiber::JoinHandle;
+use crate::engine::fiber::JoinHandle;
 
 /// Spawns a fiber on the current runtime. Any worker may start it, and then it stays on that
 /// worker.
@@ -25,7 +28,7 @@ use crate::fiber::JoinHandle;
 /// a `thread_local!`, or while a thread-local points to its stack, must not run in two fibers of a
 /// worker at once: it could read freed memory, and no bound of this function can rule that out.
 /// Safe functions of `scoped-tls`, `wasmtime`, `pyo3` and bindings of LMDB are such code if they
-/// wait. [`soundness`](crate::soundness#the-condition-that-remains-thread-locals-across-a-wait) has
+/// wait. [`soundness`](crate::soundness#the-condition-thread-locals-across-a-wait) has
 /// the whole condition and the remedies.
 ///
 /// # Panics

@@ -20,14 +20,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use super::FiberBuilder;
-use crate::fiber::cancel::{self, Shield};
-use crate::fiber::{
+use crate::engine::fiber::cancel::{self, Shield};
+use crate::engine::fiber::{
     Fiber, JoinError, JoinHandle, Members, Placement, SpawnOptions, Spawner, Tracker, spawn_unchecked,
 };
-use crate::scheduler::shared::SharedRef;
-use crate::scheduler::worker::Worker;
+use crate::engine::scheduler::shared::SharedRef;
+use crate::engine::scheduler::worker::Worker;
+use crate::engine::waiter::{self, Waiter, Woken};
 use crate::spin::Spin;
-use crate::waiter::{self, Waiter, Woken};
 
 /// Runs `body`, and waits for all fibers that it spawns in the scope. These fibers may borrow
 /// variables from outside of `body`.
@@ -39,7 +39,7 @@ use crate::waiter::{self, Waiter, Woken};
 /// - If a fiber has panicked and was not joined, `scope` panics after all others have ended.
 ///
 /// ```
-/// # let runtime = fiber_runtime::Runtime::builder().workers(2).build().unwrap();
+/// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(2).start() }.unwrap();
 /// # runtime.block_on(|| {
 /// let words = ["fibers", "may", "borrow"];
 /// let mut first = 0;
@@ -55,7 +55,7 @@ use crate::waiter::{self, Waiter, Woken};
 /// Borrowed variables must live longer than the scope:
 ///
 /// ```compile_fail,E0373
-/// # fiber_runtime::Runtime::builder().build().unwrap().block_on(|| {
+/// # unsafe { fiber_runtime::Runtime::builder().start() }.unwrap().block_on(|| {
 /// fiber_runtime::scope(|scope| {
 ///     let inside = 1;
 ///     scope.spawn(|| assert_eq!(inside, 1));
@@ -66,7 +66,7 @@ use crate::waiter::{self, Waiter, Woken};
 /// A handle cannot leave the scope:
 ///
 /// ```compile_fail
-/// # fiber_runtime::Runtime::builder().build().unwrap().block_on(|| {
+/// # unsafe { fiber_runtime::Runtime::builder().start() }.unwrap().block_on(|| {
 /// let handle = fiber_runtime::scope(|scope| scope.spawn(|| 1));
 /// # });
 /// ```
@@ -74,7 +74,7 @@ use crate::waiter::{self, Waiter, Woken};
 /// Fibers that may start on other workers can only share values that are `Sync`:
 ///
 /// ```compile_fail,E0277
-/// # fiber_runtime::Runtime::builder().build().unwrap().block_on(|| {
+/// # unsafe { fiber_runtime::Runtime::builder().start() }.unwrap().block_on(|| {
 /// let cell = std::cell::Cell::new(0);
 /// fiber_runtime::scope(|scope| {
 ///     scope.spawn(|| cell.set(1));

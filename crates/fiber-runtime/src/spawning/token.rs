@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-use crate::fiber::{Cancelled, Fiber, Members, Tracker};
+use crate::engine::fiber::{Cancelled, Fiber, Members, Tracker};
 use crate::spin::Spin;
 use crate::sync::select::Operation;
 use crate::sync::{Notified, Notify};
@@ -20,7 +20,7 @@ use crate::sync::{Notified, Notify};
 /// ```
 /// use fiber_runtime::{CancelToken, FiberBuilder, JoinError, park};
 ///
-/// # let runtime = fiber_runtime::Runtime::builder().workers(1).build().unwrap();
+/// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap();
 /// # runtime.block_on(|| {
 /// let server = CancelToken::new();
 /// let request = server.child_token();

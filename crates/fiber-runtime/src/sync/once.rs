@@ -9,8 +9,8 @@ use std::time::Instant;
 
 use super::Spin;
 use super::wait::{Enter, WaitList, Waited, Wakes, wait};
-use crate::fiber::cancel;
-use crate::waiter::Waiter;
+use crate::engine::fiber::cancel;
+use crate::engine::waiter::Waiter;
 
 const INCOMPLETE: u8 = 0;
 const RUNNING: u8 = 1;

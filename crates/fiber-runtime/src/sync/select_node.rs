@@ -8,8 +8,8 @@
 use std::cell::Cell;
 
 use super::wait::{Node, WaitList};
+use crate::engine::waiter::Sleeper;
 use crate::primitive::Ordering;
-use crate::waiter::Sleeper;
 
 /// See the module's documentation. `P` is what the waker sees and may change, as in [`WaitList`].
 ///

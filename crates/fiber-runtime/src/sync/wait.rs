@@ -17,18 +17,18 @@
 //!
 //! A fiber of the waker's own worker is woken under the lock: that puts it into the ready queue and
 //! no more, and saves counting a reference. A wake between the linking and the wait is kept
-//! ([`crate::waiter`]). A wait ends in one of three ways: it is notified; its deadline passes; or
-//! its fiber is cancelled and unwinds. In the latter two the node is unlinked under the lock first,
-//! and the owner of the queue is told whether the notification had already arrived, so that it can
-//! pass it on.
+//! ([`crate::engine::waiter`]). A wait ends in one of three ways: it is notified; its deadline
+//! passes; or its fiber is cancelled and unwinds. In the latter two the node is unlinked under the
+//! lock first, and the owner of the queue is told whether the notification had already arrived, so
+//! that it can pass it on.
 
 use std::ptr;
 use std::time::Instant;
 
 use super::Spin;
-use crate::fiber::cancel;
+use crate::engine::fiber::cancel;
+use crate::engine::waiter::{self, Sleeper, Waiter, Woken};
 use crate::primitive::{AtomicBool, Ordering, UnsafeCell};
-use crate::waiter::{self, Sleeper, Waiter, Woken};
 
 /// The wake-up of a waiter that was notified under a lock. It is due once the lock is released.
 #[must_use = "a notified waiter may have to be woken"]

@@ -6,7 +6,7 @@
 //!
 //! - [`raw`] is the one place with the `syscall` / `svc` instruction.
 //! - [`calls`] wraps each call once and returns [`std::io::Result`].
-//! - [`signals`] has the handler that takes notes of signals.
+//! - [`signals`] sends signals.
 //! - [`thread_blocks`](mod@thread_blocks) knows where the thread-locals of a thread are;
 //!   [`thread_end`] has functions called at its end.
 //! - [`memory_owner`] tells a child of `vfork` from its parent.
@@ -26,6 +26,6 @@ pub(crate) use calls::*;
 pub(crate) use memory_owner::{claim_memory, is_child_in_our_memory};
 #[cfg(any(feature = "hook", test))]
 pub(crate) use raw::syscall6;
-pub(crate) use thread_blocks::thread_blocks;
 #[cfg(feature = "hook")]
 pub(crate) use thread_blocks::{is_thread_local, remember_thread_blocks};
+pub(crate) use thread_blocks::{peek, thread_blocks};

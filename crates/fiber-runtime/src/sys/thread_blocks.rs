@@ -74,3 +74,20 @@ pub(crate) fn thread_blocks() -> Vec<Range<usize>> {
     unsafe { libc::dl_iterate_phdr(Some(add), (&raw mut blocks).cast()) };
     blocks
 }
+
+/// Reads a word as a debugger does: by an instruction that the compiler does not look into.
+/// So the word may be padding, or a value that another thread borrows and changes.
+///
+/// # Safety
+/// The word is aligned and mapped.
+pub(crate) unsafe fn peek(address: usize) -> usize {
+    let word: usize;
+    // SAFETY: the caller's promise; one load.
+    unsafe {
+        #[cfg(target_arch = "x86_64")]
+        std::arch::asm!("mov {}, [{}]", lateout(reg) word, in(reg) address, options(nostack, readonly, preserves_flags));
+        #[cfg(target_arch = "aarch64")]
+        std::arch::asm!("ldr {}, [{}]", lateout(reg) word, in(reg) address, options(nostack, readonly, preserves_flags));
+    }
+    word
+}

@@ -14,7 +14,7 @@ use super::{now, sleep_until};
 /// use fiber_runtime::time;
 /// use std::time::Duration;
 ///
-/// # fiber_runtime::Runtime::builder().workers(1).build().unwrap().block_on(|| {
+/// # unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap().block_on(|| {
 /// let mut ticks = time::interval(Duration::from_millis(2));
 /// let first = ticks.tick(); // At once.
 /// assert_eq!(ticks.tick() - first, Duration::from_millis(2));

@@ -6,7 +6,7 @@ use super::*;
 use crate::{Runtime, Wake, park_until, spawn, spawn_local, yield_now};
 
 fn in_runtime<T: Send>(body: impl FnOnce() -> T + Send) -> T {
-    Runtime::builder().workers(1).build().unwrap().block_on(body)
+    crate::testing::start(Runtime::builder().workers(1)).unwrap().block_on(body)
 }
 
 #[test]

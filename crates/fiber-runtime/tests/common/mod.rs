@@ -19,8 +19,14 @@ use fiber_runtime::{Runtime, offload, spawn, yield_now};
 /// Far longer than anything here takes: a test that reaches it has hung.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
+/// Starts a runtime.
+pub(crate) fn start(builder: fiber_runtime::Builder) -> std::io::Result<Runtime> {
+    // SAFETY: no fiber of these tests waits while it uses a thread-local.
+    unsafe { builder.start() }
+}
+
 pub(crate) fn runtime(workers: usize) -> Runtime {
-    Runtime::builder().workers(workers).name("test").build().unwrap()
+    start(Runtime::builder().workers(workers).name("test")).unwrap()
 }
 
 /// Runs `body` as a fiber of a runtime with `workers` workers and returns its result. One that
@@ -48,7 +54,7 @@ pub(crate) fn tcp_pair() -> (TcpStream, TcpStream) {
 /// Runs `body` while the only thread of the blocking pool is held up, as by a name server that does
 /// not answer.
 pub(crate) fn while_the_pool_is_stuck(body: impl FnOnce() + Send + 'static) {
-    let runtime = Runtime::builder().workers(1).blocking_threads(1).build().unwrap();
+    let runtime = start(Runtime::builder().workers(1).blocking_threads(1)).unwrap();
     runtime.block_on(|| {
         let (stuck, release) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
         let flags = (stuck.clone(), release.clone());

@@ -13,7 +13,7 @@ use fiber_runtime::io_manager::{Event, IoHandle};
 use fiber_runtime::sync::{Spin, oneshot};
 
 fn manager(threads: usize) -> IoManager {
-    IoManager::new(threads, false, "test").unwrap()
+    IoManager::from(crate::common::runtime(threads))
 }
 
 /// A counter, and a callback that counts.
@@ -183,7 +183,10 @@ fn stop_waits_for_work_but_not_for_recurring_timers() {
 
 #[test]
 fn with_use_caller_the_caller_works_while_it_stops() {
-    let manager = IoManager::new(1, true, "caller").unwrap();
+    let manager = IoManager::from(
+        crate::common::start(fiber_runtime::Runtime::builder().workers(1).use_caller(true).name("caller"))
+            .unwrap(),
+    );
     let (count, count_up) = counter();
     (0..10).for_each(|_| manager.schedule(count_up.clone()));
     assert_eq!(count.load(Ordering::SeqCst), 0, "the only worker is this thread");
@@ -249,7 +252,7 @@ fn only_a_fiber_of_a_manager_finds_it() {
         tell.send(manager.name().to_owned()).unwrap();
     });
     assert_eq!(told.recv().unwrap(), "test");
-    let plain = fiber_runtime::Runtime::builder().workers(1).build().unwrap();
+    let plain = crate::common::start(fiber_runtime::Runtime::builder().workers(1)).unwrap();
     assert!(plain.block_on(|| IoHandle::try_current().is_none()), "a runtime without a manager");
     assert!(one.stop(PATIENCE).is_clean());
     assert!(other.stop(PATIENCE).is_clean());

@@ -9,6 +9,7 @@ mod cancel;
 mod cancel_token;
 mod deadline;
 mod explore;
+mod future;
 mod io_manager;
 mod join_set;
 mod local;

@@ -128,7 +128,7 @@ fn a_fiber_that_never_yields_is_reported_as_running() {
 
 #[test]
 fn the_caller_s_own_worker_is_reported_too() {
-    let runtime = Runtime::builder().workers(1).use_caller(true).build().unwrap();
+    let runtime = crate::common::start(Runtime::builder().workers(1).use_caller(true)).unwrap();
     let go = Arc::new(AtomicBool::new(false));
     let released = Arc::clone(&go);
     let stubborn = move || {
@@ -152,7 +152,7 @@ fn the_caller_s_own_worker_is_reported_too() {
 
 #[test]
 fn a_runtime_with_the_caller_s_worker_ends_in_a_fiber_of_another() {
-    let build = || Runtime::builder().workers(1).use_caller(true).build().unwrap();
+    let build = || crate::common::start(Runtime::builder().workers(1).use_caller(true)).unwrap();
     build().block_on(|| {
         let report = build().stop(PATIENCE);
         assert!(report.is_clean(), "{report}");

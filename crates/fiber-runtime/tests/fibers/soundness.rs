@@ -143,7 +143,8 @@ fn r2_the_thread_of_a_caller_s_worker_outlives_its_fibers() {
     let (reads, ended) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
     let (is_reading, has_ended) = (Arc::clone(&reads), Arc::clone(&ended));
     let caller = thread::spawn(move || {
-        let runtime = fiber_runtime::Runtime::builder().workers(2).use_caller(true).build().unwrap();
+        let runtime =
+            crate::common::start(fiber_runtime::Runtime::builder().workers(2).use_caller(true)).unwrap();
         runtime.block_on(|| {
             // Worker 0, this thread, lends its thread-local to worker 1.
             spawn_local(move || {
@@ -176,7 +177,8 @@ fn r2_no_fiber_starts_at_the_end_of_the_thread_of_a_caller_s_worker() {
     let started = Arc::new(AtomicBool::new(false));
     let starts = Arc::clone(&started);
     let caller = thread::spawn(move || {
-        let runtime = fiber_runtime::Runtime::builder().workers(1).use_caller(true).build().unwrap();
+        let runtime =
+            crate::common::start(fiber_runtime::Runtime::builder().workers(1).use_caller(true)).unwrap();
         runtime.block_on(|| {
             spawn_local(|| {
                 // The worker has time for others while this one ends.
@@ -200,7 +202,8 @@ fn a_thread_that_calls_exit_waits_for_no_fiber_of_its_caller_s_worker() {
     const TEST: &str = "a_thread_that_calls_exit_waits_for_no_fiber_of_its_caller_s_worker";
     if is_child(TEST) {
         let caller = thread::spawn(|| {
-            let runtime = fiber_runtime::Runtime::builder().workers(1).use_caller(true).build().unwrap();
+            let runtime =
+                crate::common::start(fiber_runtime::Runtime::builder().workers(1).use_caller(true)).unwrap();
             runtime.block_on(|| {
                 // A wait that no cancellation ends.
                 spawn_local(|| {
@@ -508,7 +511,8 @@ fn r4_a_stopped_runtime_unwinds_no_suspended_fiber_from_outside() {
 
     let dropped = Arc::new(AtomicUsize::new(0));
     let counts = Counts(Arc::clone(&dropped));
-    let runtime = fiber_runtime::Runtime::builder().workers(1).use_caller(true).build().unwrap();
+    let runtime =
+        crate::common::start(fiber_runtime::Runtime::builder().workers(1).use_caller(true)).unwrap();
     runtime.block_on(|| {
         spawn_local(move || {
             let _counts = counts;

@@ -50,7 +50,7 @@ fn stacks_of_absurd_sizes_are_rounded_to_the_limits() {
         }
     });
     for bytes in [0, 2] {
-        let runtime = Runtime::builder().workers(1).stack_size(bytes).build().unwrap();
+        let runtime = crate::common::start(Runtime::builder().workers(1).stack_size(bytes)).unwrap();
         assert_eq!(runtime.block_on(|| 3), 3);
     }
 }
@@ -58,7 +58,7 @@ fn stacks_of_absurd_sizes_are_rounded_to_the_limits() {
 #[test]
 fn runtimes_of_absurd_sizes_are_refused() {
     for workers in [0, 1025, usize::MAX] {
-        let error = Runtime::builder().workers(workers).build().unwrap_err();
+        let error = crate::common::start(Runtime::builder().workers(workers)).unwrap_err();
         assert_eq!(error.kind(), std::io::ErrorKind::InvalidInput);
         assert!(error.to_string().contains(&workers.to_string()), "{error}");
     }

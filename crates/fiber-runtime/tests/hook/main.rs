@@ -12,6 +12,7 @@ mod futex;
 mod lock_owner;
 mod messages;
 mod names;
+mod profile;
 mod readiness;
 mod sleep;
 mod std_net;

@@ -1,12 +1,14 @@
 //! `std::thread::sleep` and its relatives park the fiber, not the worker.
 
+use std::ptr::null_mut;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::common::on_fibers;
-use fiber_runtime::{hook, sim, spawn, spawn_local, time, yield_now};
+use fiber_runtime::sync::oneshot;
+use fiber_runtime::{hook, sim, spawn, spawn_local, time, with_timeout, yield_now};
 
 #[test]
 fn a_thousand_fibers_of_one_worker_sleep_at_the_same_time() {
@@ -219,4 +221,69 @@ fn in_a_simulation_std_sleeps_in_virtual_time() {
     });
     assert!(slept >= Duration::from_secs(3600));
     assert!(start.elapsed() < Duration::from_secs(10), "an hour passed for real");
+}
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// The ways in which libraries sleep.
+const SLEEPS: [fn(Duration); 3] = [
+    thread::sleep,
+    |time| {
+        // SAFETY: there are no descriptors to read.
+        unsafe { libc::poll(null_mut(), 0, time.as_millis() as i32) };
+    },
+    |time| {
+        let mut time = libc::timeval { tv_sec: time.as_secs() as _, tv_usec: time.subsec_micros().into() };
+        // SAFETY: there are no sets, and the time lives through the call.
+        unsafe { libc::select(0, null_mut(), null_mut(), null_mut(), &raw mut time) };
+    },
+];
+
+/// Sleeps until something ends that, then twice more.
+fn sleep_on(sleep: fn(Duration)) {
+    const PAUSE: Duration = Duration::from_millis(20);
+
+    sleep(HOUR);
+    let began = Instant::now();
+    sleep(PAUSE);
+    sleep(PAUSE);
+    assert!(began.elapsed() >= 2 * PAUSE, "two sleeps took {:?}", began.elapsed());
+}
+
+#[test]
+fn a_cancellation_ends_only_the_first_sleep_early() {
+    on_fibers(1, || {
+        for sleep in SLEEPS {
+            let sleeper = spawn_local(move || sleep_on(sleep));
+            yield_now();
+            sleeper.cancel();
+            sleeper.join().unwrap();
+        }
+    });
+}
+
+#[test]
+fn each_deadline_ends_only_the_first_sleep_early() {
+    on_fibers(1, || {
+        for sleep in SLEEPS {
+            with_timeout(Duration::from_millis(1), || sleep_on(sleep)).unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_cancellation_ends_a_sleep_that_a_passed_deadline_does_not() {
+    on_fibers(1, || {
+        let (sender, is_past) = oneshot::channel();
+        let sleeper = spawn_local(|| {
+            with_timeout(Duration::from_millis(1), || {
+                thread::sleep(HOUR);
+                sender.send(()).unwrap();
+                sleep_on(thread::sleep);
+            })
+        });
+        is_past.recv().unwrap();
+        sleeper.cancel();
+        assert_eq!(sleeper.join().unwrap(), Ok(()));
+    });
 }

@@ -55,7 +55,7 @@ fn a_fiber_built_without_hooks_makes_plain_calls_and_its_siblings_do_not() {
 
 #[test]
 fn the_fibers_of_a_runtime_without_hooks_park_only_in_its_own_types() {
-    let runtime = Runtime::builder().workers(1).hooks(false).build().unwrap();
+    let runtime = crate::common::start(Runtime::builder().workers(1).hooks(false)).unwrap();
     let slept = runtime.spawn(|| {
         assert!(!hook::enabled());
         assert_eq!(turns_of_others_during_a_sleep(), 0);

@@ -370,7 +370,8 @@ fn a_thread_that_has_waited_for_parking_lot_may_drive_a_worker_and_wait_again() 
         holder.join().unwrap();
     };
     wait();
-    let runtime = fiber_runtime::Runtime::builder().use_caller(true).workers(1).build().unwrap();
+    let runtime =
+        crate::common::start(fiber_runtime::Runtime::builder().use_caller(true).workers(1)).unwrap();
     for _ in 0..3 {
         runtime.block_on(|| {
             let fibers: Vec<_> = (0..5).map(|_| spawn_local(wait)).collect();

@@ -265,7 +265,7 @@ fn a_worker_blocked_in_the_kernel_is_shown_and_its_call_goes_on() {
 
 #[test]
 fn a_worker_without_a_thread_is_said_to_be_away() {
-    let runtime = Runtime::builder().workers(1).use_caller(true).build().unwrap();
+    let runtime = crate::common::start(Runtime::builder().workers(1).use_caller(true)).unwrap();
     runtime.block_on(|| spawn(park).detach());
     let dump = runtime.dump();
     assert_eq!(dump.workers[0].answer, Answer::Away);
@@ -336,7 +336,7 @@ const CHILD: &str = "FIBER_RUNTIME_DUMP_CHILD";
 fn a_signal_prints_a_dump_and_the_process_goes_on() {
     const NAME: &str = "dump::a_signal_prints_a_dump_and_the_process_goes_on";
     if std::env::var_os(CHILD).is_some() {
-        let runtime = Runtime::builder().workers(1).dump_on_signal(true).build().unwrap();
+        let runtime = crate::common::start(Runtime::builder().workers(1).dump_on_signal(true)).unwrap();
         let waiting = runtime.handle().spawn_with(FiberBuilder::new().name("waiting"), park);
         dump_until(&runtime, "the fiber to park", |dump| is_parked(dump, "waiting"));
         println!("ready");

@@ -6,7 +6,7 @@ use crate::common::wait_for;
 use fiber_runtime::{FiberBuilder, Runtime, park, spawn, yield_now};
 
 fn probed(workers: usize) -> Runtime {
-    Runtime::builder().workers(workers).stack_probe(true).stack_size(256 << 10).build().unwrap()
+    crate::common::start(Runtime::builder().workers(workers).stack_probe(true).stack_size(256 << 10)).unwrap()
 }
 
 /// Uses about `kibibytes` of stack.
@@ -65,7 +65,7 @@ fn a_stack_used_again_does_not_show_what_was_before() {
 fn stacks_of_a_runtime_without_the_probe_are_cleaned_first() {
     // More fibers at once than a worker keeps stacks of, so that some go to the depot that all
     // share.
-    let plain = Runtime::builder().workers(1).stack_size(256 << 10).build().unwrap();
+    let plain = crate::common::start(Runtime::builder().workers(1).stack_size(256 << 10)).unwrap();
     plain.block_on(|| {
         let fibers: Vec<_> = (0..300)
             .map(|_| {

@@ -239,7 +239,7 @@ fn a_new_fiber_has_no_span_and_can_be_given_one() {
 #[test]
 fn the_spans_of_a_thread_are_its_own_while_it_drives_a_worker() {
     record();
-    let runtime = Runtime::builder().workers(1).use_caller(true).build().unwrap();
+    let runtime = crate::common::start(Runtime::builder().workers(1).use_caller(true)).unwrap();
     let _in = info_span!("thread-own").entered();
     info!("thread: before");
     runtime.block_on(|| {

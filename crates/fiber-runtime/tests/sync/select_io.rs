@@ -226,7 +226,7 @@ fn an_arm_that_a_fiber_has_waited_with_wakes_a_plain_thread() {
     thread_local! {
         static ARM: RefCell<Option<Box<dyn Selectable>>> = const { RefCell::new(None) };
     }
-    let runtime = Runtime::builder().workers(1).use_caller(true).build().unwrap();
+    let runtime = crate::common::start(Runtime::builder().workers(1).use_caller(true)).unwrap();
     let mut theirs = runtime.block_on(|| {
         let (arm, theirs) = used_arm();
         ARM.set(Some(Box::new(arm)));

@@ -136,7 +136,7 @@ fn many_timers_most_of_them_cancelled_fire_exactly_the_rest() {
 fn a_cancellation_races_with_a_timer_of_the_manager_and_one_of_them_wins() {
     // Cancelled by threads while it fires: the callback runs, or `cancel` says that it will not,
     // never both.
-    let manager = IoManager::new(2, false, "race").unwrap();
+    let manager = IoManager::from(crate::common::runtime(2));
     for round in 0..300_u64 {
         let calls = Arc::new(AtomicU64::new(0));
         let counts = Arc::clone(&calls);

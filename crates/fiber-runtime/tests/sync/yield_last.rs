@@ -10,7 +10,7 @@ use fiber_runtime::net::UnixStream;
 use fiber_runtime::{Runtime, spawn_local, yield_last, yield_now};
 
 fn run(body: impl FnOnce() + Send + 'static) {
-    Runtime::builder().workers(1).build().expect("there are threads").block_on(body);
+    crate::common::start(Runtime::builder().workers(1)).expect("there are threads").block_on(body);
 }
 
 #[test]

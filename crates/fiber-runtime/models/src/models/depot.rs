@@ -7,8 +7,8 @@ use std::time::Duration;
 use loom::thread;
 
 use super::explore;
-use crate::stack::arena::CARVED;
-use crate::stack::{StackCache, Trimmed, trim};
+use crate::engine::stack::arena::CARVED;
+use crate::engine::stack::{StackCache, Trimmed, trim};
 use crate::sys;
 
 thread_local! {

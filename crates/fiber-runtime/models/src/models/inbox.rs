@@ -7,8 +7,8 @@ use std::sync::Arc;
 use loom::thread;
 
 use super::{explore, with_fibers};
-use crate::fiber::header::Header;
-use crate::scheduler::inbox::Inbox;
+use crate::engine::fiber::header::Header;
+use crate::engine::scheduler::inbox::Inbox;
 
 fn post(inbox: &Inbox, fiber: &'static Header) {
     fiber.touch_cargo();

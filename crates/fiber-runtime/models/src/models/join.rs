@@ -6,9 +6,9 @@ use loom::sync::atomic::{AtomicUsize, Ordering};
 use loom::thread;
 
 use super::explore;
-use crate::fiber::word::{Completed, JoinWord};
+use crate::engine::fiber::word::{Completed, JoinWord};
+use crate::engine::waiter::{Waiter, wait};
 use crate::primitive::UnsafeCell;
-use crate::waiter::{Waiter, wait};
 
 /// The word, and the result that it guards.
 struct Meeting {

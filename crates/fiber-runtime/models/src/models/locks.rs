@@ -6,10 +6,11 @@ use std::sync::Arc;
 use loom::thread;
 
 use super::wait::{Enter, WaitList, Waited, Wakes, wait};
+use crate::engine::waiter;
 use crate::models::explore;
 use crate::primitive::UnsafeCell;
 use crate::sync::Spin;
-use crate::{time, waiter};
+use crate::time;
 
 /// Seen failing with `Relaxed` for the `Acquire` of `acquire` and for the `Release` of `Unlock`,
 /// and without the contended path's second exchange.

@@ -3,7 +3,7 @@
 use loom::thread;
 
 use super::explore;
-use crate::scheduler::port::{Control, Port, State};
+use crate::engine::scheduler::port::{Control, Port, State};
 use crate::sys;
 
 /// Two threads send one message each; the worker sleeps whenever it finds none. Either the worker

@@ -8,13 +8,13 @@ use loom::sync::atomic::Ordering;
 use loom::thread;
 
 use super::{explore, with_fibers};
-use crate::config::Config;
-use crate::fiber::Placement;
-use crate::fiber::header::{Header, Unstarted};
+use crate::engine::config::Config;
+use crate::engine::fiber::Placement;
+use crate::engine::fiber::header::{Header, Unstarted};
+use crate::engine::scheduler::port::{Port, State};
+use crate::engine::scheduler::shared::Shared;
+use crate::engine::scheduler::worker::Worker;
 use crate::primitive::deque::Worker as Deque;
-use crate::scheduler::port::{Port, State};
-use crate::scheduler::shared::Shared;
-use crate::scheduler::worker::Worker;
 
 fn runtime<const WORKERS: usize>() -> (Arc<Shared>, [Deque<Unstarted>; WORKERS]) {
     let deques: [Deque<Unstarted>; WORKERS] = std::array::from_fn(|_| Deque::new_fifo());

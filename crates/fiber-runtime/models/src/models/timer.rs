@@ -8,7 +8,7 @@ use loom::sync::atomic::{AtomicUsize, Ordering};
 
 use super::join_all;
 use super::timer::{Timer, Timers};
-use crate::fiber::Handle;
+use crate::engine::fiber::Handle;
 use crate::models::explore;
 
 const LONG: Duration = Duration::from_secs(3600);

@@ -5,9 +5,9 @@ use std::ptr::NonNull;
 use loom::thread;
 
 use super::{explore, with_fibers};
-use crate::fiber::header::Header;
-use crate::fiber::wake::{Post, Signals};
-use crate::scheduler::port::Port;
+use crate::engine::fiber::header::Header;
+use crate::engine::fiber::wake::{Post, Signals};
+use crate::engine::scheduler::port::Port;
 use crate::sys;
 
 /// As shipped, in `Fiber::post`.

@@ -145,5 +145,5 @@ pub(crate) struct Handle;
 
 /// A park whose deadline does not come by itself.
 pub(crate) fn park_until(_deadline: Option<Instant>) {
-    let _ = crate::waiter::wait("park", None);
+    let _ = crate::engine::waiter::wait("park", None);
 }

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 
 use loom::thread::JoinHandle;
 
-use crate::fiber::{Fiber, Handle};
+use crate::engine::fiber::{Fiber, Handle};
 
 thread_local! {
     /// The fibers of the running iteration, to be joined at its end.

@@ -18,7 +18,7 @@ pub(crate) mod worker;
 pub(crate) mod run_queues {
     //! The run queues that `idle.rs` knows.
 
-    use crate::fiber::header::Unstarted;
+    use crate::engine::fiber::header::Unstarted;
     use crate::primitive::deque::Worker as Deque;
 
     pub(crate) use super::ring;

@@ -1,4 +1,5 @@
-//! `crate::waiter` for threads of loom. A wait may be made to end by deadline or by cancellation.
+//! `crate::engine::waiter` for threads of loom. A wait may be made to end by deadline or by
+//! cancellation.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;

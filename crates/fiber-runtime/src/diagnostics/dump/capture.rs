@@ -7,9 +7,9 @@
 //! copied as they are; unwinding and names of functions are made of the copy later, on the asker's
 //! thread, while the worker goes on. A worker with many fibers is asked piece by piece.
 
-use super::registers::{self, Registers};
-use crate::fiber::header::{Header, Phase};
-use crate::scheduler::worker::Worker;
+use crate::engine::fiber::header::{Header, Phase};
+use crate::engine::scheduler::worker::Worker;
+use crate::engine::stack::registers::{self, Registers};
 
 /// Fibers in one piece.
 const MAX_RECORDS: usize = 1024;

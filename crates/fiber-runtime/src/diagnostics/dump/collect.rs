@@ -10,10 +10,10 @@ use super::capture::{Capture, Record, Wanted};
 use super::interrupt::{self, Interrupted};
 use super::report::{Answer, FiberDump, FiberState, RuntimeDump, WorkerDump};
 use super::symbols::{Backtrace, Symboliser};
-use crate::fiber::header::Phase;
-use crate::scheduler::port::{Control, Port, State};
-use crate::scheduler::shared::Shared;
-use crate::scheduler::worker::Worker;
+use crate::engine::fiber::header::Phase;
+use crate::engine::scheduler::port::{Control, Port, State};
+use crate::engine::scheduler::shared::Shared;
+use crate::engine::scheduler::worker::Worker;
 use crate::spin::Spin;
 
 /// How long a worker has for an answer before its thread is interrupted. A worker whose fibers

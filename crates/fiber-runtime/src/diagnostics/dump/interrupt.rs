@@ -25,9 +25,9 @@ use std::sync::{Mutex, Once, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::capture::Capture;
-use super::registers;
-use crate::scheduler::port::Port;
-use crate::scheduler::worker::Worker;
+use crate::engine::scheduler::port::Port;
+use crate::engine::scheduler::worker::Worker;
+use crate::engine::stack::registers;
 use crate::sys;
 
 /// See the module's documentation.

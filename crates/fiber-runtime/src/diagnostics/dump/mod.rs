@@ -12,7 +12,7 @@
 //! Nothing is recorded in advance: a fiber's suspended stack says where it is, its header what it
 //! waits for.
 //!
-//! - [`capture`]: the copy; [`registers`]: where a stack begins; [`interrupt`]: the signal.
+//! - [`capture`]: the copy; [`interrupt`]: the signal.
 //! - [`collect`]: asking workers; [`unwind`], [`symbols`]: from stacks to functions; [`report`]:
 //!   what is shown.
 //! - [`signal`]: a dump on SIGUSR1.
@@ -21,7 +21,6 @@
 pub(crate) mod capture;
 mod collect;
 pub(crate) mod interrupt;
-pub(crate) mod registers;
 mod report;
 mod signal;
 pub(crate) mod symbols;
@@ -35,8 +34,8 @@ pub use report::{Answer, Dump, FiberDump, FiberState, RuntimeDump, WorkerDump};
 pub use signal::dump_on_signal;
 pub use symbols::{Backtrace, Frame};
 
-use crate::scheduler::shared::{Shared, SharedRef};
-use crate::scheduler::worker::Worker;
+use crate::engine::scheduler::shared::{Shared, SharedRef};
+use crate::engine::scheduler::worker::Worker;
 use crate::sync::oneshot;
 use symbols::Symboliser;
 
@@ -59,7 +58,7 @@ pub(crate) fn register(shared: &SharedRef) {
 /// information is read for the first time.
 ///
 /// ```
-/// # let runtime = fiber_runtime::Runtime::builder().workers(1).name("demo").build().unwrap();
+/// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).name("demo").start() }.unwrap();
 /// let waiting = fiber_runtime::FiberBuilder::new().name("waiting");
 /// let fiber = runtime.handle().spawn_with(waiting, || fiber_runtime::park());
 /// # while runtime.metrics().workers[0].switches == 0 { std::thread::yield_now(); }

@@ -26,6 +26,12 @@ pub struct Frame {
 }
 
 impl Frame {
+    /// The file, with this crate's folder named as in its repository: a package adds the version.
+    pub(crate) fn source(&self) -> String {
+        let file = self.file.as_deref().and_then(Path::to_str).unwrap_or_default();
+        file.replace(concat!("fiber-runtime-", env!("CARGO_PKG_VERSION")), "fiber-runtime")
+    }
+
     /// Whether it belongs to how a fiber is entered and switched. With full debug information the
     /// function has its path, with line tables only its bare name, but then its file is known.
     fn is_plumbing(&self) -> bool {
@@ -49,7 +55,7 @@ impl Frame {
             "library/std/src/panic",
         ];
         let function = self.function.as_deref().unwrap_or_default().trim_start_matches('<');
-        let file = self.file.as_deref().and_then(Path::to_str).unwrap_or_default();
+        let file = self.source();
         function.starts_with("__rust_try")
             || FUNCTIONS.iter().any(|prefix| function.starts_with(prefix))
             || FILES.iter().any(|part| file.contains(part))

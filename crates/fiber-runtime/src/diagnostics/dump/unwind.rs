@@ -20,7 +20,7 @@ mod x86_64 {
     use framehop::{ExplicitModuleSectionInfo, Module, Unwinder as _};
 
     use super::MAX_FRAMES;
-    use crate::dump::capture::{Capture, StackCopy};
+    use crate::diagnostics::dump::capture::{Capture, StackCopy};
 
     /// The unwind tables of the program and its libraries as they are now.
     pub(crate) struct Unwinder {
@@ -137,7 +137,7 @@ mod x86_64 {
 
 #[cfg(not(target_arch = "x86_64"))]
 mod elsewhere {
-    use crate::dump::capture::{Capture, StackCopy};
+    use crate::diagnostics::dump::capture::{Capture, StackCopy};
 
     /// No unwinder: backtraces are empty.
     pub(crate) struct Unwinder;

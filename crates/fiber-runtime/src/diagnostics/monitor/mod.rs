@@ -10,7 +10,7 @@
 //! The monitor looks less often while it finds all workers asleep, at most every five limits: a
 //! process with little to do stays nearly as quiet as it is without a monitor. When no worker has
 //! run a fiber for some looks, the monitor sleeps without a timeout, and the first worker to wake
-//! wakes it ([`crate::scheduler::alarm`]).
+//! wakes it ([`crate::engine::scheduler::alarm`]).
 
 mod report;
 mod sample;
@@ -23,8 +23,8 @@ use std::time::Duration;
 pub use report::HogReport;
 pub(crate) use report::OnHog;
 
-use crate::scheduler::alarm;
-use crate::scheduler::shared::{Shared, SharedRef};
+use crate::engine::scheduler::alarm;
+use crate::engine::scheduler::shared::{Shared, SharedRef};
 use report::Reporter;
 use sample::{Seen, WorkerSample};
 

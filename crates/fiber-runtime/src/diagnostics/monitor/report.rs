@@ -6,8 +6,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::dump::capture::{Capture, StackCopy};
-use crate::dump::symbols::{Backtrace, Symboliser};
+use crate::diagnostics::dump::capture::{Capture, StackCopy};
+use crate::diagnostics::dump::symbols::{Backtrace, Symboliser};
 
 /// Warnings are at least this far apart.
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use super::report::{HogReport, OnHog, Reporter};
 use super::thread_state::{self, Reading, Sleep};
-use crate::dump::Backtrace;
-use crate::dump::capture::{Capture, Wanted};
-use crate::dump::interrupt::{self, Interrupted};
-use crate::scheduler::port::{Port, State};
-use crate::scheduler::shared::{Shared, SharedRef};
+use crate::diagnostics::dump::Backtrace;
+use crate::diagnostics::dump::capture::{Capture, Wanted};
+use crate::diagnostics::dump::interrupt::{self, Interrupted};
+use crate::engine::scheduler::port::{Port, State};
+use crate::engine::scheduler::shared::{Shared, SharedRef};
 
 /// A fiber that goes on is reported again when it has held its worker this many times as long.
 const AGAIN: u32 = 10;

@@ -8,7 +8,7 @@ use super::{offload, offload_lookup};
 use crate::{JoinError, Runtime, spawn, time, yield_now};
 
 fn runtime() -> Runtime {
-    Runtime::builder().workers(1).blocking_threads(2).blocking_queue(2).build().unwrap()
+    crate::testing::start(Runtime::builder().workers(1).blocking_threads(2).blocking_queue(2)).unwrap()
 }
 
 #[test]
@@ -47,7 +47,8 @@ fn a_panic_goes_on_in_the_caller() {
 
 #[test]
 fn lookups_leave_threads_to_other_calls() {
-    let runtime = Runtime::builder().workers(1).blocking_threads(3).blocking_lookups(2).build().unwrap();
+    let runtime =
+        crate::testing::start(Runtime::builder().workers(1).blocking_threads(3).blocking_lookups(2)).unwrap();
     runtime.block_on(|| {
         let (release, running) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
         let lookups: Vec<_> = (0..5)
@@ -73,13 +74,13 @@ fn lookups_leave_threads_to_other_calls() {
         lookups.into_iter().for_each(|lookup| lookup.join().unwrap());
         assert_eq!(running.load(Ordering::SeqCst), 5);
     });
-    assert!(Runtime::builder().blocking_lookups(0).build().is_err());
+    assert!(crate::testing::start(Runtime::builder().blocking_lookups(0)).is_err());
 }
 
 #[test]
 fn lookups_leave_room_in_the_queue_to_other_calls() {
     let builder = Runtime::builder().workers(1).blocking_threads(2).blocking_lookups(1).blocking_queue(1);
-    let runtime = builder.build().unwrap();
+    let runtime = crate::testing::start(builder).unwrap();
     let handle = runtime.handle();
     runtime.block_on(move || {
         let release = Arc::new(AtomicBool::new(false));
@@ -101,7 +102,7 @@ fn lookups_leave_room_in_the_queue_to_other_calls() {
 #[cfg(all(feature = "hook", not(target_feature = "crt-static")))]
 #[test]
 fn a_lookup_whose_asker_has_left_is_not_made() {
-    let runtime = Runtime::builder().workers(1).blocking_threads(1).build().unwrap();
+    let runtime = crate::testing::start(Runtime::builder().workers(1).blocking_threads(1)).unwrap();
     let handle = runtime.handle();
     runtime.block_on(move || {
         let (stuck, release) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
@@ -215,7 +216,8 @@ fn a_call_borrows_from_its_caller() {
 
 #[test]
 fn waiting_for_a_thread_and_for_room_is_measured() {
-    let runtime = Runtime::builder().workers(1).blocking_threads(1).blocking_queue(1).build().unwrap();
+    let runtime =
+        crate::testing::start(Runtime::builder().workers(1).blocking_threads(1).blocking_queue(1)).unwrap();
     let handle = runtime.handle();
     runtime.block_on(move || {
         let release = Arc::new(AtomicBool::new(false));
@@ -254,7 +256,8 @@ fn waiting_for_a_thread_and_for_room_is_measured() {
 #[test]
 fn threads_without_work_leave_and_come_again() {
     let runtime =
-        Runtime::builder().workers(1).blocking_keep_alive(Duration::from_millis(10)).build().unwrap();
+        crate::testing::start(Runtime::builder().workers(1).blocking_keep_alive(Duration::from_millis(10)))
+            .unwrap();
     let handle = runtime.handle();
     runtime.block_on(move || {
         for _ in 0..2 {

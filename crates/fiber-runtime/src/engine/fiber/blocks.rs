@@ -10,7 +10,7 @@ use std::cell::Cell;
 use std::ptr::{NonNull, null_mut};
 
 use super::header::Header;
-use crate::scheduler::worker::Worker;
+use crate::engine::scheduler::worker::Worker;
 
 /// Blocks are allocated in multiples of a cache line, which is also their alignment.
 const LINE: usize = align_of::<Header>();

@@ -14,7 +14,7 @@
 //! ([`super::deadline`]) ends the code in its scope in the same way.
 
 use std::any::Any;
-use std::io;
+use std::io::{self, Write};
 use std::marker::PhantomData;
 use std::panic::resume_unwind;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -22,8 +22,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use super::deadline;
 use super::header::Header;
 use super::join::JoinError;
-use crate::reactor::block::Stop;
-use crate::scheduler::worker::Worker;
+use crate::engine::reactor::block::Stop;
+use crate::engine::scheduler::worker::Worker;
 
 /// The error of the first native I/O call of a cancelled fiber, inside an [`io::Error`] of kind
 /// `Other`. [`CancelToken::check`](crate::CancelToken::check) returns it, too.
@@ -32,7 +32,7 @@ use crate::scheduler::worker::Worker;
 ///
 /// ```
 /// # use fiber_runtime::{Cancelled, net::TcpListener, spawn, yield_now};
-/// # let runtime = fiber_runtime::Runtime::builder().workers(1).build().unwrap();
+/// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap();
 /// # runtime.block_on(|| {
 /// let listener = TcpListener::bind("127.0.0.1:0").unwrap();
 /// let server = spawn(move || listener.accept().map(drop));
@@ -64,7 +64,7 @@ impl From<Cancelled> for io::Error {
 /// effective.
 ///
 /// ```
-/// # let runtime = fiber_runtime::Runtime::builder().workers(1).build().unwrap();
+/// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap();
 /// # runtime.block_on(|| {
 /// let fiber = fiber_runtime::spawn(|| {
 ///     fiber_runtime::shielded(|| fiber_runtime::time::sleep(std::time::Duration::from_millis(5)));
@@ -241,6 +241,12 @@ pub(crate) fn unwind() -> ! {
 
 /// The panic payload of [`unwind`].
 pub(crate) fn payload() -> Box<dyn Any + Send> {
+    if cfg!(panic = "abort") {
+        let reason =
+            b"fiber-runtime: a timeout or a cancellation must unwind a stack, but the program was built \
+            with panic = \"abort\": aborting\n";
+        let _ = io::stderr().write_all(reason);
+    }
     let must_end = Worker::with_current_fiber(|_, fiber| fiber.must_end()) == Some(true);
     if !must_end && let Some(elapsed) = deadline::elapsed() {
         return elapsed;

@@ -21,8 +21,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::clock::{self, Clock};
-use crate::scheduler::worker::Worker;
+use crate::engine::clock::{self, Clock};
+use crate::engine::scheduler::worker::Worker;
 
 /// The deadline of a [`with_deadline`] has passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,9 +43,9 @@ impl From<Elapsed> for io::Error {
 /// - Any other wait (sleep, park, join, a lock, a channel) unwinds `body` and runs destructors. If
 ///   the wait has its own deadline and that is earlier, the wait returns as usual.
 /// - A hooked libc call fails as if its own time-out had passed: `EAGAIN` (`WouldBlock` of std) for
-///   sockets and pipes, `EINPROGRESS` for `connect`, 0 for `poll`; a sleep ends early. It never
-///   unwinds. The deadline has no effect on plain system calls, and on hooked calls outside of
-///   fibers.
+///   sockets and pipes, `EINPROGRESS` for `connect`, 0 for `poll`. The first sleep ends early,
+///   and later ones take their time. Such a call never unwinds. The deadline has no effect on plain
+///   system calls, and on hooked calls outside of fibers.
 /// - Code that does not wait is not interrupted. [`yield_now`](crate::yield_now) counts as a wait.
 /// - Some waits continue after the deadline, because another thread uses data of the caller, or the
 ///   caller expects no error: [`offload`](crate::offload) and [`fs`](crate::fs), the end of a
@@ -62,7 +62,7 @@ impl From<Elapsed> for io::Error {
 /// use fiber_runtime::{Elapsed, sync::Semaphore, with_timeout};
 /// # use std::time::Duration;
 ///
-/// # let runtime = fiber_runtime::Runtime::builder().workers(1).build().unwrap();
+/// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap();
 /// # runtime.block_on(|| {
 /// let none = Semaphore::new(0);
 /// let outcome = with_timeout(Duration::from_millis(5), || { let _permit = none.acquire(); });
@@ -227,10 +227,14 @@ pub(super) fn is_over() -> bool {
         && !std::thread::panicking()
 }
 
+/// The scope that the limit belongs to.
+pub(super) fn scope() -> Option<u64> {
+    with_limits_in_use(|limits| limits.get().map(|_| limits.scope.get()))
+}
+
 /// The payload for the scope that the limit belongs to.
 pub(super) fn elapsed() -> Option<Box<dyn Any + Send>> {
-    let scope = with_limits_in_use(|limits| limits.get().map(|_| limits.scope.get()))?;
-    Some(Box::new(Unwinding { scope }))
+    Some(Box::new(Unwinding { scope: scope()? }))
 }
 
 /// The limit has passed: an error the first time, unwinding from then on.

@@ -14,13 +14,19 @@ use super::spans::Spans;
 #[cfg(feature = "hook")]
 use super::thread_locals::Private;
 use super::tracker::Trackers;
-use crate::scheduler::balance::Arrival;
+use crate::engine::scheduler::balance::Arrival;
 
 /// See the module's documentation.
 #[derive(Default)]
 pub(crate) struct Extras {
     /// An I/O call has failed with `Cancelled`.
     pub(super) told_of_cancel: Cell<bool>,
+    /// The cancellation has ended a hooked sleep.
+    #[cfg(feature = "hook")]
+    pub(super) cancel_cut_sleep: Cell<bool>,
+    /// The last scope whose deadline has ended a hooked sleep.
+    #[cfg(feature = "hook")]
+    pub(super) scope_cut_sleep: Cell<u64>,
     pub(super) limits: Limits,
     pub(super) locals: Locals,
     pub(crate) spans: Spans,

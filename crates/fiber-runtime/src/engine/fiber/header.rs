@@ -20,10 +20,10 @@ use super::extras::Extras;
 use super::group::GroupCore;
 use super::join::{Completed, JoinWord};
 use super::wake::{Signals, WakeWord};
-use crate::scheduler::port::Port;
-use crate::scheduler::run_queues::unstarted::Level;
-use crate::stack::FiberStack;
-use crate::timer::TimerNode;
+use crate::engine::scheduler::port::Port;
+use crate::engine::scheduler::run_queues::unstarted::Level;
+use crate::engine::stack::FiberStack;
+use crate::engine::timer::TimerNode;
 
 /// Why a fiber gave its worker back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

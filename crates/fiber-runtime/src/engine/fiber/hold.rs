@@ -6,7 +6,7 @@
 
 use std::marker::PhantomData;
 
-use crate::scheduler::worker::Worker;
+use crate::engine::scheduler::worker::Worker;
 
 /// Runs `body` without letting other fibers of the worker run. A wait in `body` blocks the worker's
 /// thread, and [`yield_now`](crate::yield_now) does nothing. Neither cancellation nor the deadline
@@ -23,7 +23,8 @@ use crate::scheduler::worker::Worker;
 ///
 /// thread_local!(static DEPTH: Cell<u32> = const { Cell::new(0) });
 ///
-/// let runtime = Runtime::builder().workers(1).build().unwrap();
+/// // SAFETY: no fiber waits while it uses a thread-local.
+/// let runtime = unsafe { Runtime::builder().workers(1).start() }.unwrap();
 /// runtime.block_on(|| {
 ///     let other = spawn_local(|| DEPTH.get());
 ///     no_yield(|| {

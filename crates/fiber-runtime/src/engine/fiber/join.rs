@@ -1,5 +1,6 @@
 //! `JoinHandle`: waits for the end of a fiber and returns its result. [`word`] synchronises both.
 
+mod future;
 mod word;
 
 use std::any::Any;
@@ -12,8 +13,9 @@ use std::time::{Duration, Instant};
 use super::cancel::Shield;
 use super::header::Header;
 use super::{Fiber, content};
-use crate::waiter::{self, Waiter};
+use crate::engine::waiter::{self, Waiter};
 
+pub use future::JoinFuture;
 pub(crate) use word::{Completed, JoinWord};
 
 /// Why a fiber has no result.
@@ -83,6 +85,7 @@ impl std::error::Error for JoinError {}
 /// The right to wait for a fiber and to take its result.
 ///
 /// Dropping the handle detaches the fiber: it runs on, and its result is dropped when it ends.
+/// Asynchronous code awaits the handle: see [`JoinFuture`].
 #[must_use = "dropping a JoinHandle detaches the fiber; say so with `drop` or `detach`"]
 pub struct JoinHandle<T> {
     fiber: Fiber,
@@ -129,7 +132,7 @@ impl<T> JoinHandle<T> {
     /// As [`join`](JoinHandle::join).
     #[track_caller]
     pub fn join_timeout(self, timeout: Duration) -> Result<Result<T, JoinError>, Self> {
-        let deadline = crate::clock::now().checked_add(timeout);
+        let deadline = crate::engine::clock::now().checked_add(timeout);
         if self.wait(deadline) { Ok(self.into_result()) } else { Err(self) }
     }
 

@@ -16,7 +16,7 @@ use std::ptr::NonNull;
 use std::thread::LocalKey;
 
 use super::header::Header;
-use crate::scheduler::worker::Worker;
+use crate::engine::scheduler::worker::Worker;
 
 /// Declares values that each fiber has for itself, as `std::thread_local!` does for threads.
 /// Outside fibers the thread has one.
@@ -29,7 +29,7 @@ use crate::scheduler::worker::Worker;
 ///     pub static DEPTH: Cell<u32> = Cell::new(0);
 /// }
 ///
-/// # let runtime = fiber_runtime::Runtime::builder().workers(1).build().unwrap();
+/// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap();
 /// # runtime.block_on(|| {
 /// DEPTH.set(3);
 /// let other = fiber_runtime::spawn(|| DEPTH.get());

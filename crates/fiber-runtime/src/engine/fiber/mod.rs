@@ -6,7 +6,8 @@
 //!   it.
 //! - [`join`]: its result; [`tracker`]: scopes, sets and tokens that follow it; [`group`]: its
 //!   simulated machine.
-//! - [`cancel`], [`deadline`]: end its waits; [`unwinding`]: lets it wait in a destructor.
+//! - [`cancel`], [`deadline`]: end its waits; [`unwinding`]: lets it wait in a destructor;
+//!   [`sleep`]: what they do to sleeps of other libraries.
 //! - [`hold`]: keeps other fibers from its worker; [`plain_calls`]: switches its hooks off.
 //! - [`extras`]: state that few fibers have: [`priority`], [`local`], [`spans`] and
 //!   [`thread_locals`].
@@ -24,6 +25,8 @@ mod local;
 pub(crate) mod park;
 pub(crate) mod plain_calls;
 mod priority;
+#[cfg(feature = "hook")]
+pub(crate) mod sleep;
 pub(crate) mod spans;
 mod spawn;
 pub(crate) mod thread_locals;
@@ -40,14 +43,14 @@ pub use cancel::{Cancelled, shielded};
 pub use deadline::{Elapsed, current_deadline, with_deadline, with_timeout};
 pub use hold::no_yield;
 pub(crate) use join::Completed;
-pub use join::{JoinError, JoinHandle};
+pub use join::{JoinError, JoinFuture, JoinHandle};
 pub use local::{AccessError, FiberLocal};
 pub use priority::Priority;
 pub(crate) use spawn::{Placement, SpawnOptions, Spawner, spawn_unchecked};
 pub(crate) use tracker::{Members, Tracker};
 
-use crate::scheduler::worker::Worker;
-use crate::waiter::Woken;
+use crate::engine::scheduler::worker::Worker;
+use crate::engine::waiter::Woken;
 use header::Header;
 use wake::{Post, Signals};
 
@@ -104,7 +107,7 @@ impl Fiber {
         self.signal(Signals::UNPARK);
     }
 
-    /// Ends an internal wait; see [`crate::waiter`].
+    /// Ends an internal wait; see [`crate::engine::waiter`].
     #[inline]
     pub(crate) fn wake(&self) {
         self.signal(Signals::EVENT);

@@ -9,8 +9,9 @@ use std::time::Instant;
 use super::header::{Header, Phase, Suspend};
 use super::unwinding::SetAside;
 use super::wake::Signals;
-use crate::scheduler::worker::Worker;
-use crate::waiter::Woken;
+use crate::engine::scheduler::worker::Worker;
+use crate::engine::stack::{self, overflow};
+use crate::engine::waiter::Woken;
 
 /// Gives the worker back until the fiber is resumed.
 ///
@@ -26,7 +27,7 @@ fn switch(fiber: &Header, reason: Suspend) {
     debug_assert!(!yielder.is_null());
     let here = 0u8;
     fiber.resume_at.set(&raw const here);
-    debug_assert!(is_on_its_stack(fiber, &raw const here), "rule R3: not on an alternate stack for signals");
+    debug_assert!(!is_in_signal_handler(fiber, &raw const here), "rule R3: a signal handler does not switch");
     // SAFETY: the yielder was stored when this fiber started and lives at the bottom of its stack
     // while it runs; only the fiber itself calls this, for `fiber` is the worker's current one.
     unsafe { (*yielder).suspend(reason) };
@@ -43,10 +44,11 @@ fn switch_with_extras(fiber: &Header, reason: Suspend) {
     }
 }
 
-/// Whether `here`, in the caller's frame, is on the fiber's stack.
-fn is_on_its_stack(fiber: &Header, here: *const u8) -> bool {
+/// Whether `here`, in the caller's frame, is on the thread's alternate stack for signals. On the
+/// stack of another library a fiber may wait.
+fn is_in_signal_handler(fiber: &Header, here: *const u8) -> bool {
     let (low, limit) = fiber.stack_guard.get();
-    (limit..low + crate::stack::slot_size(fiber.class)).contains(&here.addr())
+    !(limit..low + stack::slot_size(fiber.class)).contains(&here.addr()) && overflow::is_on_alternate_stack()
 }
 
 /// Waits for one of `mask`, for cancellation, or until `deadline`.

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use crate::scheduler::worker::Worker;
+use crate::engine::scheduler::worker::Worker;
 
 /// Runs `body` with plain system calls: blocking calls in it block the worker. For code that must
 /// not be interrupted by other fibers of the worker. It concerns the calling fiber only; on a plain

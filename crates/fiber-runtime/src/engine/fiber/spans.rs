@@ -9,7 +9,7 @@ use tracing::Subscriber;
 use tracing::span::Id;
 
 use super::plain_calls::disabled;
-use crate::scheduler::worker::Worker;
+use crate::engine::scheduler::worker::Worker;
 
 /// A span that is entered, and the subscriber that is to be told.
 struct Open {

@@ -11,11 +11,11 @@ use super::header::{Header, Unstarted};
 use super::join::JoinHandle;
 use super::priority::Priority;
 use super::tracker::Trackers;
-use crate::scheduler::balance::Arrival;
-use crate::scheduler::ids;
-use crate::scheduler::shared::Shared;
-use crate::scheduler::worker::Worker;
-use crate::stack;
+use crate::engine::scheduler::balance::Arrival;
+use crate::engine::scheduler::ids;
+use crate::engine::scheduler::shared::Shared;
+use crate::engine::scheduler::worker::Worker;
+use crate::engine::stack;
 
 /// Where a new fiber may start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,9 +17,10 @@
 //!
 //! # Where the count is
 //! In a thread-local of std's: a `Cell<(usize, bool)>` whose `bool` says that the panic hook runs.
-//! It has no public name, but [`std::thread::panicking`] tells whether it is zero. When a thread
-//! first drives a worker, [`locate`] unwinds once and looks for the word that was 0 and is 1, and
-//! that makes `panicking` false when it is set to 0. So it is found in stripped programs, too.
+//! It has no public name. When a thread first drives a worker, [`locate`] unwinds in three nested
+//! destructors and looks for the one word that is equal to the depth at each step. So it is found
+//! in stripped programs, too. The search writes to no other word, because other threads may borrow
+//! those.
 //!
 //! # When a fiber keeps its worker
 //! While the panic hook runs, and where the count was not found, a wait blocks the thread (rule R3
@@ -27,9 +28,12 @@
 
 use std::cell::Cell;
 use std::mem::offset_of;
+use std::ops::Range;
 use std::panic::AssertUnwindSafe;
-use std::ptr::{self, null};
+use std::ptr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use crate::sys;
 
 /// The value of std's thread-local.
 type Counted = (usize, bool);
@@ -92,56 +96,95 @@ pub(crate) fn locate() {
     if PLACE.get() != Place::Unknown || cfg!(any(miri, not(panic = "unwind"))) || std::thread::panicking() {
         return;
     }
-    let words: Vec<Word> = zero_words();
-    let found = Cell::new(null());
-    // The payload is nothing, and the panic hook is not called.
-    let caught = std::panic::catch_unwind(AssertUnwindSafe(|| {
-        let _search = Search { words: &words, found: &found };
-        std::panic::resume_unwind(Box::new(()));
-    }));
-    drop(caught);
-    PLACE.set(if found.get().is_null() { Place::Missing } else { Place::At(found.get()) });
+    let count = match words_that_count_panics()[..] {
+        [word] => Some(ptr::with_exposed_provenance(word)).filter(|&word| is_read_by_std(word)),
+        _ => None,
+    };
+    PLACE.set(count.map_or(Place::Missing, Place::At));
 }
 
-/// A word among the calling thread's thread-locals.
-type Word = *const AtomicUsize;
+/// How many panics are nested in the search.
+const DEPTH: usize = 3;
 
-/// All that are zero now.
-fn zero_words() -> Vec<Word> {
-    let words = crate::sys::thread_blocks().into_iter().flat_map(|block| {
-        let start = block.start.next_multiple_of(size_of::<usize>());
-        (start..(block.end + 1).saturating_sub(size_of::<usize>())).step_by(size_of::<usize>())
-    });
-    // SAFETY: aligned words of this thread's block, which stay until the thread ends. Other threads
-    // write to theirs atomically.
-    words
-        .map(ptr::with_exposed_provenance)
-        .filter(|&word: &Word| unsafe { (*word).load(Ordering::Relaxed) } == 0)
-        .collect()
-}
-
-/// Looks for the count when it is dropped, which is while the thread unwinds.
-struct Search<'a> {
-    words: &'a [Word],
-    found: &'a Cell<Word>,
-}
-
-impl Drop for Search<'_> {
-    fn drop(&mut self) {
-        let is_count = |&&word: &&Word| {
-            // SAFETY: an aligned word of this thread's block. Nothing else runs on the thread
-            // before it has its value again.
-            let word = unsafe { &*word };
-            if word.load(Ordering::Relaxed) != 1 {
-                return false;
-            }
-            word.store(0, Ordering::Relaxed);
-            let is_count = !std::thread::panicking();
-            word.store(1, Ordering::Relaxed);
-            is_count
-        };
-        if let Some(&word) = self.words.iter().find(is_count) {
-            self.found.set(word);
+/// The addresses of the calling thread's thread-local words that rise and fall with its panics.
+fn words_that_count_panics() -> Vec<usize> {
+    fn follow(words: &mut Vec<usize>, panics: usize) {
+        // SAFETY: aligned words of this thread's blocks, which stay until the thread ends.
+        let keep_equal = |words: &mut Vec<usize>| words.retain(|&word| unsafe { sys::peek(word) } == panics);
+        keep_equal(words);
+        if panics < DEPTH {
+            while_unwinding(|| follow(words, panics + 1));
         }
+        // An allocator may count what each panic allocates. It counts this, too.
+        let _allocated = std::hint::black_box(Box::new(0_u8));
+        keep_equal(words);
+    }
+
+    const WORD: usize = size_of::<usize>();
+    let words_of =
+        |block: Range<usize>| (block.start.next_multiple_of(WORD)..block.end / WORD * WORD).step_by(WORD);
+    let mut words = sys::thread_blocks().into_iter().flat_map(words_of).collect();
+    follow(&mut words, 0);
+    words
+}
+
+/// Whether [`std::thread::panicking`] follows `count`, the one word that has followed the panics.
+fn is_read_by_std(count: *const AtomicUsize) -> bool {
+    let mut is_read = false;
+    while_unwinding(|| {
+        // SAFETY: std's count, which only this thread uses. Nothing else runs on the thread before
+        // it has its value again.
+        let count = unsafe { &*count };
+        let panics = count.swap(0, Ordering::Relaxed);
+        is_read = !std::thread::panicking();
+        count.store(panics, Ordering::Relaxed);
+    });
+    is_read
+}
+
+/// Calls `body` with one more panic on the thread. The panic hook is not called.
+fn while_unwinding(body: impl FnMut()) {
+    struct OnDrop<F: FnMut()>(F);
+
+    impl<F: FnMut()> Drop for OnDrop<F> {
+        fn drop(&mut self) {
+            (self.0)();
+        }
+    }
+
+    drop(std::panic::catch_unwind(AssertUnwindSafe(|| {
+        let _body = OnDrop(body);
+        std::panic::resume_unwind(Box::new(()));
+    })));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thread_local_that_another_thread_changes_is_not_taken_for_the_count() {
+        thread_local! {
+            static LENT: AtomicUsize = const { AtomicUsize::new(0) };
+        }
+        let is_done = AtomicBool::new(false);
+        LENT.with(|lent| {
+            std::thread::scope(|scope| {
+                scope.spawn(|| {
+                    while !is_done.load(Ordering::Relaxed) {
+                        assert_eq!(lent.swap(1, Ordering::Relaxed), 0);
+                        assert_eq!(lent.swap(0, Ordering::Relaxed), 1);
+                    }
+                });
+                let search = |_| {
+                    PLACE.set(Place::Unknown);
+                    locate();
+                    count().is_some_and(|count| !ptr::eq(count, lent))
+                };
+                let is_found = (0..1000).all(search);
+                is_done.store(true, Ordering::Relaxed);
+                assert!(is_found);
+            });
+        });
     }
 }

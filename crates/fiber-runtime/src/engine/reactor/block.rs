@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 use libc::{c_int, pollfd};
 
 use super::Interest;
+use crate::engine::clock;
 #[cfg(feature = "hook")]
-use crate::fiber::thread_locals;
-use crate::fiber::{cancel, deadline as scope, in_fiber, park, unwinding};
-use crate::waiter::{self, Woken};
-use crate::{clock, sys};
+use crate::engine::fiber::thread_locals;
+use crate::engine::fiber::{cancel, deadline as scope, in_fiber, park, unwinding};
+use crate::engine::waiter::{self, Woken};
+use crate::sys;
 
 /// Why an operation ended without a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +82,29 @@ pub(crate) fn poll(fds: &mut [pollfd], timeout: Option<Duration>) -> Result<usiz
 /// Asks without waiting whether `fd` has one of `events` (or an error).
 pub(crate) fn is_ready(fd: RawFd, events: libc::c_short) -> Result<bool, Stop> {
     poll(&mut [pollfd { fd, events, revents: 0 }], Some(Duration::ZERO)).map(|ready| ready > 0)
+}
+
+/// Waits until `poll(2)` says that `fd` is ready for `interest`, has failed or has ended. Asked
+/// each time, because readiness may be reported early, and because what was left unread makes no
+/// new edge.
+pub(crate) fn until_ready(fd: RawFd, interest: Interest, deadline: Option<Instant>) -> Result<(), Stop> {
+    let events = match interest {
+        Interest::Read => libc::POLLIN | libc::POLLPRI | libc::POLLRDHUP,
+        Interest::Write => libc::POLLOUT,
+    };
+    if let Some(stop) = cancel::stop_of_call() {
+        return Err(stop);
+    }
+    loop {
+        let mut asked = [pollfd { fd, events, revents: 0 }];
+        match poll(&mut asked, Some(Duration::ZERO)) {
+            Ok(0) => wait(fd, interest, deadline)?,
+            Ok(_) if asked[0].revents & libc::POLLNVAL != 0 => return Err(Stop::Errno(libc::EBADF)),
+            Ok(_) => return Ok(()),
+            Err(Stop::Errno(libc::EINTR)) => {}
+            Err(stop) => return Err(stop),
+        }
+    }
 }
 
 /// Waits until an instant, without unwinding.

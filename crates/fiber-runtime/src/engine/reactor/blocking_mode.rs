@@ -30,7 +30,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::{Interest, table};
-use crate::scheduler::worker::Worker;
+use crate::engine::scheduler::worker::Worker;
 
 /// Zero is the epoch of no answer.
 static EPOCH: AtomicU64 = AtomicU64::new(1);
@@ -82,13 +82,14 @@ mod tests {
     use std::time::Duration;
 
     use super::{Interest, Worker, changed, timeout};
-    use crate::{Runtime, reactor};
+    use crate::Runtime;
+    use crate::engine::reactor;
 
     #[test]
     fn the_kernel_is_asked_once_an_epoch_for_each_direction_of_each_file() {
         const LONG: Option<Duration> = Some(Duration::from_secs(60));
 
-        let runtime = Runtime::builder().workers(1).build().unwrap();
+        let runtime = crate::testing::start(Runtime::builder().workers(1)).unwrap();
         runtime.block_on(|| {
             let (one, other) = std::io::pipe().unwrap();
             let asked = Cell::new(0);
@@ -121,7 +122,7 @@ mod tests {
 
     #[test]
     fn a_signal_handler_asks_the_kernel_where_the_fiber_is_looking_itself() {
-        let runtime = Runtime::builder().workers(1).build().unwrap();
+        let runtime = crate::testing::start(Runtime::builder().workers(1)).unwrap();
         runtime.block_on(|| {
             let (one, _other) = std::io::pipe().unwrap();
             let past = Some(crate::time::now());
@@ -138,7 +139,7 @@ mod tests {
 
     #[test]
     fn what_does_not_wait_is_not_remembered() {
-        let runtime = Runtime::builder().workers(1).build().unwrap();
+        let runtime = crate::testing::start(Runtime::builder().workers(1)).unwrap();
         runtime.block_on(|| {
             let (one, _other) = std::io::pipe().unwrap();
             for attempt in 0..3 {

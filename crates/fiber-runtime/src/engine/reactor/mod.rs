@@ -31,8 +31,8 @@ use std::io;
 use std::os::fd::RawFd;
 use std::time::Instant;
 
-use crate::scheduler::port::{Control, Port};
-use crate::scheduler::worker::Worker;
+use crate::engine::scheduler::port::{Control, Port};
+use crate::engine::scheduler::worker::Worker;
 #[cfg(feature = "hook")]
 use crate::sys;
 

@@ -14,13 +14,13 @@ use super::blocking_mode::BlockingMode;
 use super::several::Wanted;
 use super::socket_buffer::SocketBuffer;
 use super::{Interest, table};
-use crate::fiber::header::Header;
-use crate::fiber::park;
-use crate::fiber::plain_calls::disabled;
-use crate::fiber::wake::Signals;
-use crate::scheduler::worker::Worker;
+use crate::engine::fiber::header::Header;
+use crate::engine::fiber::park;
+use crate::engine::fiber::plain_calls::disabled;
+use crate::engine::fiber::wake::Signals;
+use crate::engine::scheduler::worker::Worker;
+use crate::engine::waiter::Woken;
 use crate::sys;
-use crate::waiter::Woken;
 
 /// Events taken from the kernel at a time.
 const EVENTS: usize = 512;

@@ -11,9 +11,9 @@ use libc::{c_short, pollfd};
 
 use super::Interest;
 use super::block::{self, Stop};
-use crate::clock;
-use crate::fiber::{cancel, deadline as scope, in_fiber, unwinding};
-use crate::scheduler::worker::Worker;
+use crate::engine::clock;
+use crate::engine::fiber::{cancel, deadline as scope, in_fiber, unwinding};
+use crate::engine::scheduler::worker::Worker;
 
 /// How long a fiber sleeps before it asks again what the reactor cannot wait for.
 const PAUSE: Duration = Duration::from_millis(1);

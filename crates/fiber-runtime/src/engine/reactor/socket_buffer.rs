@@ -44,7 +44,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use libc::c_int;
 
 use super::poller::Source;
-use crate::scheduler::worker::Worker;
+use crate::engine::scheduler::worker::Worker;
 use crate::sys;
 
 /// Receives with these do not take bytes off the front of the stream, or do not tell how many there

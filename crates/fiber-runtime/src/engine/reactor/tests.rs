@@ -12,7 +12,7 @@ use super::{Interest, closing, renew, wait};
 use crate::{FiberBuilder, Runtime, spawn_local, spawn_on, sys, time, yield_now};
 
 fn in_runtime<T: Send>(workers: usize, body: impl FnOnce() -> T + Send) -> T {
-    let runtime = Runtime::builder().workers(workers).build().unwrap();
+    let runtime = crate::testing::start(Runtime::builder().workers(workers)).unwrap();
     runtime.block_on(body)
 }
 

@@ -8,7 +8,7 @@
 use std::ptr::NonNull;
 
 use super::worker::Worker;
-use crate::fiber::header::{Header, Phase, Unstarted};
+use crate::engine::fiber::header::{Header, Phase, Unstarted};
 
 impl Worker {
     /// Calls `each` on the started fibers, in the order of the table, beginning at place `from`;

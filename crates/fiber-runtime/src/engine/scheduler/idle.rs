@@ -3,7 +3,7 @@
 use super::port::State;
 use super::random::thread_random;
 use super::worker::Worker;
-use crate::fiber::header::{Header, Phase};
+use crate::engine::fiber::header::{Header, Phase};
 use crate::primitive::deque::Steal;
 
 /// How often a thief goes round before it gives up.

@@ -7,7 +7,7 @@
 
 use std::ptr::{NonNull, null_mut};
 
-use crate::fiber::header::Header;
+use crate::engine::fiber::header::Header;
 use crate::primitive::{AtomicPtr, Ordering};
 
 /// See the module's documentation. Owns one reference to each fiber in it.

@@ -24,9 +24,10 @@ use super::alarm;
 use super::inbox::Inbox;
 use super::running::Running;
 use super::worker::Worker;
-use crate::fiber::header::Header;
+use crate::engine::fiber::header::Header;
 use crate::metrics::Counters;
-use crate::primitive::{AsRawFd, AtomicBool, AtomicPtr, AtomicU8, Ordering, OwnedFd, StaticLock, fence};
+use crate::primitive::{AsRawFd, AtomicBool, AtomicPtr, AtomicU8, Ordering, OwnedFd, fence};
+use crate::spin::StaticLock;
 use crate::sys;
 
 /// The state of a worker, for threads that wake it.

@@ -12,9 +12,9 @@ use corosensei::CoroutineResult;
 
 use super::port::Control;
 use super::worker::Worker;
-use crate::cache::fetch;
-use crate::fiber::header::{FiberCoroutine, Header, Phase, Suspend};
-use crate::fiber::{Completed, content};
+use crate::engine::cache::fetch;
+use crate::engine::fiber::header::{FiberCoroutine, Header, Phase, Suspend};
+use crate::engine::fiber::{Completed, content};
 
 /// Resumes between two looks around, at most.
 pub(super) const MAX_INTERVAL: u32 = 61;
@@ -346,7 +346,7 @@ impl Worker {
         let fibers: Vec<NonNull<Header>> = self.alive.borrow().iter().map(|(_, fiber)| *fiber).collect();
         for fiber in fibers {
             // SAFETY: in the table, so not ended; nothing ends while this loop runs no fiber.
-            unsafe { crate::fiber::header::handle(fiber) }.cancel();
+            unsafe { crate::engine::fiber::header::handle(fiber) }.cancel();
         }
     }
 }

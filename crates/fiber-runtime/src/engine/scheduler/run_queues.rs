@@ -26,7 +26,7 @@ use self::ring::FiberRing;
 use self::unstarted::UnstartedQueue;
 use self::yield_last::YieldLast;
 use super::worker::Worker;
-use crate::fiber::header::{Header, Unstarted};
+use crate::engine::fiber::header::{Header, Unstarted};
 
 /// One fiber in so many is a new one even when started ones are ready, so that neither kind
 /// starves.

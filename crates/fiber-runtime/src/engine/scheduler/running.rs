@@ -21,7 +21,7 @@
 use std::ptr::{NonNull, null_mut};
 use std::sync::atomic::{AtomicBool, AtomicPtr, Ordering, compiler_fence};
 
-use crate::fiber::header::Header;
+use crate::engine::fiber::header::Header;
 use crate::sys;
 
 /// See the module's documentation.

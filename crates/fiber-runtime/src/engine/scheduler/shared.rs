@@ -8,15 +8,15 @@ use crossbeam_utils::CachePadded;
 
 use super::port::{Port, State};
 use super::random::thread_random;
-use crate::blocking::Pool;
-use crate::config::Config;
-use crate::fiber::Placement;
-use crate::fiber::header::Unstarted;
+use crate::engine::blocking::Pool;
+use crate::engine::config::Config;
+use crate::engine::fiber::Placement;
+use crate::engine::fiber::header::Unstarted;
+use crate::engine::stack::marks::Probe;
 use crate::metrics::{Metrics, WorkerMetrics};
 use crate::primitive::deque::{Injector, Steal, Stealer, Worker};
 use crate::primitive::{AtomicBool, AtomicU64, AtomicUsize, Ordering, fence};
 use crate::spin::Spin;
-use crate::stack::marks::Probe;
 use crate::sys;
 
 /// See the module's documentation.

@@ -5,7 +5,7 @@ use std::ptr::NonNull;
 
 use super::run_queues::ring::FiberRing;
 use super::worker::Worker;
-use crate::fiber::header::Header;
+use crate::engine::fiber::header::Header;
 use crate::random::Random;
 
 /// How long a simulation in which nothing else can happen waits for a thread outside that may hold
@@ -203,7 +203,7 @@ impl Worker {
     /// them may hold.
     #[cfg(feature = "hook")]
     fn is_woken_from_outside(&self) -> bool {
-        if !self.has_waiting(crate::waiter::STD_LOCK) {
+        if !self.has_waiting(crate::engine::waiter::STD_LOCK) {
             return false;
         }
         (0..OUTSIDE_MILLIS).any(|_| {

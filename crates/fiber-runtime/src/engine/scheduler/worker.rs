@@ -18,19 +18,19 @@ use super::port::Port;
 use super::run_queues::RunQueues;
 use super::shared::{Shared, SharedRef};
 use super::simulated::SimState;
-use crate::clock::Clock;
-use crate::fiber::Placement;
-use crate::fiber::blocks::BlockCache;
-use crate::fiber::group::GroupCore;
-use crate::fiber::header::{Header, Phase, Unstarted};
-use crate::fiber::park::OPERATION_BUDGET;
+use crate::engine::clock::Clock;
+use crate::engine::fiber::Placement;
+use crate::engine::fiber::blocks::BlockCache;
+use crate::engine::fiber::group::GroupCore;
+use crate::engine::fiber::header::{Header, Phase, Unstarted};
+use crate::engine::fiber::park::OPERATION_BUDGET;
 #[cfg(feature = "hook")]
-use crate::fiber::thread_locals::Private;
-use crate::fiber::{spans, unwinding};
+use crate::engine::fiber::thread_locals::Private;
+use crate::engine::fiber::{spans, unwinding};
+use crate::engine::reactor::poller::Poller;
+use crate::engine::stack::{StackCache, Trimmed};
+use crate::engine::timer::{TimerNode, Wheel};
 use crate::metrics::Counters;
-use crate::reactor::poller::Poller;
-use crate::stack::{StackCache, Trimmed};
-use crate::timer::{TimerNode, Wheel};
 
 /// How long a stack is unused before its memory goes back to the kernel: as long as bursts that
 /// come again may be apart.
@@ -351,14 +351,14 @@ impl Worker {
 
     /// Makes the worker's next sleep end after `after` at the latest.
     pub(crate) fn set_alarm(&self, after: Duration) {
-        let alarm = self.now_nanos().saturating_add(crate::clock::saturating_nanos(after));
+        let alarm = self.now_nanos().saturating_add(crate::engine::clock::saturating_nanos(after));
         self.alarm.set(self.alarm.get().min(alarm));
     }
 
     /// Gives some memory back that was not used of late; true: there was some, and there may be
     /// more. If there will be some later, the worker wakes up for it.
     pub(super) fn trim_stacks(&self) -> bool {
-        match crate::stack::trim(STACK_REST) {
+        match crate::engine::stack::trim(STACK_REST) {
             Trimmed::Nothing => false,
             Trimmed::Later(after) => {
                 self.set_alarm(after);
@@ -470,7 +470,7 @@ pub(crate) fn fiber_whose_guard_holds(address: usize) -> Option<(Option<&'static
         }
         // SAFETY: the process aborts after the report, so the fiber lives for the rest of it.
         let name = fiber.name.as_deref().map(|name| unsafe { &*std::ptr::from_ref(name) });
-        Some((name, fiber.id, crate::stack::stack_size(fiber.class)))
+        Some((name, fiber.id, crate::engine::stack::stack_size(fiber.class)))
     })
     .flatten()
 }

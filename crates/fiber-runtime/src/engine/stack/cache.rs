@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use super::{CLASSES, FiberStack, arena, slot_size};
-use crate::primitive::StaticLock;
+use crate::spin::StaticLock;
 use crate::sys;
 
 /// Stacks of one class a worker keeps before it gives a batch away.

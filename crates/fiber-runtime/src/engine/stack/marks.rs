@@ -12,7 +12,7 @@
 use std::collections::HashMap;
 
 use super::{FiberStack, cache};
-use crate::fiber::header::Header;
+use crate::engine::fiber::header::Header;
 use crate::spin::Spin;
 
 /// Names that are told apart; the fibers of further ones are put together.

@@ -32,8 +32,12 @@
 
 mod arena;
 mod cache;
+#[cfg(feature = "hook")]
+pub(crate) mod frames;
 pub(crate) mod marks;
 pub(crate) mod overflow;
+#[cfg(any(feature = "diagnostics", feature = "hook"))]
+pub(crate) mod registers;
 
 use std::num::NonZeroUsize;
 

@@ -11,7 +11,7 @@ use std::sync::Once;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::GUARD;
-use crate::scheduler::worker;
+use crate::engine::scheduler::worker;
 use crate::spin::Spin;
 use crate::sys;
 
@@ -56,14 +56,24 @@ pub(crate) struct AlternateStack {
 /// same one each time.
 static FREE: Spin<Vec<usize>> = Spin::new(Vec::new());
 
+/// The calling thread's stack for signals.
+fn alternate_stack() -> libc::stack_t {
+    // SAFETY: all-zero is a valid stack_t, and sigaltstack only writes the present one here.
+    unsafe {
+        let mut stack: libc::stack_t = std::mem::zeroed();
+        libc::sigaltstack(std::ptr::null(), &mut stack);
+        stack
+    }
+}
+
+/// Whether the caller runs on its thread's stack for signals.
+pub(crate) fn is_on_alternate_stack() -> bool {
+    alternate_stack().ss_flags & libc::SS_ONSTACK != 0
+}
+
 impl AlternateStack {
     pub(crate) fn for_this_thread() -> Self {
-        // SAFETY: all-zero is a valid stack_t, and sigaltstack only writes the old one here.
-        let before = unsafe {
-            let mut before: libc::stack_t = std::mem::zeroed();
-            libc::sigaltstack(std::ptr::null(), &mut before);
-            before
-        };
+        let before = alternate_stack();
         let is_used_now = before.ss_flags & libc::SS_ONSTACK != 0;
         let is_large = before.ss_flags & libc::SS_DISABLE == 0 && before.ss_size >= ALTERNATE_STACK;
         if is_used_now || is_large {

@@ -75,7 +75,7 @@ fn many_guarded_stacks_take_few_maps() {
 
 #[test]
 fn a_worker_runs_many_fibers_on_few_stacks() {
-    let runtime = Runtime::builder().workers(1).build().unwrap();
+    let runtime = crate::testing::start(Runtime::builder().workers(1)).unwrap();
     let distinct = runtime.block_on(|| {
         let mut seen = std::collections::HashSet::new();
         for _ in 0..10_000 {
@@ -107,7 +107,7 @@ fn idle_workers_give_back_what_a_burst_left_behind() {
         let pages = std::fs::read_to_string("/proc/self/statm").unwrap();
         pages.split(' ').nth(1).unwrap().parse::<usize>().unwrap() * 4096
     };
-    let runtime = Runtime::builder().workers(1).stack_size(128 << 10).build().unwrap();
+    let runtime = crate::testing::start(Runtime::builder().workers(1).stack_size(128 << 10)).unwrap();
     let (before, peak) = runtime.block_on(move || {
         let before = resident();
         let touch = || {

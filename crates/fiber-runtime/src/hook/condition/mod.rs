@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use libc::{c_int, clockid_t, pthread_cond_t, pthread_mutex_t, sem_t, timespec};
 
 use super::futex::{self, Ended};
-use crate::fiber::cancel::Shield;
+use crate::engine::fiber::cancel::Shield;
 use crate::hook::backoff;
 use crate::hook::time;
 use crate::sys::errno;

@@ -32,10 +32,10 @@
 use std::ptr;
 use std::time::Instant;
 
+use crate::engine::waiter::{self, Sleeper, Waiter, Woken};
 use crate::primitive::{AtomicBool, AtomicU32, Ordering, fence};
 use crate::spin::Spin;
 use crate::sync::wait::{self, WaitList, Wakeup};
-use crate::waiter::{self, Sleeper, Waiter, Woken};
 
 /// Fibers of other workers that are woken in one critical section, at most: their handles are kept
 /// until its end.

@@ -42,14 +42,14 @@ pub(super) use bucket::Ended;
 use parker::Reason;
 use slices::Futex;
 
-use crate::fiber::thread_locals::Parking;
-use crate::fiber::{park, thread_locals, unwinding};
+use crate::engine::fiber::thread_locals::Parking;
+use crate::engine::fiber::{park, thread_locals, unwinding};
+use crate::engine::scheduler::worker::Worker;
 use crate::hook::outcome::{Errno, plain};
 use crate::hook::report::{self, By};
 use crate::hook::self_test::Probe;
 use crate::hook::time;
 use crate::net::op::Stop;
-use crate::scheduler::worker::Worker;
 use crate::sys;
 
 /// Buckets. Words whose addresses fall into the same one share its lock; more buckets make that

@@ -19,9 +19,9 @@
 //! Nothing here could help: B does not get as far as a system call before it has changed the word,
 //! and a token says for which thread it is, not for which fiber. A wake is lost, and `park`
 //! promises that none is. So each fiber that parks gets a handle of its own
-//! ([`Parking`](crate::fiber::thread_locals::Parking)). Where that is not possible, the wait is a
-//! plain one, and blocks every fiber of the worker. `std::sync::mpsc`, `std::thread::scope` and
-//! crossbeam-channel wait by `park`.
+//! ([`Parking`](crate::engine::fiber::thread_locals::Parking)). Where that is not possible, the
+//! wait is a plain one, and blocks every fiber of the worker. `std::sync::mpsc`,
+//! `std::thread::scope` and crossbeam-channel wait by `park`.
 //!
 //! # Which word it is
 //! It is in the thread's handle, if that is known. Otherwise: the wait looks like any other, but
@@ -38,7 +38,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use crate::fiber::thread_locals;
+use crate::engine::fiber::thread_locals;
 use crate::hook::outcome::Errno;
 
 /// The value of the word while its thread is parked.

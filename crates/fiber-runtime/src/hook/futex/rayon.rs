@@ -23,39 +23,15 @@
 //!
 //! A program without symbols does not show its functions. There these waits park.
 
-use std::ops::Range;
-
-use crate::dump::registers;
-use crate::fiber::thread_locals::{rayon_search_functions, rayon_sleep_functions};
-use crate::hook::report;
-use crate::scheduler::worker::Worker;
+use crate::engine::fiber::thread_locals::{rayon_search_functions, rayon_sleep_functions};
+use crate::engine::stack::frames;
 
 /// Whether the calling fiber is in one of these waits.
 #[inline]
 pub(super) fn is_waiting() -> bool {
     let functions = rayon_sleep_functions();
-    !functions.is_empty() && is_called_by(functions)
-}
-
-#[cold]
-fn is_called_by(functions: &[Range<usize>]) -> bool {
     let is_inside = |address: u64| functions.iter().any(|function| function.contains(&(address as usize)));
-    let here = 0_u64;
-    let from = (&raw const here).addr() as u64;
-    let Some(frames) = Worker::with_current_fiber(|_, fiber| registers::frames_of(fiber)) else {
-        return false;
-    };
-    // SAFETY: frames of the calling fiber.
-    if !unsafe { registers::any_word(from..frames.end, is_inside) } {
-        return false;
-    }
-    // The address may be from an earlier call. Unwinding is exact, and takes far longer.
-    let mut is_called = false;
-    report::unwind(|frame| {
-        is_called = is_inside(frame.ip() as u64);
-        !is_called
-    });
-    is_called
+    !functions.is_empty() && frames::is_called_by(is_inside)
 }
 
 /// Whether `hook`, which is called when the thread yields, is called by `rayon` itself, on a thread
@@ -68,7 +44,7 @@ pub(in crate::hook) fn yields(hook: *const ()) -> bool {
     let yield_now = std::thread::yield_now as *const ();
     // The caller of the hook, or of std's function if that has called it.
     let (mut is_caller, mut caller) = (false, 0);
-    report::unwind(|frame| {
+    frames::walk(|frame| {
         let function = frame.symbol_address().cast_const().cast::<()>();
         if is_caller && function != yield_now {
             caller = frame.ip() as usize;

@@ -13,7 +13,7 @@
 use std::cell::Cell;
 
 use super::slices::{Futex, after};
-use crate::scheduler::worker::Worker;
+use crate::engine::scheduler::worker::Worker;
 
 /// How long threads outside hold a lock that a simulated fiber wants, at most. Longer, and the run
 /// of a seed may change.

@@ -15,7 +15,7 @@ use std::ptr;
 
 use libc::{addrinfo, c_char, c_int, sockaddr, sockaddr_storage, socklen_t};
 
-use crate::fiber::cancel;
+use crate::engine::fiber::cancel;
 use crate::hook::backoff;
 use crate::hook::libc_symbol::LibcSymbol;
 use crate::net::{self, op::Stop};

@@ -11,10 +11,11 @@ use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
 use libc::{c_int, id_t, idtype_t, pid_t, rusage, siginfo_t};
 
+use crate::engine::reactor;
 use crate::hook::backoff;
 use crate::hook::socket;
 use crate::net::op::{self, Stop};
-use crate::{reactor, sys};
+use crate::sys;
 
 /// `wait4`, plainly.
 ///

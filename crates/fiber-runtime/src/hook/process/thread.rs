@@ -9,7 +9,7 @@ use std::ptr;
 
 use libc::{c_int, c_void, pthread_t, timespec};
 
-use crate::fiber::cancel::Shield;
+use crate::engine::fiber::cancel::Shield;
 use crate::hook::backoff;
 
 unsafe extern "C" {

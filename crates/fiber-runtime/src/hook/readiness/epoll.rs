@@ -13,11 +13,11 @@ use std::time::{Duration, Instant};
 
 use libc::{c_int, epoll_event, sigset_t, timespec};
 
-use crate::fiber::thread_locals;
-use crate::fiber::{deadline as scope, park};
+use crate::engine::fiber::thread_locals;
+use crate::engine::fiber::{deadline as scope, park};
+use crate::engine::reactor::Interest;
 use crate::hook::readiness::mask;
 use crate::net::op::{self, Stop};
-use crate::reactor::Interest;
 use crate::{sys, time};
 
 /// How long a fiber sleeps between two questions to an instance that cannot be waited for.

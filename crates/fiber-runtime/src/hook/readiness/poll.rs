@@ -5,10 +5,10 @@ use std::time::Instant;
 
 use libc::{pollfd, sigset_t, timespec};
 
-use crate::fiber::{deadline as scope, park};
+use crate::engine::fiber::{self, deadline as scope, park};
+use crate::engine::reactor::several;
 use crate::hook::readiness::mask;
 use crate::net::op::{self, Stop};
-use crate::reactor::several;
 use crate::{sys, time};
 
 /// `ppoll` as a plain system call (aarch64 has no `poll`). The kernel writes what is left of the
@@ -28,11 +28,22 @@ pub(crate) unsafe fn plain(
     }
 }
 
+/// A `poll` or `select` without descriptors, which is how C often sleeps.
+pub(super) fn sleep(until: Instant) -> Result<usize, Stop> {
+    match fiber::sleep::sleep_until(until, false) {
+        Ok(()) | Err(Stop::TimedOut) => Ok(0),
+        Err(stop) => Err(stop),
+    }
+}
+
 /// Waits until `deadline`, or that of a scope; then nothing is ready.
 ///
 /// # Safety
 /// As for libc's `poll`.
 pub(crate) unsafe fn poll(fds: (*mut pollfd, usize), deadline: Option<Instant>) -> Result<usize, Stop> {
+    if let ((_, 0), Some(until)) = (fds, deadline) {
+        return sleep(until);
+    }
     let (deadline, _) = scope::bound(deadline);
     let mut wanted = None;
     loop {

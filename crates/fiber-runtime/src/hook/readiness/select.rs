@@ -6,11 +6,11 @@ use std::time::Instant;
 
 use libc::{c_int, fd_set, sigset_t, timespec};
 
-use crate::fiber::{deadline as scope, park};
-use crate::hook::readiness::mask;
+use crate::engine::fiber::{deadline as scope, park};
+use crate::engine::reactor::Interest;
+use crate::engine::reactor::several::{self, Wanted};
+use crate::hook::readiness::{mask, poll};
 use crate::net::op::{self, Stop};
-use crate::reactor::Interest;
-use crate::reactor::several::{self, Wanted};
 use crate::{sys, time};
 
 /// The caller's sets: to read, to write, and of exceptional conditions (urgent data). Null is
@@ -56,6 +56,9 @@ pub(crate) unsafe fn select(
     sets: Sets,
     deadline: Option<Instant>,
 ) -> Result<Option<usize>, Stop> {
+    if let (0, Some(until)) = (count, deadline) {
+        return poll::sleep(until).map(Some);
+    }
     let (deadline, _) = scope::bound(deadline);
     let Some(count) = looked_at(count) else { return Ok(None) };
     // Everything happens in copies, because the kernel empties the sets when it finds nothing.

@@ -170,7 +170,7 @@ mod tests {
         listener.set_nonblocking(true).unwrap();
         let _client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let _turn = Turn::take(inode(listener.as_raw_fd()).unwrap()).unwrap();
-        Runtime::builder().workers(1).build().unwrap().block_on(|| {
+        crate::testing::start(Runtime::builder().workers(1)).unwrap().block_on(|| {
             listener.accept().unwrap();
             assert_eq!(listener.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
         });
@@ -190,7 +190,7 @@ mod tests {
         let free =
             listeners[1..].iter().find(|listener| Turn::take(inode(listener.as_raw_fd()).unwrap()).is_some());
         free.expect("listeners have turns of their own").accept().unwrap();
-        Runtime::builder().workers(1).build().unwrap().block_on(|| {
+        crate::testing::start(Runtime::builder().workers(1)).unwrap().block_on(|| {
             let listener = blocked.try_clone().unwrap();
             let accepting = spawn_local(move || listener.accept().map(drop));
             // It looks again from time to time, and sleeps in between.

@@ -13,11 +13,11 @@ use std::time::{Duration, Instant};
 
 use libc::{c_int, c_void, iovec, linger, msghdr, sockaddr, socklen_t, timeval};
 
-use crate::fiber::cancel::Shield;
+use crate::engine::fiber::cancel::Shield;
+use crate::engine::reactor::{Interest, blocking_mode};
 use crate::hook::backoff;
 use crate::hook::stream::vectors::{self, MOST, Window};
 use crate::net::op::{self, Stop};
-use crate::reactor::{Interest, blocking_mode};
 use crate::{sys, time};
 
 /// Whether a socket of the process was ever told to linger at its end. While none was, `close` does
@@ -113,7 +113,7 @@ pub(crate) unsafe fn close_lingering(fd: RawFd) -> Option<Result<usize, Stop>> {
     // Nothing unwinds from here.
     let _shield = Shield::raise();
     // SAFETY: the caller's promise.
-    Some(op::check(crate::offload(move || unsafe { sys::close_raw(fd) })))
+    Some(op::check(crate::engine::blocking::offload(move || unsafe { sys::close_raw(fd) })))
 }
 
 /// A socket's own timeout; none for what is not a socket.

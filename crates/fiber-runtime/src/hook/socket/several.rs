@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use libc::{c_int, c_uint, mmsghdr, pollfd, timespec};
 
+use crate::engine::reactor::Interest;
 use crate::hook::socket::{self, CallDeadline};
 use crate::hook::stream::vectors;
 use crate::net::op::{self, Stop};
-use crate::reactor::Interest;
 use crate::{sys, time};
 
 /// The kernel sends no more messages than this in one call (`UIO_MAXIOV`).

@@ -229,5 +229,5 @@ unsafe extern "C" fn connect(fd: c_int, address: *const sockaddr, address_length
 /// Whether a caller whose call is not hooked takes turns with fibers anyway: a plain thread
 /// does, a fiber that has switched its hooks off would block its worker in any case.
 fn may_take_turns() -> bool {
-    !crate::in_fiber() && !crate::hook::is_off_for_thread()
+    !crate::engine::fiber::in_fiber() && !crate::hook::is_off_for_thread()
 }

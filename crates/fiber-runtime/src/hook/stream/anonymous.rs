@@ -13,11 +13,11 @@ use std::ptr;
 
 use libc::{c_int, c_void, iovec};
 
+use crate::engine::reactor::{Interest, blocking_mode};
 use crate::hook::socket;
 use crate::hook::stream::kind::Kind;
 use crate::hook::stream::vectors::{self, MOST, Window};
 use crate::net::op::{self, Stop};
-use crate::reactor::{Interest, blocking_mode};
 use crate::sys;
 
 /// The kernel takes no more buffers than this in one call (`UIO_MAXIOV`); it refuses more, and so

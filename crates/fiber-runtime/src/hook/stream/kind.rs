@@ -1,18 +1,18 @@
 //! The kind of file that a descriptor refers to, for `read` and `write`. The kernel is asked once
 //! for each descriptor. So an operation that is ready needs only one system call.
 //!
-//! The kind is recorded with the generation of the descriptor ([`crate::reactor::table`]), which
-//! every hooked `close` and `dup2` increments. If a descriptor is closed without the hooks (by
-//! `fclose`, or by a raw system call), the record stays and may be wrong. So it only decides which
-//! call is tried first, and never that a call may block: [`crate::hook::stream::anonymous`] says
-//! what a wrong record costs.
+//! The kind is recorded with the generation of the descriptor ([`crate::engine::reactor::table`]),
+//! which every hooked `close` and `dup2` increments. If a descriptor is closed without the hooks
+//! (by `fclose`, or by a raw system call), the record stays and may be wrong. So it only decides
+//! which call is tried first, and never that a call may block: [`crate::hook::stream::anonymous`]
+//! says what a wrong record costs.
 
 use std::mem::MaybeUninit;
 use std::os::fd::RawFd;
 use std::ptr;
 
+use crate::engine::reactor::{Interest, table};
 use crate::net::op::{self, Stop};
-use crate::reactor::{Interest, table};
 use crate::sys;
 
 /// See the module's documentation.

@@ -1,5 +1,5 @@
-//! Computes the end of a sleep from the arguments of the libc call. [`crate::net::op::sleep_until`]
-//! does the sleep: it is like [`crate::time::sleep`], but does not unwind.
+//! Computes the end of a sleep from the arguments of the libc call.
+//! [`crate::engine::fiber::sleep`] does the sleep.
 
 pub(super) mod symbols;
 

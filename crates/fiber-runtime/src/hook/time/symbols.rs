@@ -4,14 +4,13 @@ use std::ptr;
 
 use libc::{c_int, c_uint, clockid_t, timespec, useconds_t};
 
-use crate::fiber::park;
+use crate::engine::fiber::{self, park};
 use crate::hook::futex::rayon;
 use crate::hook::outcome::{Errno, plain};
 use crate::hook::self_test::Probe;
 use crate::hook::symbols::Symbol;
 use crate::hook::symbols::in_fiber;
 use crate::hook::time as sleeping;
-use crate::net::op;
 use crate::sys;
 
 /// The libc functions that this file defines.
@@ -36,9 +35,11 @@ unsafe extern "C" fn clock_nanosleep(
         // SAFETY: the caller's promise.
         if let Some(deadline) = unsafe { sleeping::deadline(clock, flags, request) } {
             let errno = Errno::save();
-            // The sleep of a cancelled fiber, or past the deadline of a scope, is short, and no
-            // caller expects an error other than a signal's.
-            let _ = op::sleep_until(deadline);
+            // std splits a sleep that one call cannot express, such as that of `Duration::MAX`.
+            // SAFETY: the request has just been read.
+            let is_continued = unsafe { (*request).tv_sec } == libc::time_t::MAX;
+            // No caller expects an error other than a signal's.
+            let _ = fiber::sleep::sleep_until(deadline, is_continued);
             return errno.finish(Ok(0), 0);
         }
     }

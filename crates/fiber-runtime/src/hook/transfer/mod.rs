@@ -18,14 +18,14 @@ use std::os::fd::RawFd;
 
 use libc::{c_int, c_uint};
 
-use crate::fiber::{cancel, park};
+use crate::engine::fiber::{cancel, park};
+use crate::engine::reactor::Interest;
 use crate::hook::backoff;
 use crate::hook::socket::{self, CallDeadline};
 use crate::hook::stream::anonymous::is_candidate;
 use crate::hook::stream::kind::Kind;
 use crate::hook::stream::vectors::MOST;
 use crate::net::op::{self, Stop};
-use crate::reactor::Interest;
 use crate::sys;
 
 /// How the part of a transfer that a descriptor has is waited for.

@@ -12,11 +12,11 @@ use std::time::Duration;
 use socket2::{MsgHdr, SockRef};
 
 use super::*;
-use crate::reactor::Interest;
+use crate::engine::reactor::Interest;
 use crate::{Runtime, spawn_local, yield_now};
 
 fn in_fiber<T: Send>(body: impl FnOnce() -> T + Send) -> T {
-    Runtime::builder().workers(1).build().unwrap().block_on(body)
+    crate::testing::start(Runtime::builder().workers(1)).unwrap().block_on(body)
 }
 
 fn pair() -> (TcpStream, TcpStream) {

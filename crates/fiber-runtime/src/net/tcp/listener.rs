@@ -61,7 +61,7 @@ impl TcpListener {
     ///
     /// ```
     /// use std::io::{Read, Write};
-    /// # fiber_runtime::Runtime::builder().workers(1).build().unwrap().block_on(|| {
+    /// # unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap().block_on(|| {
     /// use fiber_runtime::net::{TcpListener, TcpStream};
     ///
     /// let listener = TcpListener::bind("127.0.0.1:0").unwrap();

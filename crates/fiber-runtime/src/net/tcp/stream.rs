@@ -92,7 +92,7 @@ impl TcpStream {
     /// ```
     /// # use fiber_runtime::net::{TcpListener, TcpStream};
     /// # use std::io::Write;
-    /// # fiber_runtime::Runtime::builder().workers(1).build().unwrap().block_on(|| {
+    /// # unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap().block_on(|| {
     /// let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     /// let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     /// let (server, _) = listener.accept().unwrap();

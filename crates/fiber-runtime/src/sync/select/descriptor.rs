@@ -7,10 +7,10 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 
 use super::arm::Caller;
 use super::{Operation, Selectable};
-use crate::reactor::Interest;
-use crate::reactor::block::{self, Stop};
-use crate::reactor::poller::IoWaiter;
-use crate::scheduler::worker::Worker;
+use crate::engine::reactor::Interest;
+use crate::engine::reactor::block::{self, Stop};
+use crate::engine::reactor::poller::IoWaiter;
+use crate::engine::scheduler::worker::Worker;
 
 /// Ready when reading from `socket` would not wait: bytes, a connection, the end of the stream, or
 /// an error to collect. What is read may still come to nothing if another reader is faster, and

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use super::arm::Caller;
 use super::{Operation, Selectable};
-use crate::JoinHandle;
+use crate::engine::fiber::JoinHandle;
 
 struct Finished<'a, T> {
     /// Borrowed alone: one at a time may wait for a fiber's end.

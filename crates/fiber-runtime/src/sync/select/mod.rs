@@ -100,10 +100,10 @@ pub(in crate::sync) use list::{ListArm, Look, Queued};
 pub use descriptor::{readable, writable};
 pub use timer::{after, at};
 
-use crate::fiber::cancel;
-use crate::scheduler::random::thread_random;
-use crate::scheduler::worker::Worker;
-use crate::waiter::Woken;
+use crate::engine::fiber::cancel;
+use crate::engine::scheduler::random::thread_random;
+use crate::engine::scheduler::worker::Worker;
+use crate::engine::waiter::Woken;
 use arm::Caller;
 use pause::Pause;
 
@@ -146,7 +146,7 @@ mod arm {
     use std::os::fd::RawFd;
     use std::time::Instant;
 
-    use crate::waiter::{Sleeper, Waiter};
+    use crate::engine::waiter::{Sleeper, Waiter};
 
     /// The waiter that an arm wakes: the calling fiber or thread.
     pub struct Caller(pub(in crate::sync) Sleeper);

@@ -10,9 +10,9 @@ use libc::pollfd;
 
 use super::Selectable;
 use super::arm::Caller;
-use crate::fiber::deadline as limit;
-use crate::reactor::block;
-use crate::waiter::{self, Sleeper, Woken};
+use crate::engine::fiber::deadline as limit;
+use crate::engine::reactor::block;
+use crate::engine::waiter::{self, Sleeper, Woken};
 use crate::{sys, time};
 
 /// How long a thread polls at a time when the process has no descriptor left for its eventfd.
@@ -34,7 +34,7 @@ enum Way {
 
 impl Pause {
     pub(super) fn new(arms: &[&mut dyn Selectable]) -> Self {
-        if crate::in_fiber() || arms.iter().all(|arm| arm.descriptor().is_none()) {
+        if crate::engine::fiber::in_fiber() || arms.iter().all(|arm| arm.descriptor().is_none()) {
             return Self { caller: Caller(Sleeper::current()), way: Way::Park };
         }
         match sys::eventfd().map(Arc::new) {

@@ -7,7 +7,7 @@ use std::os::fd::RawFd;
 use super::arm::{Arm, Caller};
 use super::descriptor::Readiness;
 use super::{Operation, Selectable};
-use crate::reactor::Interest;
+use crate::engine::reactor::Interest;
 use crate::signal::{Signal, Signals};
 
 impl Signals {

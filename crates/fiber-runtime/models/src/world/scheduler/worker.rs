@@ -8,7 +8,7 @@ use super::port::Port;
 use super::run_queues::RunQueues;
 use super::run_queues::ring::FiberRing;
 use super::shared::Shared;
-use crate::fiber::header::{Header, Unstarted};
+use crate::engine::fiber::header::{Header, Unstarted};
 use crate::metrics::Counters;
 use crate::primitive::deque::Worker as Deque;
 use crate::sys;

@@ -12,8 +12,8 @@
 //! Whichever of the two comes second sees the other's bit, so the wake is not lost and the result
 //! has one owner.
 
+use crate::engine::waiter::Waiter;
 use crate::primitive::{AtomicU8, Ordering, UnsafeCell};
-use crate::waiter::Waiter;
 
 const COMPLETE: u8 = 1;
 const WAITER: u8 = 2;

@@ -32,9 +32,9 @@
 //! its own stack, the last one first, and the thread's bytes are back. A fiber that never touches
 //! such a thread-local pays nothing, and what other libraries register goes to libc.
 //!
-//! Every thread-local on the list but two ([`WITHOUT_DESTRUCTOR`]) has a destructor and is only
-//! reached through `LocalKey::with`, which registers it before the first use; so none is changed
-//! unseen.
+//! Every thread-local on the list but three ([`WITHOUT_DESTRUCTOR`], [`NUMBER`]) has a destructor
+//! and is only reached through `LocalKey::with`, which registers it before the first use; so none
+//! is changed unseen.
 //!
 //! A thread that drives a worker (`use_caller`, a simulation) may be in a tokio runtime itself. Its
 //! bytes are put aside while it does, and fibers find what a new thread would. What the worker's
@@ -74,8 +74,8 @@ use std::ptr;
 use std::sync::OnceLock;
 
 use super::{PrivateThreadLocals, ThreadLocalsError};
-use crate::fiber::header::Header;
-use crate::scheduler::worker::Worker;
+use crate::engine::fiber::header::Header;
+use crate::engine::scheduler::worker::Worker;
 
 mod channel;
 mod elf;
@@ -83,7 +83,7 @@ mod handle;
 mod node;
 mod rayon;
 
-use channel::Contexts;
+use channel::Numbers;
 use handle::OwnHandle;
 pub(crate) use handle::{Parking, handle_of_thread, keep_copied_handle};
 use node::Node;
@@ -117,6 +117,8 @@ const KNOWN: &[&str] = &[
     // is behind it, never its address. Dropping it gives one up.
     CHANNELS[0],
     CHANNELS[1],
+    // A number that is only ever copied out.
+    NUMBER,
 ];
 
 /// Those of [`KNOWN`] that have no destructor: a `Cell<bool>` that says whether the thread is in
@@ -130,6 +132,9 @@ const CHANNELS: [&str; 2] = [
     "std::sync::mpmc::context::Context::with::CONTEXT",
     "crossbeam_channel::context::Context::with::CONTEXT",
 ];
+
+/// The copy of the thread's number with which a channel compares contexts: see [`channel`].
+const NUMBER: &str = "crossbeam_channel::waker::current_thread_id::THREAD_ID";
 
 /// The queue nodes of `parking_lot`: see [`node`].
 const NODES: &[&str] = &["parking_lot_core::parking_lot::with_thread_data::THREAD_DATA"];
@@ -165,6 +170,7 @@ struct Map {
     without_destructor: Vec<usize>,
     channels: Vec<usize>,
     handle: Option<usize>,
+    numbers: Numbers,
     nodes: Vec<Node>,
     rayon: Option<Rayon>,
 }
@@ -267,7 +273,6 @@ pub(crate) struct Private {
     aside: Cell<Bytes>,
     destructors: RefCell<Vec<Destructor>>,
     handle: OwnHandle,
-    contexts: Contexts,
     in_use: Cell<bool>,
 }
 
@@ -296,7 +301,6 @@ impl Private {
         }
         self.aside.set(aside);
         self.handle.exchange(map);
-        self.contexts.exchange();
     }
 
     /// The owner's use begins: from now on what is in the block is its own. `made` is the
@@ -330,7 +334,6 @@ impl Private {
             return;
         }
         while let Some((destroy, object)) = { self.destructors.borrow_mut().pop() } {
-            self.contexts.forget(object);
             // SAFETY: std registers a destructor to be called once, on the thread of the value,
             // which a fiber does not leave. The value is the owner's, whose bytes are in the block.
             unsafe { destroy(object) };
@@ -363,7 +366,8 @@ impl Header {
         let private = self.begin_private(map, Some(destructor.1));
         private.push(destructor);
         if map.channels.contains(&map.offset_of(destructor.1)) {
-            private.contexts.add(map, destructor.1);
+            // The address of a fiber is the number of no thread, and of no other fiber.
+            channel::renumber(map, destructor.1, ptr::from_ref(self).addr());
         }
         // Several of them keep a handle of the thread.
         private.handle.keep_current(map);
@@ -438,6 +442,7 @@ mod tests {
             without_destructor: vec![offset],
             channels: Vec::new(),
             handle: None,
+            numbers: Numbers::default(),
             nodes: Vec::new(),
             rayon: None,
             ..*of_program

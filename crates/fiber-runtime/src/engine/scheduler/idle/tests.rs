@@ -30,7 +30,7 @@ fn in_another_thread(action: impl FnOnce() + Send + 'static) {
 #[test]
 fn a_wake_after_the_last_look_at_the_inbox_is_not_lost() {
     for workers in [1, 2] {
-        let runtime = Runtime::builder().workers(workers).use_caller(true).build().unwrap();
+        let runtime = crate::testing::start(Runtime::builder().workers(workers).use_caller(true)).unwrap();
         let wake = runtime.block_on(|| {
             let me = current();
             schedule(move || in_another_thread(move || me.unpark()));
@@ -42,7 +42,7 @@ fn a_wake_after_the_last_look_at_the_inbox_is_not_lost() {
 
 #[test]
 fn a_spawn_after_the_last_look_for_work_is_not_lost() {
-    let runtime = Runtime::builder().workers(1).use_caller(true).build().unwrap();
+    let runtime = crate::testing::start(Runtime::builder().workers(1).use_caller(true)).unwrap();
     let handle = runtime.handle();
     let wake = runtime.block_on(move || {
         let me = current();
@@ -55,14 +55,14 @@ fn a_spawn_after_the_last_look_for_work_is_not_lost() {
 #[test]
 fn a_close_after_the_last_look_is_not_lost() {
     use std::os::fd::AsRawFd;
-    let runtime = Runtime::builder().workers(1).use_caller(true).build().unwrap();
+    let runtime = crate::testing::start(Runtime::builder().workers(1).use_caller(true)).unwrap();
     let (left, _right) = std::os::unix::net::UnixStream::pair().unwrap();
     let fd = left.as_raw_fd();
     let began = time::now();
     let error = runtime.block_on(move || {
-        schedule(move || in_another_thread(move || crate::reactor::closing(fd)));
+        schedule(move || in_another_thread(move || crate::engine::reactor::closing(fd)));
         let deadline = time::now() + Duration::from_secs(10);
-        crate::reactor::wait(fd, crate::reactor::Interest::Read, Some(deadline)).unwrap_err()
+        crate::engine::reactor::wait(fd, crate::engine::reactor::Interest::Read, Some(deadline)).unwrap_err()
     });
     assert_eq!(error.raw_os_error(), Some(libc::ECANCELED));
     assert!(began.elapsed() < Duration::from_secs(5), "the news came with the deadline");

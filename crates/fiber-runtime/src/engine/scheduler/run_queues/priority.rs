@@ -14,9 +14,9 @@ use std::cell::Cell;
 use std::ptr::NonNull;
 
 use super::ring::FiberRing;
-use crate::fiber::Priority;
-use crate::fiber::header::{Header, Phase};
-use crate::scheduler::worker::Worker;
+use crate::engine::fiber::Priority;
+use crate::engine::fiber::header::{Header, Phase};
+use crate::engine::scheduler::worker::Worker;
 
 /// Resumes in which high priority has its share, and low priority its one turn.
 const WINDOW: u64 = 64;

@@ -7,7 +7,7 @@
 use std::cell::{Cell, UnsafeCell};
 use std::ptr::NonNull;
 
-use crate::fiber::header::Header;
+use crate::engine::fiber::header::Header;
 
 const INITIAL: usize = 64;
 

@@ -23,7 +23,7 @@ use std::cell::{Cell, UnsafeCell};
 use std::collections::VecDeque;
 use std::ptr::NonNull;
 
-use crate::fiber::header::Header;
+use crate::engine::fiber::header::Header;
 
 /// One start in so many is not that of the deepest level.
 const OTHERS_SHARE: u64 = 256;

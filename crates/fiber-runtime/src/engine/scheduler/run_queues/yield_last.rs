@@ -15,8 +15,8 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::ptr::NonNull;
 
-use crate::fiber::header::Header;
-use crate::scheduler::worker::Worker;
+use crate::engine::fiber::header::Header;
+use crate::engine::scheduler::worker::Worker;
 
 /// How long the fibers wait for a worker that always has others to run.
 const LIMIT_NANOS: u64 = 100_000;

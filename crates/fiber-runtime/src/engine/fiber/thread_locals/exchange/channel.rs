@@ -2,92 +2,86 @@
 //!
 //! A thread that waits for a channel leaves a context there: its handle, by which it is woken, and
 //! the number of its thread. A sender passes over contexts with its own number, for no thread can
-//! wait and send at the same time. Fibers of a worker can. So a context has another number while
-//! its fiber is off the processor, one that no thread has:
+//! wait and send at the same time. Fibers of a worker can. So the context of a fiber gets a number
+//! that no thread has:
 //!
 //! ```text
 //!   fiber A: receives, waits             fiber B, same worker: sends
-//!   context in the channel: number 7
-//!   leaves the processor: number of A
+//!   makes its context: number of A
+//!   leaves it in the channel
 //!                                        own number 7, waiting: number of A. Wakes it
-//!   is back: number 7
 //! ```
 //!
 //! The context is a thread-local, made when it is first used, and each fiber has its own (see
-//! [`super::KNOWN`]).
+//! [`super::KNOWN`]). The number is written once, before any channel has the context: afterwards
+//! other threads read it without synchronisation.
+//!
+//! A `select!` that sends and receives on one channel must still pass over its own context. It
+//! compares with a copy of the number in a thread-local, which each fiber has for itself, too.
 
-use std::cell::RefCell;
 use std::ptr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self, ThreadId};
 
-use super::Map;
+use super::{Map, Range};
 
 /// Words of a context behind its two counts: operation, packet, handle and number, in some order.
 const WORDS: std::ops::Range<usize> = 2..6;
 
-/// The contexts of a fiber: one for each library that it has used.
-#[derive(Default)]
-pub(super) struct Contexts(RefCell<Vec<Number>>);
+/// The path of [`MODEL`].
+pub(super) const MODEL_PATH: &str = "fiber_runtime::engine::fiber::thread_locals::exchange::channel::MODEL";
 
-/// Where a context has the number of its thread, and the number that is not there now.
-struct Number {
-    /// The thread-local, by which the context is forgotten.
-    object: *mut u8,
-    /// Counted: the context stays alive, also if its user unwinds and drops it.
-    context: *const AtomicUsize,
-    place: *const AtomicUsize,
-    other: usize,
+thread_local! {
+    /// Declared as the copies of the number are, so it shows their bytes once they are initialised.
+    static MODEL: ThreadId = thread::current().id();
 }
 
-impl Contexts {
-    /// The calling fiber has made its context, an `Option<Context>` at `object`.
-    pub(super) fn add(&self, map: &Map, object: *mut u8) {
-        // SAFETY: std registers the destructor of a thread-local when the value is there: a counted
-        // pointer, or null.
-        let context = unsafe { object.cast::<*const AtomicUsize>().read() };
-        // A std that has something else there, as a flag, is not known here.
-        if context.is_null() || !context.is_aligned() {
-            return;
-        }
-        let number = thread_number();
-        let is_number = |place: &*const AtomicUsize| {
-            // SAFETY: the words of the context, which is alive, and whose fields are atomics or do
-            // not change.
-            let word = unsafe { (**place).load(Ordering::Relaxed) };
-            // Either the thread's number or the address of a thread-local.
-            word == number || map.offset_of(ptr::without_provenance_mut(word)) < map.size
-        };
-        let mut places = WORDS.map(|at| context.wrapping_add(at)).filter(is_number);
-        if let (Some(place), None) = (places.next(), places.next()) {
-            // Relaxed, as `Arc` does it.
-            // SAFETY: the context is alive, and its first word counts its owners.
-            unsafe { (*context).fetch_add(1, Ordering::Relaxed) };
-            // The address of the fiber's own context is no other thread's number.
-            self.0.borrow_mut().push(Number { object, context, place, other: context.addr() });
-        }
-    }
+/// Where the thread-locals with the number of the thread are.
+#[derive(Default)]
+pub(super) struct Numbers {
+    pub(super) copies: Vec<Range>,
+    pub(super) model: Option<Range>,
+}
 
-    /// The fiber leaves the processor, or is back.
-    pub(super) fn exchange(&self) {
-        for Number { place, other, .. } in self.0.borrow_mut().iter_mut() {
-            // Relaxed: other threads compare it with their own number, and it is neither way that.
-            // SAFETY: the context is alive until `forget`.
-            *other = unsafe { (**place).swap(*other, Ordering::Relaxed) };
-        }
+/// Gives the calling fiber's new context, an `Option<Context>` at `object`, the fiber's number.
+pub(super) fn renumber(map: &Map, object: *mut u8, number: usize) {
+    // SAFETY: std registers the destructor of a thread-local when the value is there: a counted
+    // pointer, or null.
+    let context = unsafe { object.cast::<*const AtomicUsize>().read() };
+    // A std that has something else there, as a flag, is not known here.
+    if context.is_null() || !context.is_aligned() {
+        return;
     }
+    let of_thread = thread_number();
+    // SAFETY: the words of the context, which is alive, and which no other code refers to yet.
+    let words = WORDS.map(|at| unsafe { &*context.add(at) });
+    // Relaxed, here and below: the lock of a channel publishes the context.
+    let mut places = words.filter(|word| {
+        let word = word.load(Ordering::Relaxed);
+        // Either the thread's number or the address of a thread-local.
+        word == of_thread || map.offset_of(ptr::without_provenance_mut(word)) < map.size
+    });
+    if let (Some(place), None) = (places.next(), places.next()) {
+        place.store(number, Ordering::Relaxed);
+        set_copies(map, number);
+    }
+}
 
-    /// The thread-local `object` is about to be dropped, which frees the context that it has.
-    pub(super) fn forget(&self, object: *mut u8) {
-        self.0.borrow_mut().retain(|number| {
-            let is_kept = number.object != object;
-            if !is_kept {
-                // Release, as `Arc` does it. If it was dropped before, its memory is not freed.
-                // SAFETY: it is alive, for it was counted in `add`.
-                unsafe { (*number.context).fetch_sub(1, Ordering::Release) };
-            }
-            is_kept
-        });
+/// Initialises the calling fiber's copies of the number.
+fn set_copies(map: &Map, number: usize) {
+    let Some(model) = map.numbers.model else { return };
+    let value = MODEL.with(|value| map.offset_of(ptr::from_ref(value).cast_mut().cast()));
+    if !model.contains(value) {
+        return;
+    }
+    for copy in map.numbers.copies.iter().filter(|copy| copy.length == model.length) {
+        let place = map.block().wrapping_add(copy.offset);
+        // SAFETY: two thread-locals of one type in this thread's block, which has the fiber's own
+        // copy now. No reference to that outlives a read, and a `ThreadId` is any number but zero.
+        unsafe {
+            ptr::copy_nonoverlapping(map.block().wrapping_add(model.offset), place, model.length);
+            place.add(value - model.offset).cast::<usize>().write(number);
+        }
     }
 }
 

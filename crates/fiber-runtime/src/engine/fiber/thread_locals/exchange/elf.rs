@@ -11,8 +11,11 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::{ptr, slice};
 
-use super::{CHANNELS, CRATES, FLAGS, HANDLE, KNOWN, Map, NODES, Node, Range, Rayon, WITHOUT_DESTRUCTOR};
-use crate::fiber::thread_locals::{PrivateThreadLocals, ThreadLocalsError};
+use super::channel::{MODEL_PATH, Numbers};
+use super::{
+    CHANNELS, CRATES, FLAGS, HANDLE, KNOWN, Map, NODES, NUMBER, Node, Range, Rayon, WITHOUT_DESTRUCTOR,
+};
+use crate::engine::fiber::thread_locals::{PrivateThreadLocals, ThreadLocalsError};
 
 /// The path of the thread-local that marks the block.
 const ANCHOR: &str = "fiber_runtime::engine::fiber::thread_locals::exchange::ANCHOR";
@@ -107,22 +110,28 @@ impl Module {
         let byte = |offset: usize| self.template.get(offset).copied().unwrap_or(0);
         let (mut flags, mut without_destructor, mut channels) = (Vec::new(), Vec::new(), Vec::new());
         let (mut handle, mut nodes) = (None, Vec::new());
+        let mut numbers = Numbers::default();
         for symbol in symbols {
+            let range = Range { offset: symbol.offset, length: symbol.size };
             if WITHOUT_DESTRUCTOR.iter().any(|known| is_named(&symbol.name, known)) {
                 without_destructor.push(symbol.offset);
             } else if CHANNELS.iter().any(|channel| is_named(&symbol.name, channel)) {
                 channels.push(symbol.offset);
+            } else if is_named(&symbol.name, NUMBER) {
+                numbers.copies.push(range);
+            } else if is_named(&symbol.name, MODEL_PATH) {
+                numbers.model = Some(range);
             }
             if symbol.size == size_of::<usize>() && symbol.name == HANDLE {
                 handle = Some(symbol.offset);
             } else if NODES.iter().any(|node| is_named(&symbol.name, node)) {
-                let range = symbol.offset..symbol.offset + symbol.size;
-                nodes.push(Node::new(symbol.offset, range.map(byte).collect()));
+                let offsets = symbol.offset..symbol.offset + symbol.size;
+                nodes.push(Node::new(symbol.offset, offsets.map(byte).collect()));
             } else if symbol.size == 1 && FLAGS.iter().any(|flag| is_named(&symbol.name, flag)) {
                 flags.push(symbol.offset);
             } else if KNOWN.iter().any(|known| is_named(&symbol.name, known)) {
                 names.private.push(symbol.name);
-                ranges.push(Range { offset: symbol.offset, length: symbol.size });
+                ranges.push(range);
             } else if CRATES.contains(&crate_of(&symbol.name)) {
                 names.shared.push(symbol.name);
             }
@@ -146,6 +155,7 @@ impl Module {
             without_destructor,
             channels,
             handle,
+            numbers,
             nodes,
             rayon,
         })

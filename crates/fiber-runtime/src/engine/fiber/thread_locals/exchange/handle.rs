@@ -37,7 +37,7 @@ use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use super::Map;
-use crate::scheduler::worker::Worker;
+use crate::engine::scheduler::worker::Worker;
 
 /// How long a fiber waits before it looks at its condition again, at least and at most.
 const SHORTEST: Duration = Duration::from_millis(10);

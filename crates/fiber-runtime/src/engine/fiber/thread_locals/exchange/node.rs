@@ -15,7 +15,7 @@ use std::ptr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::Map;
-use crate::scheduler::worker::Worker;
+use crate::engine::scheduler::worker::Worker;
 
 type Destroy = unsafe extern "C" fn(*mut u8);
 

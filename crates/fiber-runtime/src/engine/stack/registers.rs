@@ -2,8 +2,8 @@
 //!
 //! Known for x86-64. Elsewhere every function here says "unknown", and a dump has no backtraces.
 
-use crate::fiber::header::Header;
-use crate::stack;
+use crate::engine::fiber::header::Header;
+use crate::engine::stack;
 
 /// Instruction pointer, stack pointer, frame pointer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(crate) fn frames_of(fiber: &Header) -> std::ops::Range<u64> {
     guard.1 as u64..end as u64
 }
 
-/// The registers of a suspended fiber.
+/// The registers of a suspended fiber. `None` if it waits on a stack of another library.
 ///
 /// corosensei pushes frame pointer, one more register and the address to go on at, and keeps the
 /// resulting stack pointer in the `Coroutine`, in a private field. The coroutine holds two pointers
@@ -44,21 +44,24 @@ pub(crate) fn frames_of(fiber: &Header) -> std::ops::Range<u64> {
 #[cfg(target_arch = "x86_64")]
 pub(crate) unsafe fn of_suspended(fiber: &Header) -> Option<Registers> {
     let frames = frames_of(fiber);
+    if !frames.contains(&(fiber.resume_at.get().addr() as u64)) {
+        return None;
+    }
     let coroutine = fiber.coroutine.get();
     let words = std::mem::size_of_val(&fiber.coroutine) / 8;
     let saved = (0..words)
         .map(|at| {
             // SAFETY: inside the cell, which does not change while the fiber is suspended.
-            unsafe { load(coroutine.cast::<u64>().add(at)) }
+            unsafe { crate::sys::peek(coroutine.expose_provenance() + at * 8) as u64 }
         })
         .filter(|word| frames.contains(word) && word.is_multiple_of(8))
         .min()?;
     if saved + 24 > frames.end {
         return None;
     }
-    let at = saved as *const u64;
     // SAFETY: three words of the fiber's stack, above the guard and below its end; it is suspended.
-    let (ip, bp) = unsafe { (load(at), load(at.add(2))) };
+    let (ip, bp) =
+        unsafe { (crate::sys::peek(saved as usize) as u64, crate::sys::peek(saved as usize + 16) as u64) };
     Some(Registers { ip, sp: saved + 24, bp })
 }
 
@@ -92,22 +95,6 @@ pub(crate) unsafe fn of_interrupted(_context: *const libc::c_void) -> Option<Reg
     None
 }
 
-/// Reads a word, whatever the compiler thinks of the memory: padding and stacks of others are read
-/// here as a debugger reads them.
-///
-/// # Safety
-/// The word is mapped, and no other thread writes it.
-#[cfg(target_arch = "x86_64")]
-unsafe fn load(from: *const u64) -> u64 {
-    let word: u64;
-    // SAFETY: the caller's promise; one load.
-    unsafe {
-        std::arch::asm!("mov {word}, [{from}]", from = in(reg) from, word = lateout(reg) word,
-            options(nostack, readonly, preserves_flags));
-    }
-    word
-}
-
 /// Whether `wanted` is true for a word in `place`, a part of a stack.
 ///
 /// # Safety
@@ -128,8 +115,8 @@ pub(crate) unsafe fn any_word(place: std::ops::Range<u64>, wanted: impl Fn(u64) 
     false
 }
 
-/// Copies `count` words. As for [`load`], and unknown to sanitizers, which take parts of a stack
-/// for out of bounds.
+/// Copies `count` words, whatever the compiler thinks of the memory, and unknown to sanitizers,
+/// which take parts of a stack for out of bounds.
 ///
 /// # Safety
 /// `count` words at `from` are mapped and no other thread writes them; `to` has room for as many;

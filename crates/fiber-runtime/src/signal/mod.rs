@@ -13,7 +13,7 @@
 //! ```
 //! use fiber_runtime::signal::{Signal, Signals};
 //!
-//! # let runtime = fiber_runtime::Runtime::builder().workers(1).build()?;
+//! # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }?;
 //! # runtime.block_on(|| {
 //! let signals = Signals::new([Signal::TERMINATE, Signal::INTERRUPT])?;
 //! Signal::TERMINATE.raise()?;
@@ -26,6 +26,8 @@
 //! Together with other things, signals are waited for by `select! { signal = signal(signals) =>
 //! ..., ... }`: [`Signals::signal_arm`].
 
+mod post;
+
 use std::fmt;
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -33,10 +35,9 @@ use std::time::Instant;
 
 use libc::c_int;
 
-use crate::net::{native, op};
-use crate::reactor::Interest;
+use crate::engine::reactor::{Interest, block};
 use crate::sys;
-use crate::sys::signals::{MAX_SIGNAL, Post};
+use post::{MAX_SIGNAL, Post};
 
 /// The number of a signal.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -168,7 +169,7 @@ impl Signals {
             if let Some(signal) = self.try_wait() {
                 return Ok(signal);
             }
-            native(op::until_ready(self.post.fd(), Interest::Read, deadline))?;
+            block::until_ready(self.post.fd(), Interest::Read, deadline)?;
         }
     }
 
@@ -197,7 +198,7 @@ impl Signals {
 
 impl Drop for Signals {
     fn drop(&mut self) {
-        crate::reactor::closing(self.post.fd());
+        crate::engine::reactor::closing(self.post.fd());
         self.post.close();
     }
 }

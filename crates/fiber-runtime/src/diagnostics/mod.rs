@@ -52,7 +52,7 @@
 //! [`Handle::stack_usage`](crate::Handle::stack_usage):
 //!
 //! ```
-//! # let runtime = fiber_runtime::Runtime::builder().workers(1).stack_probe(true).build().unwrap();
+//! # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).stack_probe(true).start() }.unwrap();
 //! # runtime.handle().spawn_with(fiber_runtime::FiberBuilder::new().name("parser"), || ()).join().unwrap();
 //! let table = runtime.stack_usage();
 //! println!("{table}");
@@ -79,14 +79,31 @@
 //! # Processors
 //! Backtraces are known on x86-64 Linux. On aarch64 a dump has everything else.
 
+#[cfg(feature = "hook")]
+pub(crate) mod blocking;
 pub(crate) mod dump;
 pub(crate) mod monitor;
 pub(crate) mod stack_usage;
 
 #[cfg(feature = "hook")]
-pub use crate::hook::report::{BlockingKind, BlockingWait, blocking_waits};
+pub use blocking::{BlockingKind, BlockingWait, blocking_waits};
 pub use dump::{
     Answer, Backtrace, Dump, FiberDump, FiberState, Frame, RuntimeDump, WorkerDump, dump, dump_on_signal,
 };
 pub use monitor::HogReport;
 pub use stack_usage::{StackUsage, StackUsageTable};
+
+use crate::spawning::Handle;
+
+impl Handle {
+    /// Describes every fiber; see [`diagnostics::dump`](crate::diagnostics::dump).
+    pub fn dump(&self) -> RuntimeDump {
+        dump::dump_one(&self.shared)
+    }
+
+    /// How deep fibers have used their stacks, by name. Empty unless the runtime was built with
+    /// [`stack_probe`](crate::Builder::stack_probe).
+    pub fn stack_usage(&self) -> StackUsageTable {
+        stack_usage::table(&self.shared)
+    }
+}

@@ -1,0 +1,115 @@
+//! `Handle`: spawns on a runtime from any fiber or thread.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::{CancelToken, FiberBuilder};
+use crate::engine::fiber::{JoinHandle, Spawner};
+use crate::engine::scheduler::shared::{Shared, SharedRef};
+use crate::engine::scheduler::worker::Worker;
+use crate::metrics::Metrics;
+
+/// The right to spawn on a runtime. A handle does not keep the runtime running: after its stop,
+/// fibers spawned through it do not run.
+#[derive(Clone)]
+pub struct Handle {
+    pub(crate) shared: SharedRef,
+}
+
+impl Handle {
+    /// The runtime of the calling fiber.
+    ///
+    /// # Panics
+    /// Outside a fiber.
+    #[track_caller]
+    pub fn current() -> Handle {
+        Handle::try_current().expect("Handle::current() is called in a fiber")
+    }
+
+    /// The runtime of the calling fiber, if the caller is in one.
+    pub fn try_current() -> Option<Handle> {
+        Worker::with_current(|worker| Handle { shared: worker.shared_ref().clone() })
+    }
+
+    /// Spawns a fiber: from a fiber of this runtime as [`spawn`](crate::spawn) does, from elsewhere
+    /// on the less loaded of two workers.
+    pub fn spawn<F, T>(&self, body: F) -> JoinHandle<T>
+    where
+        F: FnOnce() -> T + Send + 'static,
+        T: Send + 'static,
+    {
+        self.spawn_with(FiberBuilder::new(), body)
+    }
+
+    /// Spawns a fiber on worker `worker`.
+    ///
+    /// # Panics
+    /// When that worker does not exist.
+    #[track_caller]
+    pub fn spawn_on<F, T>(&self, worker: usize, body: F) -> JoinHandle<T>
+    where
+        F: FnOnce() -> T + Send + 'static,
+        T: Send + 'static,
+    {
+        self.spawn_with(FiberBuilder::new().worker(worker), body)
+    }
+
+    /// Spawns a fiber with settings.
+    ///
+    /// # Panics
+    /// When the worker asked for does not exist.
+    #[track_caller]
+    pub fn spawn_with<F, T>(&self, builder: FiberBuilder, body: F) -> JoinHandle<T>
+    where
+        F: FnOnce() -> T + Send + 'static,
+        T: Send + 'static,
+    {
+        let here = Worker::with_current(|worker| Arc::ptr_eq(worker.shared_ref(), &self.shared));
+        if here == Some(true) { builder.spawn(body) } else { spawn_from_outside(&self.shared, builder, body) }
+    }
+
+    /// The number of workers.
+    pub fn workers(&self) -> usize {
+        self.shared.ports().len()
+    }
+
+    /// Whether both are of the same runtime.
+    #[cfg(feature = "io_manager")]
+    pub(crate) fn is_of(&self, other: &Handle) -> bool {
+        Arc::ptr_eq(&self.shared, &other.shared)
+    }
+
+    /// As [`Runtime::stop_token`](crate::Runtime::stop_token).
+    pub fn stop_token(&self) -> CancelToken {
+        stop_token_of(&self.shared).child_token()
+    }
+
+    /// A reading of the counters.
+    pub fn metrics(&self) -> Metrics {
+        self.shared.metrics()
+    }
+}
+
+impl fmt::Debug for Handle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Handle")
+            .field("name", &self.shared.config().name)
+            .field("workers", &self.workers())
+            .finish()
+    }
+}
+
+#[track_caller]
+pub(crate) fn spawn_from_outside<F, T>(shared: &Shared, builder: FiberBuilder, body: F) -> JoinHandle<T>
+where
+    F: FnOnce() -> T + Send + 'static,
+    T: Send + 'static,
+{
+    builder.spawn_by(&Spawner::Outside(shared), body)
+}
+
+/// The token that is cancelled when the runtime begins to stop. Its children are handed out: to
+/// cancel one stops nothing.
+pub(crate) fn stop_token_of(shared: &Shared) -> &CancelToken {
+    shared.stop_token().downcast_ref().expect("a runtime has a stop token")
+}
