@@ -4,7 +4,7 @@
 //! Every program has its question at its top, and prints its conditions with its results. The only
 //! figures in the code are those that other projects promised or measured, and they are named as
 //! such.
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 pub mod conditions;
 
@@ -21,3 +21,5 @@ pub mod page;
 pub mod random;
 
 pub mod resp;
+
+pub mod runtime;

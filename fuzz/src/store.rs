@@ -117,7 +117,8 @@ fn exchange(address: SocketAddr, bytes: &[u8]) -> Vec<u8> {
 /// as it can.
 fn runtime() -> &'static Runtime {
     static RUNTIME: OnceLock<Runtime> = OnceLock::new();
-    RUNTIME.get_or_init(|| Runtime::builder().workers(1).build().expect("the runtime starts"))
+    // SAFETY: no fiber waits while it uses a thread-local.
+    RUNTIME.get_or_init(|| unsafe { Runtime::builder().workers(1).start() }.expect("the runtime starts"))
 }
 
 /// Where the servers for Redis and for HTTP clients listen.

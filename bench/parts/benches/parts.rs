@@ -29,7 +29,8 @@ const KEYS: u64 = 100_000;
 
 /// Runs `work` on a fiber of a runtime with one worker, and returns the time that it measures.
 fn on_a_fiber(work: impl FnOnce() -> Duration + Send + 'static) -> Duration {
-    let runtime = Runtime::builder().workers(1).build().expect("a runtime with one worker starts");
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let runtime = unsafe { Runtime::builder().workers(1).start() }.expect("a runtime with one worker starts");
     runtime.block_on(work)
 }
 

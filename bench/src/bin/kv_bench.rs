@@ -121,7 +121,8 @@ fn main() -> ExitCode {
 fn run_all() -> Result<(), Box<dyn Error>> {
     let arguments = Arguments::parse();
     let json = arguments.json;
-    let runtime = Runtime::builder().workers(arguments.workers.max(1)).name("bench").build()?;
+    let runtime =
+        moon_bench::runtime::start(Runtime::builder().workers(arguments.workers.max(1)).name("bench"))?;
     let report = runtime.block_on(move || measure(arguments).map_err(|error| error.to_string()))?;
     if json {
         println!("{}", serde_json::to_string_pretty(&report)?);

@@ -51,7 +51,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let (threads, operations) = (arguments.threads, arguments.operations);
     let start = Instant::now();
     let latencies: Vec<Latencies> = if arguments.fibers {
-        let runtime = Runtime::builder().workers(threads as usize).name("stress").build()?;
+        let runtime =
+            moon_bench::runtime::start(Runtime::builder().workers(threads as usize).name("stress"))?;
         let fibers: Vec<_> = (0..threads)
             .map(|thread| runtime.spawn_on(thread as usize, move || work(thread as u32, operations)))
             .collect();

@@ -204,7 +204,8 @@ Usage: chat                       five members talk, a sixth reads slowly
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let runtime = match Runtime::builder().workers(2).build() {
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let runtime = match unsafe { Runtime::builder().workers(2).start() } {
         Ok(runtime) => runtime,
         Err(error) => {
             eprintln!("chat: the runtime does not start: {error}");

@@ -76,7 +76,8 @@ fn main() -> ExitCode {
 
 fn measure(options: Options) -> Result<(), String> {
     let runtime = |name| {
-        let built = Runtime::builder().workers(options.workers).name(name).build();
+        // SAFETY: no fiber waits while it uses a thread-local.
+        let built = unsafe { Runtime::builder().workers(options.workers).name(name).start() };
         built.map_err(|error| format!("the runtime does not start: {error}"))
     };
     let (serving, calling) = (runtime("server")?, runtime("callers")?);

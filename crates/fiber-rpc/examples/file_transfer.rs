@@ -352,7 +352,8 @@ Usage: file_transfer                                    both sides, 20 MB, in a 
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let runtime = match Runtime::builder().workers(2).build() {
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let runtime = match unsafe { Runtime::builder().workers(2).start() } {
         Ok(runtime) => runtime,
         Err(error) => {
             eprintln!("file_transfer: the runtime does not start: {error}");

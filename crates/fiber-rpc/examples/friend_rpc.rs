@@ -78,9 +78,8 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let outcome = Runtime::builder()
-        .workers(2)
-        .build()
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let outcome = unsafe { Runtime::builder().workers(2).start() }
         .map_err(|error| format!("the runtime does not start: {error}"))
         .and_then(|runtime| runtime.block_on(move || run(&options)));
     match outcome {

@@ -44,7 +44,8 @@
 //!     }
 //! }
 //!
-//! let runtime = Runtime::builder().workers(1).build().unwrap();
+//! // SAFETY: no fiber waits while it uses a thread-local.
+//! let runtime = unsafe { Runtime::builder().workers(1).start() }.unwrap();
 //! runtime.block_on(|| {
 //!     let address = "127.0.0.1:0".parse().unwrap();
 //!     let server = Server::builder().service(Echo).bind(address).unwrap().spawn();
@@ -61,7 +62,7 @@
 //!
 //! With a `.proto` file, `fiber-rpc-build` in build.rs and [`include_proto!`], clients and services
 //! are typed; see `examples/friend_rpc.rs`.
-#![forbid(unsafe_code)]
+#![cfg_attr(not(test), forbid(unsafe_code))]
 
 // The generated code of the built-in services calls this crate by its name.
 extern crate self as fiber_rpc;
@@ -92,6 +93,8 @@ pub mod service;
 mod signalled;
 pub mod status;
 pub mod stream;
+#[cfg(test)]
+mod testing;
 pub mod tls;
 pub mod trace;
 mod transport;

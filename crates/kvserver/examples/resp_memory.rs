@@ -23,7 +23,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         return Ok(());
     }
     let workers = arguments.next().map_or(Ok(2), |workers| workers.parse())?;
-    let runtime = Runtime::builder().workers(workers).name("resp").build()?;
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let runtime = unsafe { Runtime::builder().workers(workers).name("resp").start() }?;
     let address = address.parse()?;
     runtime.block_on(move || {
         let backend = Arc::new(memory::Memory::default());

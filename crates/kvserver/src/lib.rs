@@ -4,7 +4,7 @@
 //! The path of a request: a protocol server (`resp`, `http`, or `service` over fiber-rpc) decodes
 //! it into [`command::Request`]s, gives the batch to a [`command::Backend`], and encodes the
 //! answers in the same order.
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 pub mod command;
 
@@ -26,6 +26,8 @@ pub mod ctl;
 mod durable;
 
 mod front;
+
+mod runtime;
 
 mod stop;
 

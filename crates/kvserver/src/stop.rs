@@ -43,7 +43,7 @@ mod tests {
 
     #[test]
     fn a_sleep_ends_with_its_time_or_when_the_stop_begins() {
-        let runtime = Runtime::builder().workers(1).build().unwrap();
+        let runtime = crate::runtime::start(Runtime::builder().workers(1)).unwrap();
         runtime.block_on(|| {
             let (stop, start) = (Arc::new(Stop::default()), time::now());
             stop.sleep(Duration::from_millis(20));

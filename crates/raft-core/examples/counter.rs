@@ -209,7 +209,9 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let runtime = Runtime::new().map_err(|error| format!("the runtime does not start: {error}"));
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let runtime =
+        unsafe { Runtime::builder().start() }.map_err(|error| format!("the runtime does not start: {error}"));
     match runtime.and_then(|runtime| runtime.block_on(|| run(options))) {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {

@@ -6,10 +6,12 @@
 //! - [`replica`] is a node: the fibers that drive the core, and the [`replica::StateMachine`] trait
 //!   that an application implements.
 //! - [`sim`] simulates clusters for tests.
-#![forbid(unsafe_code)]
+#![cfg_attr(not(test), forbid(unsafe_code))]
 
 pub mod core;
 pub mod replica;
 pub mod sim;
 pub mod snapshot;
+#[cfg(test)]
+mod testing;
 pub mod wal;

@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn name_with_several_addresses_leads_to_the_one_that_answers() {
-        let runtime = fiber_runtime::Runtime::builder().workers(1).build().unwrap();
+        let runtime = crate::start_runtime().unwrap();
         runtime.block_on(|| {
             let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
             let here = listener.local_addr().unwrap();

@@ -3,7 +3,7 @@
 //!
 //! It knows no service in advance: it gets all information from the server's
 //! [`Reflection`](fiber_rpc::builtin) and `Diagnostics`.
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 mod arguments;
 mod call;
@@ -37,8 +37,16 @@ fn main() -> ExitCode {
     }
 }
 
+#[allow(unsafe_code, reason = "the one place where the program starts a runtime")]
+fn start_runtime() -> std::io::Result<Runtime> {
+    // No fiber waits in a way that needs symbols.
+    let builder = Runtime::builder().workers(1).allow_stripped(true);
+    // SAFETY: no fiber waits while it uses a thread-local.
+    unsafe { builder.start() }
+}
+
 fn run(arguments: Arguments) -> Result<(), Failure> {
-    let runtime = Runtime::builder().workers(1).build().map_err(Failure::Runtime)?;
+    let runtime = start_runtime().map_err(Failure::Runtime)?;
     let outcome = runtime.block_on(move || {
         let connection = Connection::new(&arguments.target)?;
         let outcome = match arguments.command {

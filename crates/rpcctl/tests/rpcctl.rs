@@ -108,7 +108,7 @@ fn with_server(
     configure: impl FnOnce(ServerBuilder) -> ServerBuilder + Send + 'static,
     body: impl FnOnce(SocketAddr),
 ) {
-    let runtime = Runtime::builder().workers(1).build().unwrap();
+    let runtime = start_runtime();
     let server = runtime.block_on(move || {
         let builder = Server::builder().service(ShelfServer::new(Shelf)).service(Bare);
         configure(builder).bind("127.0.0.1:0".parse().unwrap()).unwrap().spawn()
@@ -152,6 +152,11 @@ fn failed(output: Output) -> (i32, String) {
 
 fn reflecting(builder: ServerBuilder) -> ServerBuilder {
     builder.reflection(true)
+}
+
+fn start_runtime() -> Runtime {
+    // SAFETY: no fiber waits while it uses a thread-local.
+    unsafe { Runtime::builder().workers(1).start() }.unwrap()
 }
 
 #[test]
@@ -313,7 +318,7 @@ fn ping_reports_each_round_trip_and_their_sum() {
 
 #[test]
 fn figures_of_the_server_and_of_its_channels_are_shown() {
-    let runtime = Runtime::builder().workers(1).build().unwrap();
+    let runtime = start_runtime();
     let nobody = "127.0.0.1:1".parse().unwrap();
     let channel = Channel::new_on(runtime.handle(), nobody, ChannelConfig::default());
     let shown = Diagnostics::new().channel("to nobody", &channel);

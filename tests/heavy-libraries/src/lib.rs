@@ -1,10 +1,11 @@
 //! What the tests of blocking libraries share: fibers that wait on one worker, and the servers that
 //! make them wait.
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 pub mod mariadb;
 pub mod mosquitto;
 pub mod one_worker;
+pub mod runtime;
 mod server;
 pub mod slow;
 

@@ -31,7 +31,8 @@ pub fn wait_side_by_side(work: impl Fn(usize) -> Result<(), Failure> + Send + Sy
 /// If a piece fails.
 #[track_caller]
 pub fn run(work: impl Fn(usize) -> Result<(), Failure> + Send + Sync + 'static) -> Duration {
-    let runtime = Runtime::builder().workers(1).stack_size(512 << 10).build().expect("a runtime can be made");
+    let runtime = crate::runtime::start(Runtime::builder().workers(1).stack_size(512 << 10))
+        .expect("a runtime can be made");
     let work = Arc::new(work);
     let began = Instant::now();
     let fibers: Vec<_> = (0..FIBERS)

@@ -195,7 +195,9 @@ fn futures_waits_for_a_thread() {
 #[test]
 fn a_runtime_may_be_driven_inside_block_on_of_futures() {
     let answer = futures::executor::block_on(async {
-        let runtime = fiber_runtime::Runtime::builder().use_caller(true).workers(1).build().unwrap();
+        let runtime =
+            heavy_libraries::runtime::start(fiber_runtime::Runtime::builder().use_caller(true).workers(1))
+                .unwrap();
         runtime.block_on(|| 42)
     });
     assert_eq!(answer, 42);
@@ -224,7 +226,7 @@ fn async_channel_waits_for_a_thread() {
 #[test]
 fn async_io_sleeps_in_offload() {
     // It calls `epoll_wait` past libc, which would block the worker.
-    let runtime = fiber_runtime::Runtime::builder().workers(1).build().unwrap();
+    let runtime = heavy_libraries::runtime::start(fiber_runtime::Runtime::builder().workers(1)).unwrap();
     let neighbour = runtime.spawn(|| fiber_runtime::time::sleep(DELAY / 10));
     let sleeper = runtime.spawn(|| {
         fiber_runtime::offload(|| async_io::block_on(async_io::Timer::after(DELAY)));

@@ -145,7 +145,7 @@ fn serve_https(delay: Duration) -> Result<(), Failure> {
     let certificate = made.cert.der().clone();
     let key = PrivateKeyDer::try_from(made.signing_key.serialize_der())?;
     let config = Arc::new(config(certificate.clone(), key)?);
-    let runtime = Runtime::builder().workers(1).stack_size(256 << 10).name("https").build()?;
+    let runtime = crate::runtime::start(Runtime::builder().workers(1).stack_size(256 << 10).name("https"))?;
     runtime.block_on(|| -> Result<(), Failure> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         println!("{CERTIFICATE}{}", to_hexadecimal(&certificate));

@@ -13,7 +13,7 @@
 //! - [`descriptors`]: raises the limit of open descriptors.
 //!
 //! All of it needs the feature `libraries`.
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 #![cfg(feature = "libraries")]
 
 pub mod descriptors;
@@ -22,6 +22,7 @@ pub mod measure;
 pub mod postgres_server;
 pub mod program;
 pub mod redis_server;
+pub mod runtime;
 pub mod side_by_side;
 pub mod work;
 

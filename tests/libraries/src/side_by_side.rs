@@ -44,12 +44,10 @@ impl Fibers {
     #[track_caller]
     pub fn run(self, count: usize, work: impl Work) -> Figures {
         let ((), figures) = measure(|| {
-            let runtime = Runtime::builder()
-                .workers(self.workers)
-                .stack_size(self.stack_size)
-                .name("libraries")
-                .build()
-                .expect("a runtime can be made");
+            let runtime = crate::runtime::start(
+                Runtime::builder().workers(self.workers).stack_size(self.stack_size).name("libraries"),
+            )
+            .expect("a runtime can be made");
             let work = Arc::new(work);
             let fibers: Vec<_> = (0..count)
                 .map(|number| {

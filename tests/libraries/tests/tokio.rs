@@ -27,7 +27,8 @@ fn current_thread() -> Runtime {
 /// Runs `body` as a fiber of a runtime with `workers` workers. Fails if it hangs.
 #[track_caller]
 fn on_fibers<T: Send + 'static>(workers: usize, body: impl FnOnce() -> T + Send + 'static) -> T {
-    let runtime = Fibers::builder().workers(workers).stack_size(256 << 10).build().unwrap();
+    let runtime =
+        moon_library_tests::runtime::start(Fibers::builder().workers(workers).stack_size(256 << 10)).unwrap();
     match runtime.spawn(body).join_timeout(PATIENCE) {
         Ok(Ok(result)) => {
             let report = runtime.stop(PATIENCE);
@@ -324,7 +325,10 @@ fn a_thread_that_is_in_a_runtime_may_drive_fibers_and_finds_itself_in_it_afterwa
     let kept = Arc::new(());
     let guard = outer.enter();
     for _ in 0..2 {
-        let runtime = Fibers::builder().workers(1).stack_size(256 << 10).use_caller(true).build().unwrap();
+        let runtime = moon_library_tests::runtime::start(
+            Fibers::builder().workers(1).stack_size(256 << 10).use_caller(true),
+        )
+        .unwrap();
         let (of_fiber, inner) = runtime.block_on(|| {
             assert!(!is_in_tokio(), "the thread's");
             leave_a_handle_behind(&kept);

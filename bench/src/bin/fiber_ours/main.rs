@@ -14,7 +14,7 @@ use fiber_runtime::Runtime;
 fn main() {
     let arguments = Arguments::from_env();
     let workers = arguments.number("workers", 1) as usize;
-    let runtime = match Runtime::builder().workers(workers).name("bench").build() {
+    let runtime = match moon_bench::runtime::start(Runtime::builder().workers(workers).name("bench")) {
         Ok(runtime) => runtime,
         Err(error) => fail(&format!("cannot start a runtime with {workers} workers: {error}")),
     };

@@ -114,7 +114,8 @@ fn run_all() -> Result<(), Box<dyn Error>> {
         eprintln!("fiber_stress_test: the HTTP ports speak TLS, so the work of the nodes is not measured");
         http.clear();
     }
-    let runtime = Runtime::builder().workers(arguments.threads as usize).name("stress").build()?;
+    let runtime =
+        moon_bench::runtime::start(Runtime::builder().workers(arguments.threads as usize).name("stress"))?;
     let (json, tls) = (arguments.json, config.client_tls()?);
     let report =
         runtime.block_on(move || run(arguments, endpoints, &http, tls).map_err(|error| error.to_string()))?;

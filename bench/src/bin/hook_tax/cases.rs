@@ -88,7 +88,7 @@ impl Way {
 
 /// Runs `count` operations and returns their time.
 pub(crate) fn run(operation: Operation, way: Way, count: u64) -> io::Result<Duration> {
-    let runtime = Runtime::builder().workers(1).name("tax").build()?;
+    let runtime = moon_bench::runtime::start(Runtime::builder().workers(1).name("tax"))?;
     match way {
         Way::Bare | Way::Threads => perform(operation, way, count),
         Way::Hooks | Way::Native => runtime.block_on(move || perform(operation, way, count)),

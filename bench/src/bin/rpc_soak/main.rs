@@ -85,7 +85,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
         arguments.connections,
         arguments.seed
     );
-    let runtime = Runtime::builder().workers(1).name("client").build()?;
+    let runtime = moon_bench::runtime::start(Runtime::builder().workers(1).name("client"))?;
     let outcome = runtime.block_on({
         let folder = folder.clone();
         move || soak(&arguments, &folder)

@@ -96,7 +96,7 @@ impl Service for Target {
 /// Runs the server process.
 pub(crate) fn serve(listen: SocketAddr, ledger: &Path) -> Result<(), Box<dyn Error>> {
     let target = Target(Executed::append_to(ledger)?);
-    let runtime = Runtime::builder().workers(1).name("server").build()?;
+    let runtime = moon_bench::runtime::start(Runtime::builder().workers(1).name("server"))?;
     let server = runtime
         .block_on(move || Ok::<_, std::io::Error>(Server::builder().service(target).bind(listen)?.spawn()))?;
     println!("{}", server.local_addr());

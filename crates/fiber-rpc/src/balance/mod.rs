@@ -112,7 +112,7 @@ pub struct PeerStats {
 ///
 /// ```
 /// use fiber_rpc::{BalanceConfig, Balanced, ChannelConfig, Retry, RetryConfig};
-/// # fiber_runtime::Runtime::builder().workers(1).build().unwrap().block_on(|| {
+/// # unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap().block_on(|| {
 /// let addresses = ["10.0.0.1:7700", "10.0.0.2:7700"].map(|address| address.parse().unwrap());
 /// let balanced = Balanced::channels(addresses, ChannelConfig::lan(), BalanceConfig::default());
 /// assert_eq!(balanced.peers().len(), 2);

@@ -72,7 +72,7 @@ impl History {
 /// ```
 /// # use std::time::Duration;
 /// # use fiber_rpc::{Channel, ChannelConfig};
-/// # let runtime = fiber_runtime::Runtime::builder().workers(1).build().unwrap();
+/// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap();
 /// # runtime.block_on(|| {
 /// let channel = Channel::new("127.0.0.1:1".parse().unwrap(), ChannelConfig::default());
 /// let mut changes = channel.state_changes();

@@ -27,7 +27,7 @@ use crate::trace::carry;
 /// #         Ok(payload)
 /// #     }
 /// # }
-/// # fiber_runtime::Runtime::builder().workers(1).build().unwrap().block_on(|| {
+/// # unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap().block_on(|| {
 /// # let server = Server::builder().service(Echo).bind("127.0.0.1:0".parse().unwrap()).unwrap().spawn();
 /// let channel = Channel::new(server.local_addr(), ChannelConfig::default());
 /// let echo = |n: u32| Request::new("moon.Echo", "Echo", n.to_string(), CallOptions::within(Duration::from_secs(5)));

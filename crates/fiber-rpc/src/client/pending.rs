@@ -45,7 +45,7 @@ const LONG: Duration = Duration::from_secs(3600);
 /// #         Ok(payload)
 /// #     }
 /// # }
-/// # fiber_runtime::Runtime::builder().workers(1).build().unwrap().block_on(|| {
+/// # unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap().block_on(|| {
 /// # let server = Server::builder().service(Echo).bind("127.0.0.1:0".parse().unwrap()).unwrap().spawn();
 /// let channel = Channel::new(server.local_addr(), ChannelConfig::default());
 /// let echo = |text| Request::new("moon.Echo", "Echo", text, CallOptions::within(Duration::from_secs(5)));

@@ -88,7 +88,7 @@ pub struct RetryStats {
 ///
 /// ```
 /// use fiber_rpc::{Caller, Channel, ChannelConfig, Retry, RetryConfig};
-/// # fiber_runtime::Runtime::builder().workers(1).build().unwrap().block_on(|| {
+/// # unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap().block_on(|| {
 /// let channel = Channel::new("127.0.0.1:7700".parse().unwrap(), ChannelConfig::default());
 /// let retry = Retry::new(channel, RetryConfig { max_attempts: 4, ..RetryConfig::default() });
 /// // Generated clients take any caller: EchoClient::new(retry).

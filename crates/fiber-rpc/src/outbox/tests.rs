@@ -8,7 +8,7 @@ use fiber_runtime::{Runtime, spawn, time};
 use super::*;
 
 fn run(body: impl FnOnce() + Send + 'static) {
-    Runtime::builder().workers(2).build().unwrap().block_on(body);
+    crate::testing::start(Runtime::builder().workers(2)).unwrap().block_on(body);
 }
 
 fn later(millis: u64) -> Option<Instant> {

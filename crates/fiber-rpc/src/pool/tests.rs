@@ -6,7 +6,7 @@ use super::*;
 
 #[test]
 fn lease_for_a_caller_that_has_just_left_goes_to_the_next_in_line() {
-    Runtime::builder().workers(1).build().unwrap().block_on(|| {
+    crate::testing::start(Runtime::builder().workers(1)).unwrap().block_on(|| {
         let config =
             PoolConfig { max_connections_per_peer: 1, max_calls_per_connection: 1, ..PoolConfig::default() };
         let pool = Pool::new(config);

@@ -59,7 +59,8 @@
 //! #     (root, issue("db.example"), issue("web.example"))
 //! # }
 //! let (root, server, client) = authority_and_two_certificates();
-//! let runtime = Runtime::builder().workers(1).build().unwrap();
+//! // SAFETY: no fiber waits while it uses a thread-local.
+//! let runtime = unsafe { Runtime::builder().workers(1).start() }.unwrap();
 //! runtime.block_on(move || {
 //!     let tls = ServerTls::builder()
 //!         .identity_pem(&server.0, &server.1) // or identity_files("server.pem", "server.key"), which are followed

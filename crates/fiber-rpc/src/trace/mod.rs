@@ -40,7 +40,7 @@ pub use spans::{ClientTracing, PassContext, ServerTracing};
 /// Copies the current span and [`TraceContext`] to the fiber or thread that runs `work`.
 ///
 /// ```
-/// # let runtime = fiber_runtime::Runtime::builder().workers(1).build().unwrap();
+/// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap();
 /// use fiber_rpc::trace::{TraceContext, carry};
 ///
 /// # runtime.block_on(|| {

@@ -430,7 +430,7 @@ fn plain_thread_can_call_too() {
 
 #[test]
 fn fibers_of_another_runtime_can_call_too_and_hear_of_the_end_of_the_channels_own() {
-    let own = Runtime::builder().workers(1).build().unwrap();
+    let own = crate::support::start(Runtime::builder().workers(1)).unwrap();
     let (server, channel) = own.block_on(|| {
         let server = serve(ServerLimits::default());
         let channel = channel(&server);
@@ -462,7 +462,7 @@ fn fibers_of_another_runtime_can_call_too_and_hear_of_the_end_of_the_channels_ow
 
 #[test]
 fn channel_whose_runtime_has_stopped_before_its_first_use_fails_at_once() {
-    let own = Runtime::builder().workers(1).build().unwrap();
+    let own = crate::support::start(Runtime::builder().workers(1)).unwrap();
     let channel = own.block_on(|| Channel::new(any_address(), patient()));
     drop(own);
     let began = std::time::Instant::now();
@@ -473,7 +473,7 @@ fn channel_whose_runtime_has_stopped_before_its_first_use_fails_at_once() {
 
 #[test]
 fn channel_that_is_dropped_while_it_connects_leaves_no_fiber_behind() {
-    let runtime = Runtime::builder().workers(1).build().unwrap();
+    let runtime = crate::support::start(Runtime::builder().workers(1)).unwrap();
     let peer = runtime.block_on(|| {
         // The peer accepts the connection and never greets.
         let listener = TcpListener::bind(any_address()).unwrap();

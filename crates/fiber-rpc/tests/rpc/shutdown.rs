@@ -135,7 +135,7 @@ fn new_calls_of_a_peer_that_stays_are_answered_with_unavailable() {
 
 #[test]
 fn runtime_stops_although_channels_and_servers_are_open() {
-    let runtime = Runtime::builder().workers(2).build().unwrap();
+    let runtime = crate::support::start(Runtime::builder().workers(2)).unwrap();
     let (server, channel, caller) = runtime.block_on(|| {
         let server = serve(ServerLimits::default());
         let channel = channel(&server);

@@ -630,7 +630,8 @@ fn code_of_a_call_over_tls_is_as_without() {
 
 #[test]
 fn handshakes_fit_on_small_stacks() {
-    let runtime = fiber_runtime::Runtime::builder().workers(1).stack_probe(true).build().unwrap();
+    let runtime =
+        crate::support::start(fiber_runtime::Runtime::builder().workers(1).stack_probe(true)).unwrap();
     runtime.block_on(|| {
         let authority = Authority::new();
         let server = serve_tls(mutual_tls(&authority.server("db.test"), &authority), ServerLimits::default());

@@ -20,9 +20,15 @@ use fiber_rpc::{
 use fiber_runtime::net::{TcpListener, TcpSocket, TcpStream};
 use fiber_runtime::{JoinHandle, Runtime, time};
 
+/// Starts a runtime.
+pub fn start(builder: fiber_runtime::Builder) -> std::io::Result<Runtime> {
+    // SAFETY: no fiber waits while it uses a thread-local.
+    unsafe { builder.start() }
+}
+
 /// Runs `body` as a fiber of a fresh runtime.
 pub fn run<T: Send + 'static>(workers: usize, body: impl FnOnce() -> T + Send + 'static) -> T {
-    let runtime = Runtime::builder().workers(workers).build().unwrap();
+    let runtime = start(Runtime::builder().workers(workers)).unwrap();
     runtime.block_on(body)
 }
 

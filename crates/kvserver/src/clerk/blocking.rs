@@ -39,7 +39,9 @@ impl BlockingClerk {
         config: ClerkConfig,
         tls: Option<ClientTls>,
     ) -> io::Result<BlockingClerk> {
-        let runtime = Runtime::builder().workers(1).name("clerk").build()?;
+        // The profile is that of the calling program, which a client library must not refuse.
+        let runtime =
+            crate::runtime::start(Runtime::builder().workers(1).name("clerk").allow_panic_abort(true))?;
         let clerk = runtime.block_on(move || Clerk::with_tls(endpoints, config, tls))?;
         Ok(BlockingClerk { clerk, runtime })
     }
@@ -51,7 +53,8 @@ impl BlockingClerk {
         self
     }
 
-    /// Runs an operation of the clerk.
+    /// Runs an operation of the clerk in a fiber. The condition of
+    /// [`Builder::start`](fiber_runtime::Builder::start) on thread-locals holds for it.
     pub fn run<T: Send + 'static>(&self, operation: impl FnOnce(&Clerk) -> T + Send + 'static) -> T {
         let clerk = self.clerk.clone();
         self.runtime.block_on(move || operation(&clerk))

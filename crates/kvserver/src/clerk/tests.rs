@@ -107,7 +107,7 @@ fn config(timeout_ms: u64) -> ClerkConfig {
 }
 
 fn in_runtime(test: impl FnOnce() + Send + 'static) {
-    let runtime = Runtime::builder().workers(2).build().unwrap();
+    let runtime = crate::runtime::start(Runtime::builder().workers(2)).unwrap();
     runtime.block_on(test);
     runtime.stop(Duration::from_secs(5));
 }

@@ -271,7 +271,7 @@ fn wait_for_trouble(node: &Node, forming: Option<JoinHandle<Result<(), NodeError
 fn runtime(settings: &Settings) -> Result<Runtime, NodeError> {
     let builder = Runtime::builder().name("kv").stack_size(settings.stack_bytes);
     let builder = if settings.workers == 0 { builder } else { builder.workers(settings.workers) };
-    builder.build().map_err(|source| NodeError::System { action: "start the runtime", source })
+    crate::runtime::start(builder).map_err(|source| NodeError::System { action: "start the runtime", source })
 }
 
 /// Turns signals, and if asked for the end of standard input, into a reason to stop. SIGHUP is sent

@@ -164,7 +164,7 @@ fn wait<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
 }
 
 fn in_runtime(test: impl FnOnce() + Send + 'static) {
-    let runtime = Runtime::builder().workers(2).build().unwrap();
+    let runtime = crate::runtime::start(Runtime::builder().workers(2)).unwrap();
     runtime.block_on(test);
     runtime.stop(Duration::from_secs(5));
 }

@@ -178,7 +178,7 @@ impl Bench {
 const PATIENCE: Duration = Duration::from_secs(20);
 
 fn in_runtime(test: impl FnOnce() + Send + 'static) {
-    let runtime = Runtime::builder().workers(1).build().unwrap();
+    let runtime = crate::runtime::start(Runtime::builder().workers(1)).unwrap();
     runtime.block_on(test);
     runtime.stop(Duration::from_secs(5));
 }

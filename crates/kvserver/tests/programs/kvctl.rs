@@ -160,7 +160,8 @@ impl Kv for Lossy {
 
 #[test]
 fn a_write_that_may_have_happened_ends_with_status_3() {
-    let runtime = Runtime::builder().workers(1).build().unwrap();
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let runtime = unsafe { Runtime::builder().workers(1).start() }.unwrap();
     let server = runtime.block_on(|| {
         let server = Server::builder().service(KvServer::new(Lossy));
         server.bind("127.0.0.1:0".parse().unwrap()).unwrap().spawn()

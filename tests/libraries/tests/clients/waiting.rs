@@ -55,7 +55,8 @@ fn fibers_on_a_thread_of_a_pool_of_rayon_compute_with_it() {
     let _turn = crate::beside_others();
     let pool = rayon_core::ThreadPoolBuilder::new().num_threads(3).build().unwrap();
     pool.install(|| {
-        let runtime = Runtime::builder().workers(1).use_caller(true).build().unwrap();
+        let runtime =
+            moon_library_tests::runtime::start(Runtime::builder().workers(1).use_caller(true)).unwrap();
         runtime.block_on(|| {
             let fibers: Vec<_> = (0..20).map(|number| spawn(move || compute_in_turns(number))).collect();
             fibers.into_iter().for_each(|fiber| fiber.join().unwrap());

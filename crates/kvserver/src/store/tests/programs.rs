@@ -355,7 +355,7 @@ fn work_on_long_values_is_divided_among_entries() {
 
 #[test]
 fn other_fibers_have_their_turn_while_removed_keys_are_passed_over() {
-    let runtime = Runtime::builder().workers(1).build().unwrap();
+    let runtime = crate::runtime::start(Runtime::builder().workers(1)).unwrap();
     runtime.block_on(|| {
         let mut driver = Driver::new();
         for number in 0..10_000 {

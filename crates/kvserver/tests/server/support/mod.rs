@@ -48,7 +48,8 @@ impl Node {
         http_config: http::Config,
     ) -> Node {
         let password = Password::new(password);
-        let runtime = Runtime::builder().workers(2).name("test").build().unwrap();
+        // SAFETY: no fiber waits while it uses a thread-local.
+        let runtime = unsafe { Runtime::builder().workers(2).name("test").start() }.unwrap();
         let backend = Arc::new(backend);
         let shared = backend.clone();
         let (resp, http) = runtime.block_on(move || {

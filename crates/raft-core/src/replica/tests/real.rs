@@ -41,7 +41,7 @@ fn leader_of_one(dir: &std::path::Path, ledger: Ledger) -> Replica<Ledger> {
 #[test]
 fn a_node_of_one_keeps_its_commands_on_the_real_disk() {
     let root = tempfile::tempdir().unwrap();
-    let runtime = Runtime::builder().workers(2).build().unwrap();
+    let runtime = crate::testing::start(Runtime::builder().workers(2)).unwrap();
     let dir = root.path().to_owned();
     runtime.block_on(move || {
         let start = || {
@@ -81,7 +81,7 @@ fn a_node_of_one_keeps_its_commands_on_the_real_disk() {
 fn a_client_that_is_ready_behind_the_owner_shares_the_write_of_the_first() {
     const ROUNDS: u64 = 40;
     let root = tempfile::tempdir().unwrap();
-    let runtime = Runtime::builder().workers(1).build().unwrap();
+    let runtime = crate::testing::start(Runtime::builder().workers(1)).unwrap();
     let dir = root.path().to_owned();
     runtime.block_on(move || {
         let replica = leader_of_one(&dir, Ledger::default());
@@ -109,7 +109,7 @@ fn a_client_that_is_ready_behind_the_owner_shares_the_write_of_the_first() {
 fn a_panic_of_the_state_machine_stops_the_node() {
     // Not in a simulation: there, a panic of any fiber fails the run.
     let root = tempfile::tempdir().unwrap();
-    let runtime = Runtime::builder().workers(1).build().unwrap();
+    let runtime = crate::testing::start(Runtime::builder().workers(1)).unwrap();
     let dir = root.path().to_owned();
     runtime.block_on(move || {
         let replica = leader_of_one(&dir, Ledger::default());
@@ -225,7 +225,7 @@ fn propose(nodes: &[RpcNode], value: u64) {
 fn send_a_snapshot<D: Disk>(disks: [D; 3], tune: fn(&mut ReplicaConfig)) {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().to_owned();
-    let runtime = Runtime::builder().workers(2).build().unwrap();
+    let runtime = crate::testing::start(Runtime::builder().workers(2)).unwrap();
     runtime.block_on(move || {
         let addresses: BTreeMap<NodeId, _> = (0..3).map(|id| (NodeId(id), free_address())).collect();
         let start = |id, disk| RpcNode::start(&addresses, id, disk, &dir, tune);
@@ -252,7 +252,7 @@ fn send_a_snapshot<D: Disk>(disks: [D; 3], tune: fn(&mut ReplicaConfig)) {
 fn large_entries_among_small_ones_are_sent_once() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().to_owned();
-    let runtime = Runtime::builder().workers(2).build().unwrap();
+    let runtime = crate::testing::start(Runtime::builder().workers(2)).unwrap();
     runtime.block_on(move || {
         let addresses: BTreeMap<NodeId, _> = (0..3).map(|id| (NodeId(id), free_address())).collect();
         let nodes: Vec<_> = (0..3).map(|id| RpcNode::start(&addresses, id, RealDisk, &dir, |_| {})).collect();
@@ -323,7 +323,7 @@ fn frames_that_are_not_for_this_node_are_refused() {
 fn a_node_joins_over_rpc_at_an_address_that_only_the_list_of_members_names() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().to_owned();
-    let runtime = Runtime::builder().workers(2).build().unwrap();
+    let runtime = crate::testing::start(Runtime::builder().workers(2)).unwrap();
     runtime.block_on(move || {
         const CLUSTER: u64 = 0xabd;
         let addresses = [free_address(), free_address()];

@@ -1,0 +1,11 @@
+//! The runtimes of unit tests.
+
+use std::io;
+
+use fiber_runtime::{Builder, Runtime};
+
+/// Starts a runtime.
+pub(crate) fn start(builder: Builder) -> io::Result<Runtime> {
+    // SAFETY: no fiber waits while it uses a thread-local.
+    unsafe { builder.start() }
+}
