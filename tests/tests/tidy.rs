@@ -1,10 +1,12 @@
-//! The rules of CONTRIBUTING.md that a program can check: the dependencies between the crates, the
-//! purity of the Raft core, the places of `unsafe`, text that no file may contain, and links, paths
-//! and commands in documents.
+//! The rules of CONTRIBUTING.md that a program can check: the dependencies between the crates and
+//! their modules, the purity of the Raft core, the places of `unsafe`, text that no file may
+//! contain, and links, paths and commands in documents.
 #![allow(clippy::unwrap_used, reason = "a test says what it expects by unwrapping it")]
 
 #[path = "tidy/documents.rs"]
 mod documents;
+#[path = "tidy/layers.rs"]
+mod layers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -41,6 +43,10 @@ fn files(folder: &str, extension: &str) -> Vec<Source> {
         for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
             let path = entry.path();
             let name = path.file_name().unwrap().to_string_lossy();
+            if path.is_symlink() {
+                // A page that a package takes along is checked where it is.
+                continue;
+            }
             if path.is_dir() {
                 if !name.starts_with('.') && !WRITTEN.contains(&&*name) {
                     walk(&path, root, extension, found);
@@ -133,8 +139,11 @@ fn no_file_is_unfinished() {
     assert_none(&complaints);
 }
 
+/// The libraries that start a runtime, in their file `runtime.rs`. The others forbid unsafe code.
+const START_A_RUNTIME: [&str; 4] = ["crates/kvserver", "bench", "tests/libraries", "tests/heavy-libraries"];
+
 #[test]
-fn unsafe_code_is_in_the_runtime_only() {
+fn unsafe_code_outside_the_runtime_only_starts_one() {
     let forms =
         ["unsafe {", "unsafe{", "unsafe fn", "unsafe impl", "unsafe trait", "unsafe extern", "#[unsafe("];
     let mut complaints = Vec::new();
@@ -142,49 +151,16 @@ fn unsafe_code_is_in_the_runtime_only() {
     for source in sources().into_iter().filter(outside).filter(|source| source.path != "tests/tests/tidy.rs")
     {
         for (number, line) in source.code() {
-            if forms.iter().any(|form| line.contains(form)) {
+            let starts_a_runtime = line.matches("unsafe").count() == 1 && line.contains(".start() }");
+            if !starts_a_runtime && forms.iter().any(|form| line.contains(form)) {
                 complaints.push(format!("{}:{number}: {}", source.path, line.trim()));
             }
         }
-        let is_library_root =
-            source.path.ends_with("/src/lib.rs") && source.path != "crates/fiber-rpc-build/src/lib.rs";
-        if is_library_root && !source.text.contains("#![forbid(unsafe_code)]") {
-            complaints.push(format!("{} does not forbid unsafe code", source.path));
-        }
-    }
-    assert_none(&complaints);
-}
-
-/// The modules that the engine of fibers may import besides its own.
-const BELOW_THE_ENGINE: [&str; 5] = ["metrics", "primitive", "random", "spin", "sys"];
-
-#[test]
-fn the_engine_of_fibers_imports_nothing_from_above() {
-    let folder = "crates/fiber-runtime/src/engine/";
-    let engine: Vec<Source> =
-        sources().into_iter().filter(|source| source.path.starts_with(folder)).collect();
-    let module =
-        |source: &Source| source.path[folder.len()..].split(['/', '.']).next().unwrap_or_default().to_owned();
-    let mut allowed: BTreeSet<String> = engine.iter().map(module).collect();
-    assert!(allowed.contains("scheduler"), "the engine has moved: {allowed:?}");
-    allowed.extend(BELOW_THE_ENGINE.map(str::to_owned));
-    let mut complaints = Vec::new();
-    for source in engine.iter().filter(|source| !source.path.ends_with("/tests.rs")) {
-        let code: Vec<&str> = source.code().map(|(_, line)| line).collect();
-        // Macros name public items by `$crate`.
-        let code = code.join("\n").replace("$crate::", "");
-        let product = code.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-        for import in product.split("crate::").skip(1) {
-            // `crate::module` or `crate::{module::item, module}`.
-            let names: Vec<&str> = match import.strip_prefix('{') {
-                Some(group) => group.split('}').next().unwrap_or_default().split(',').collect(),
-                None => vec![import],
-            };
-            for name in names {
-                let name = name.trim().split(|c: char| !c.is_alphanumeric() && c != '_').next();
-                if let Some(name) = name.filter(|name| !name.is_empty() && !allowed.contains(*name)) {
-                    complaints.push(format!("{} imports crate::{name}", source.path));
-                }
+        if let Some(library) = source.path.strip_suffix("/src/lib.rs") {
+            let lint =
+                if START_A_RUNTIME.contains(&library) { "deny(unsafe_code)" } else { "forbid(unsafe_code)" };
+            if !source.text.contains(lint) {
+                complaints.push(format!("{} lacks {lint}", source.path));
             }
         }
     }
@@ -269,7 +245,7 @@ fn crates_know_only_those_below_them() {
         for (section, targets) in edges(&manifest) {
             let generator = if section == "build-dependencies" { "fiber-rpc-build" } else { "" };
             for target in targets {
-                if target != generator && !below.contains(&target.as_str()) {
+                if target != generator && target != name && !below.contains(&target.as_str()) {
                     complaints.push(format!("{name} must not know {target} ([{section}])"));
                 }
             }
