@@ -125,7 +125,7 @@ settings! {
     password_file: Option<PathBuf> = "", "file", file,
         "A file whose first line is the password, as it stands: quotes, # and $ belong to it. It is read when the node starts, and when it reads its settings again.";
     protected_mode: bool = "off", "on or off", switch,
-        "Whether a node without a password refuses Redis clients of other machines. Conf files of earlier releases, which do not have this key, go on working as with off.";
+        "Whether a node without a password refuses Redis clients of other machines. Conf files of 0.1.0, which do not have this key, go on working as with off.";
     tick_ms: Duration = "10", "milliseconds, 1 to 1000", milliseconds(1, 1_000),
         "The clock of the Raft core: heartbeats and election timeouts are multiples of it. Smaller costs processor time while idle, larger makes timeouts coarser.";
     heartbeat_ms: Duration = "50", "milliseconds, 1 to 10000", milliseconds(1, 10_000),
@@ -133,7 +133,7 @@ settings! {
     election_ms: Duration = "300", "milliseconds, 10 to 60000", milliseconds(10, 60_000),
         "Shortest time without a leader after which a follower campaigns; each timeout is drawn between this and twice this. Smaller means faster failover, larger means fewer needless elections when disks or networks stall. At least three heartbeats.";
     read_mode: LeaseUse = "quorum", "quorum, on_request or lease", one_of(&[("quorum", LeaseUse::Never), ("on_request", LeaseUse::OnRequest), ("lease", LeaseUse::Always)]),
-        "How the leader makes sure that it answers reads with the newest data. With quorum it asks a majority, whatever their clocks do. With lease a majority promises to elect no other leader for four fifths of election_ms, and reads cost no messages. That is safe if no clock runs over 10 % faster or slower than real time, and if the clock of a virtual machine goes on while the machine is paused. With on_request it asks a majority, except for clients that want the lease. Equal on all nodes. Before you lower election_ms or start an earlier release, go back to quorum on all nodes.";
+        "How the leader makes sure that it answers reads with the newest data. With quorum it asks a majority, whatever their clocks do. With lease a majority promises to elect no other leader for four fifths of election_ms, and reads cost no messages. That is safe if no clock runs over 10 % faster or slower than real time, and if the clock of a virtual machine goes on while the machine is paused. With on_request it asks a majority, except for clients that want the lease. Equal on all nodes. Before you lower election_ms or downgrade to 0.1.0, go back to quorum on all nodes.";
     forward: bool = "on", "on or off", switch,
         "Whether followers forward requests to the leader. Off: they refuse them and name the leader, which only cluster-aware clients follow.";
     request_timeout_ms: Duration = "5000", "milliseconds, 10 to 600000", milliseconds(10, 600_000),
@@ -368,7 +368,7 @@ pub fn reference_for(nodes: usize) -> String {
             line.push(' ');
             line.push_str(word);
         }
-        // New files are safe from the start; files without the key are those of earlier releases.
+        // New files are safe from the start; files without the key are those of 0.1.0.
         // Other keys are comments, so that they can be added, and follow the defaults of later
         // releases.
         let (mark, value) = if key.name == "protected_mode" { ("", "on") } else { ("#", key.default) };

@@ -68,8 +68,8 @@ voters when it is elected, every two seconds, and when its date jumps:
 
 ## During an upgrade
 
-Commands that the release before did not have, and `EX` and its like, are refused until all nodes run the new release. The error names the
-nodes that do not. Until then, a transaction that is too large may keep its first changes, as in the release before.
+A command that a member does not know is refused until that member is upgraded, and the error names it. While a member runs 0.1.0, this
+includes transactions, scripts, and `EX` and its like.
 ";
 
 /// How a command differs from that of Redis 7.0.
