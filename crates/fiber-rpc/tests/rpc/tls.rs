@@ -7,7 +7,8 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use fiber_rpc::tls::{ClientAuth, ClientTls, PeerName, Plaintext, ServerTls, TlsError};
 use fiber_rpc::{
-    CallContext, CallError, Channel, ChannelConfig, Code, Server, ServerHandle, ServerLimits, Service, Status,
+    CallContext, CallError, CallOptions, Caller, Channel, ChannelConfig, Code, Request, Server, ServerHandle,
+    ServerLimits, Service, Status,
 };
 use fiber_runtime::net::TcpStream;
 use fiber_runtime::sync::Spin;
@@ -412,10 +413,17 @@ fn reader_is_not_held_up_by_a_writer_that_waits() {
                 let channel = channel.clone();
                 spawn(move || {
                     let sent = Bytes::from(pattern(2_000_000));
-                    assert!(channel.call(ANY, "inline_echo", sent.clone(), soon()).unwrap() == sent);
+                    let call = Request::new(ANY, "inline_echo", sent.clone(), CallOptions::unlimited());
+                    assert!(channel.unary(call).unwrap().payload == sent);
                 })
             })
             .collect();
+        // All calls together take seconds of CPU time, so each step has the deadline.
+        for ended in 1..=callers.len() {
+            eventually("another call ends", || {
+                callers.iter().filter(|call| call.is_finished()).count() >= ended
+            });
+        }
         for caller in callers {
             caller.join().unwrap();
         }
