@@ -1,5 +1,5 @@
-//! The files that `backup` and `export` write, and that `restore` and `import` read. `-` is standard
-//! output or standard input.
+//! The files that `backup` and `export` write, and that `restore` and `import` read. `-` is
+//! standard output or standard input.
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Seek as _};

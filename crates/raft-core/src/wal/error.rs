@@ -120,9 +120,10 @@ pub fn is_full(error: &io::Error) -> bool {
 
 /// Whether a *read* failed because the stored bytes are damaged.
 ///
-/// An unreadable sector gives `EIO`, and so does a wrong checksum on btrfs and ZFS. Damaged metadata
-/// gives `EBADMSG` or `EUCLEAN` on ext4 and XFS. A device may give `EIO` just once, so read again
-/// before you act on it. The same errors of a write or a sync are a failed disk, not damage.
+/// An unreadable sector gives `EIO`, and so does a wrong checksum on btrfs and ZFS. Damaged
+/// metadata gives `EBADMSG` or `EUCLEAN` on ext4 and XFS. A device may give `EIO` just once, so
+/// read again before you act on it. The same errors of a write or a sync are a failed disk, not
+/// damage.
 pub fn is_damage(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN))
 }
