@@ -240,7 +240,26 @@ fn server_trait(service: &Service, full_name: &str, out: &mut String) {
     emit!(out, "        let _ = method;");
     emit!(out, "        ::fiber_rpc::Dispatch::Fiber");
     emit!(out, "    }}");
+    if may_choose_interruption(service) {
+        emit!(
+            out,
+            "    /// Whether a method is interrupted when its caller has gone; it runs to its end unless"
+        );
+        emit!(
+            out,
+            "    /// overridden. See [`Service::is_interruptible`](::fiber_rpc::Service::is_interruptible)."
+        );
+        emit!(out, "    fn is_interruptible(&self, method: &str) -> bool {{");
+        emit!(out, "        let _ = method;");
+        emit!(out, "        false");
+        emit!(out, "    }}");
+    }
     emit!(out, "}}");
+}
+
+/// Whether the trait gets `is_interruptible`. An rpc of that name keeps the name.
+fn may_choose_interruption(service: &Service) -> bool {
+    service.methods.iter().all(|method| method.name != "is_interruptible")
 }
 
 fn adapter(service: &Service, full_name: &str, out: &mut String) {
@@ -265,6 +284,11 @@ fn adapter(service: &Service, full_name: &str, out: &mut String) {
     emit!(out, "    fn dispatch(&self, method: &str) -> ::fiber_rpc::Dispatch {{");
     emit!(out, "        {name}::dispatch(&self.0, method)");
     emit!(out, "    }}");
+    if may_choose_interruption(service) {
+        emit!(out, "    fn is_interruptible(&self, method: &str) -> bool {{");
+        emit!(out, "        {name}::is_interruptible(&self.0, method)");
+        emit!(out, "    }}");
+    }
     descriptor(service, full_name, out);
     emit!(out, "    fn call(");
     emit!(out, "        &self,");

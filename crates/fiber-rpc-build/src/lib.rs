@@ -14,7 +14,8 @@
 //! - `EchoClient<C>`: over a `fiber_rpc::Channel` or any other `fiber_rpc::Caller`, one blocking
 //!   method per rpc, which takes the arguments and a deadline, or `fiber_rpc::CallOptions` for more
 //!   than that; and the same with the suffix `_async`, which returns at once;
-//! - `Echo`: the trait that a server implements, one method per rpc;
+//! - `Echo`: the trait that a server implements, one method per rpc, and `dispatch` and
+//!   `is_interruptible` as in `fiber_rpc::Service`;
 //! - `EchoServer`: the adapter from the trait to `fiber_rpc::Service`, under the full name
 //!   `moon.echo.Echo`, with the schema of the service for reflection.
 //!

@@ -115,3 +115,9 @@ fn broken_proto_file_is_an_error_with_its_name() {
     assert!(matches!(error, Error::Proto(_)));
     assert!(error.to_string().contains("compiling .proto files failed"), "{error}");
 }
+
+#[test]
+fn rpc_may_have_the_name_of_the_choice_of_interruption() {
+    let code = generate(&with_service("rpc IsInterruptible(M) returns (M);")).unwrap();
+    assert!(!code.contains("fn is_interruptible(&self, method"), "{code}");
+}

@@ -45,9 +45,9 @@ impl CallError {
         matches!(self, CallError::NotSent { .. })
     }
 
-    /// Whether the call was certainly not executed: it was not sent, or the server refused it
-    /// before its service saw it ([`Status::is_not_started`]). Any such call may be sent again, to
-    /// this server or another, even if it is not idempotent.
+    /// Whether the call was certainly not executed: it was not sent, the server refused it before
+    /// its service saw it, or the service answered with [`Status::not_executed`]. Any such call may
+    /// be sent again, to this server or another, even if it is not idempotent.
     pub fn is_not_executed(&self) -> bool {
         match self {
             CallError::NotSent { .. } => true,
@@ -209,6 +209,8 @@ pub(crate) enum Disconnect {
     Idle(Duration),
     #[error("the peer went away: {0}")]
     WentAway(Status),
+    #[error("the peer has another address now")]
+    Moved,
     #[error("closed by this side")]
     Closed,
     #[error("its fiber has ended, as all do when their runtime stops")]

@@ -71,6 +71,7 @@ pub mod backoff;
 pub mod balance;
 pub mod builtin;
 pub mod call;
+mod cancellation;
 pub mod channel;
 pub mod client;
 pub mod compress;
@@ -93,6 +94,7 @@ pub mod service;
 mod signalled;
 pub mod status;
 pub mod stream;
+mod target;
 #[cfg(test)]
 mod testing;
 pub mod tls;
@@ -123,6 +125,7 @@ pub use server::{
 };
 pub use service::{CallContext, Dispatch, Service};
 pub use status::{Code, Status};
+pub use target::{InvalidTarget, Target};
 
 /// Compiles the program of the tutorial with the other examples of the documentation.
 #[cfg(doctest)]

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
-use fiber_runtime::time;
+use fiber_runtime::{CancelToken, time};
 
+use crate::cancellation::Cancellation;
 use crate::metadata::Metadata;
 use crate::reflection::Descriptor;
 use crate::reflection::MethodKind;
@@ -83,13 +84,16 @@ pub trait Service: Send + Sync + 'static {
         None
     }
 
-    /// Whether a call is interrupted when its caller cancels it or its deadline passes: a native
-    /// wait unwinds, a hooked call fails (see [`fiber_runtime::with_deadline`] and
-    /// [`fiber_runtime::Fiber::cancel`]). Return false for a method that must run to its end;
-    /// [`Dispatch::Inline`] methods are never interrupted.
+    /// Whether a call is interrupted when its caller cancels it or its deadline passes. By default
+    /// it is not: the method runs to its end, and may ask [`CallContext::is_cancelled`].
+    ///
+    /// In an interrupted method a native wait unwinds and a hooked call fails (see
+    /// [`fiber_runtime::with_deadline`] and [`fiber_runtime::Fiber::cancel`]). That poisons locks
+    /// of std and leaves the connections of blocking clients in an unknown state, so return true
+    /// only for code that is written for it. [`Dispatch::Inline`] methods are never interrupted.
     fn is_interruptible(&self, method: &str) -> bool {
         let _ = method;
-        true
+        false
     }
 
     /// Executes one call. The result of a one-way call is dropped.
@@ -128,6 +132,7 @@ pub struct CallContext {
     pub(crate) peer_identity: Option<Arc<PeerIdentity>>,
     /// Metadata that is sent with the reply.
     pub(crate) reply: Spin<Metadata>,
+    pub(crate) cancellation: Cancellation,
 }
 
 impl CallContext {
@@ -141,6 +146,7 @@ impl CallContext {
             metadata: Metadata::new(),
             peer_identity: None,
             reply: Spin::new(Metadata::new()),
+            cancellation: Cancellation::default(),
         }
     }
 
@@ -163,6 +169,25 @@ impl CallContext {
     /// Time left until the deadline; zero once it has passed, `None` without one.
     pub fn remaining(&self) -> Option<Duration> {
         self.deadline.map(|deadline| deadline.saturating_duration_since(time::now()))
+    }
+
+    /// Whether the caller has gone: it cancelled the call, its deadline passed, or the connection
+    /// was closed. A long method can ask between its steps, and return early.
+    ///
+    /// A client that only ends its direction of the connection still waits for its unary calls, for
+    /// up to [`ServerLimits::write_timeout`](crate::ServerLimits::write_timeout). One-way calls are
+    /// never cancelled.
+    pub fn is_cancelled(&self) -> bool {
+        self.cancellation.is_cancelled() || self.remaining() == Some(Duration::ZERO)
+    }
+
+    /// Returns a token that is cancelled when the caller has gone ([`is_cancelled`]), and at the
+    /// latest when the call ends. Wait for it beside other events with
+    /// [`select!`](fiber_runtime::select), or bind the call's helper fibers to it.
+    ///
+    /// [`is_cancelled`]: Self::is_cancelled
+    pub fn cancel_token(&self) -> CancelToken {
+        self.cancellation.token(self.deadline)
     }
 
     /// Whether the caller does not wait for a result.

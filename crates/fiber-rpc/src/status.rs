@@ -4,9 +4,16 @@ use std::borrow::Cow;
 use std::fmt;
 
 use crate::frame::Header;
+use crate::metadata::MetadataEntry;
 
 /// Longest status message that goes on the wire, in bytes; the rest is cut off.
 pub const MAX_STATUS_MESSAGE_BYTES: usize = 1024;
+
+/// Name of the metadata entry that carries [`Status::leader`].
+const LEADER: &str = "leader";
+
+/// Longest address of a leader that goes on the wire, in bytes; a longer one is left out.
+const MAX_LEADER_BYTES: usize = 512;
 
 /// Why a call failed on the server, as a number on the wire.
 ///
@@ -103,12 +110,32 @@ impl fmt::Display for Code {
 }
 
 /// A failed call as the server reports it: a [`Code`] and a readable message.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, Eq, thiserror::Error)]
 #[error("{code}: {message}")]
 pub struct Status {
     code: Code,
     message: Cow<'static, str>,
-    not_started: bool,
+    execution: Execution,
+    leader: Option<Box<str>>,
+}
+
+/// What a status says about the effect of its call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Execution {
+    Possible,
+    /// There was none, says a server. A service that returns such a status has it from a call of
+    /// its own, so it says nothing about the call that the service serves.
+    Refused,
+    /// There was none, says the service that returns this status.
+    Declined,
+}
+
+/// A status equals the one that its caller receives.
+impl PartialEq for Status {
+    fn eq(&self, other: &Status) -> bool {
+        (self.code, self.message(), self.is_not_started(), self.leader())
+            == (other.code, other.message(), other.is_not_started(), other.leader())
+    }
 }
 
 impl Status {
@@ -118,12 +145,43 @@ impl Status {
     /// If `code` is [`Code::Ok`]: a success is an `Ok(..)`, not a status.
     pub fn new(code: Code, message: impl Into<Cow<'static, str>>) -> Status {
         assert_ne!(code, Code::Ok, "a Status describes a failure; success is Ok(..)");
-        Status { code, message: message.into(), not_started: false }
+        Status { code, message: message.into(), execution: Execution::Possible, leader: None }
     }
 
     /// Makes the server's refusal of a call that its service never saw.
     pub(crate) fn refusal(code: Code, message: impl Into<Cow<'static, str>>) -> Status {
-        Status { not_started: true, ..Status::new(code, message) }
+        Status { execution: Execution::Refused, ..Status::new(code, message) }
+    }
+
+    /// Makes the status with which a service promises that the call had no effect and never will.
+    /// The caller sees [`CallError::is_not_executed`](crate::CallError::is_not_executed), and may
+    /// send the call again even if it is not idempotent. [`Retry`](crate::Retry) does so for
+    /// [`Code::Unavailable`] and [`Code::Overloaded`].
+    ///
+    /// ```
+    /// use fiber_rpc::{CallError, Code, Status};
+    ///
+    /// let status = Status::not_executed(Code::Unavailable, "not the leader").with_leader("db2.example:7000");
+    /// assert_eq!(status.leader(), Some("db2.example:7000"));
+    /// assert!(CallError::Remote(status).is_not_executed());
+    /// ```
+    ///
+    /// # Panics
+    /// As [`Status::new`].
+    pub fn not_executed(code: Code, message: impl Into<Cow<'static, str>>) -> Status {
+        Status { execution: Execution::Declined, ..Status::new(code, message) }
+    }
+
+    /// Names the server that the caller should ask instead, as `host:port`.
+    #[must_use]
+    pub fn with_leader(self, address: impl fmt::Display) -> Status {
+        Status { leader: Some(address.to_string().into()), ..self }
+    }
+
+    /// The server that the caller should ask instead, if the service named one. Parse it as a
+    /// [`Target`](crate::Target).
+    pub fn leader(&self) -> Option<&str> {
+        self.leader.as_deref()
     }
 
     /// Makes a status with the service's own error.
@@ -142,9 +200,13 @@ impl Status {
         Status::new(Code::UnknownMethod, format!("service {service} has no method {method}"))
     }
 
-    /// Marks a status as one of a call that the service has seen, wherever the status comes from.
+    /// Marks a status as one that a service has returned. Only the service's own promise that it
+    /// did nothing stays.
     pub(crate) fn started(self) -> Status {
-        Status { not_started: false, ..self }
+        match self.execution {
+            Execution::Refused => Status { execution: Execution::Possible, leader: None, ..self },
+            Execution::Possible | Execution::Declined => self,
+        }
     }
 
     /// Makes the status for a service that the server does not have.
@@ -168,10 +230,16 @@ impl Status {
     }
 
     /// Whether the server refused the call before its service saw it: at a limit, while stopping,
-    /// after the deadline, or because it does not have the service. Such a call was certainly not
-    /// executed.
+    /// after the deadline, or because it does not have the service. Also true if the service
+    /// answered with [`Status::not_executed`]. Such a call was certainly not executed.
     pub fn is_not_started(&self) -> bool {
-        self.not_started
+        self.execution != Execution::Possible
+    }
+
+    /// Returns the leader's address as metadata for the wire.
+    pub(crate) fn wire_leader(&self) -> Option<MetadataEntry> {
+        let leader = self.leader().filter(|leader| leader.len() <= MAX_LEADER_BYTES)?;
+        Some(MetadataEntry { name: LEADER.into(), value: leader.to_owned().into() })
     }
 
     /// Returns the message for the wire: cut at a character boundary if it is too long.
@@ -186,7 +254,10 @@ impl Status {
             Code::Ok => None,
             code => {
                 let message = String::from_utf8_lossy(&header.status_message).into_owned().into();
-                Some(Status { code, message, not_started: header.not_started })
+                let execution = if header.not_started { Execution::Refused } else { Execution::Possible };
+                let leader = header.metadata.iter().find(|entry| entry.name == LEADER);
+                let leader = leader.and_then(|entry| std::str::from_utf8(&entry.value).ok()).map(Box::from);
+                Some(Status { code, message, execution, leader })
             }
         }
     }

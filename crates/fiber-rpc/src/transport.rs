@@ -31,22 +31,24 @@ pub(crate) enum Transport {
 }
 
 impl Transport {
-    /// Connects to `peer`, and makes the TLS session if TLS is configured, all within `timeout`.
+    /// Connects to the first of `addresses` that answers, and makes the TLS session if TLS is
+    /// configured, all before `deadline`. `host` is their name. Also returns the address.
     pub(crate) fn connect(
-        peer: &SocketAddr,
+        addresses: &[SocketAddr],
+        host: Option<&str>,
         tls: Option<&ClientTls>,
-        timeout: Duration,
-    ) -> io::Result<Transport> {
-        let deadline = time::now().checked_add(timeout);
-        let stream = TcpStream::connect_deadline(peer, deadline)?;
+        deadline: Instant,
+    ) -> io::Result<(Transport, SocketAddr)> {
+        let stream = TcpStream::connect_until(addresses, Some(deadline))?;
+        let peer = if let [only] = addresses { *only } else { stream.peer_addr()? };
         send_soon(&stream)?;
         let Some(tls) = tls else {
-            return Ok(Transport::Plain(stream));
+            return Ok((Transport::Plain(stream), peer));
         };
-        let (config, name) = tls.session(peer.ip());
+        let (config, name) = tls.session(host, peer.ip());
         let tls = TlsStream::client(stream, config, name).map_err(tls_failed)?;
-        match tls.handshake(deadline) {
-            Ok(()) => Ok(Transport::Tls(Box::new(tls))),
+        match tls.handshake(Some(deadline)) {
+            Ok(()) => Ok((Transport::Tls(Box::new(tls)), peer)),
             Err(HandshakeError::NotTls { first }) => {
                 let said = tls.read_foreign(first, time::now() + FOREIGN_PATIENCE);
                 Err(not_tls(&said))

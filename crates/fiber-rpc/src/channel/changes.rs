@@ -119,7 +119,7 @@ impl StateChanges {
 impl std::fmt::Debug for StateChanges {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("StateChanges")
-            .field("peer", &self.shared.peer)
+            .field("peer", &self.shared.peer())
             .field("seen", &self.seen)
             .field("missed", &self.missed)
             .finish()

@@ -116,7 +116,7 @@ impl StreamSender {
 
     /// The address of the server.
     pub fn peer(&self) -> std::net::SocketAddr {
-        self.open.shared.peer
+        self.open.connection.peer
     }
 }
 
@@ -151,7 +151,7 @@ impl StreamReceiver {
 
     /// The address of the server.
     pub fn peer(&self) -> std::net::SocketAddr {
-        self.open.shared.peer
+        self.open.connection.peer
     }
 }
 
@@ -255,7 +255,7 @@ impl OpenStream {
                 let limit = self.shared.config.frame.max_payload;
                 let payload = message.unpacked(limit).map_err(|error| {
                     let reason = Unknown::BadReply { cause: error.to_string().into() };
-                    self.end(CallError::OutcomeUnknown { peer: self.shared.peer, reason })
+                    self.end(CallError::OutcomeUnknown { peer: self.connection.peer, reason })
                 })?;
                 self.traffic.received(payload.len());
                 Ok(Some(payload))
@@ -272,7 +272,7 @@ impl OpenStream {
         if let Some(Err(error)) = self.call.core.outcome() {
             return error;
         }
-        let peer = self.shared.peer;
+        let peer = self.connection.peer;
         self.end(CallError::OutcomeUnknown { peer, reason: Unknown::DeadlineExceeded })
     }
 
@@ -300,19 +300,19 @@ impl OpenStream {
     /// Called when one half is dropped before the end of the call.
     fn abandon(&self) {
         if self.call.core.outcome().is_none() {
-            let peer = self.shared.peer;
+            let peer = self.connection.peer;
             self.end(CallError::OutcomeUnknown { peer, reason: Unknown::Cancelled });
         }
     }
 
     fn not_sent(&self, reason: NotSent) -> CallError {
-        CallError::NotSent { peer: self.shared.peer, reason }
+        CallError::NotSent { peer: self.connection.peer, reason }
     }
 
     /// The error for a message that was not sent; it says nothing about the earlier messages of the
     /// call.
     fn unknown(&self, reason: Unknown) -> CallError {
-        CallError::OutcomeUnknown { peer: self.shared.peer, reason }
+        CallError::OutcomeUnknown { peer: self.connection.peer, reason }
     }
 }
 
@@ -322,7 +322,7 @@ impl Drop for OpenStream {
         self.connection.call_ended();
         let observers = self.observers.lock(std::mem::take);
         if !observers.is_empty() {
-            let peer = self.shared.peer;
+            let peer = self.connection.peer;
             // Both halves were dropped before the call ended.
             let left = || Err(CallError::OutcomeUnknown { peer, reason: Unknown::Cancelled });
             let (sent_bytes, received_bytes) = self.traffic.read();
@@ -336,7 +336,7 @@ impl Drop for OpenStream {
 impl std::fmt::Debug for OpenStream {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("OpenStream")
-            .field("peer", &self.shared.peer)
+            .field("peer", &self.connection.peer)
             .field("id", &self.id)
             .finish_non_exhaustive()
     }

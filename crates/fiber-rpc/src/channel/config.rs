@@ -19,7 +19,8 @@ pub struct ChannelConfig {
     /// TLS for the connection, with the certificates to trust. Default none: bytes are sent in
     /// plain text.
     pub tls: Option<ClientTls>,
-    /// A connect, with its TLS handshake, that takes longer has failed. Default 5 s.
+    /// A connect to one place, with its TLS handshake, that takes longer has failed. The lookup of
+    /// a name before it may take as long, but at least 2 s. Default 5 s.
     pub connect_timeout: Duration,
     /// Delays between attempts to connect, which go on without end. Default 50 ms to 2 s.
     pub backoff: BackoffConfig,

@@ -2,11 +2,14 @@
 //! end.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
+use fiber_runtime::sync::oneshot;
 use fiber_runtime::{FiberBuilder, time};
 
+use super::names::{self, Names};
 use super::session::{Connection, Events, Outbound};
 use super::{Counters, Shared};
 use crate::backoff::{Backoff, random_seed};
@@ -16,6 +19,7 @@ use crate::frame_io::{FrameReader, ReadPace};
 use crate::handshake::{self, Peer};
 use crate::health::{Action, ChannelState, Health};
 use crate::status::Status;
+use crate::target::{Place, Target};
 use crate::transport::Transport;
 
 /// Body of the driver fiber. It ends when the channel is closed.
@@ -23,8 +27,10 @@ pub(super) fn run(shared: &Arc<Shared>) {
     let seed = shared.config.seed.unwrap_or_else(random_seed);
     let mut backoff = Backoff::new(shared.config.backoff, seed);
     let mut health = Health::new(shared.config.health);
+    let mut names = Names::default();
     while shared.begin_connecting() {
-        let cause: Arc<str> = match connect(shared) {
+        let target = shared.target();
+        let cause: Arc<str> = match connect_any(shared, &target, &mut names) {
             Ok(greeted) => serve(shared, greeted, &mut health, &mut backoff),
             Err(error) => {
                 Counters::add(&shared.counters.connect_failures);
@@ -32,24 +38,53 @@ pub(super) fn run(shared: &Arc<Shared>) {
             }
         };
         let delay = backoff.next_delay();
-        tracing::debug!(peer = %shared.peer, %cause, ?delay, "channel is disconnected");
-        shared.wait_to_reconnect(cause, time::now() + delay);
+        tracing::debug!(peer = %target, %cause, ?delay, "channel is disconnected");
+        shared.wait_to_reconnect(&target, cause, time::now() + delay);
     }
 }
 
-/// A connection after the handshake.
+/// A connection after the handshake. It is returned in a box: the TLS handshake needs most of the
+/// stack.
 struct Greeted {
     stream: Transport,
+    place: Place,
+    peer: SocketAddr,
     server: Peer,
     /// Holds the bytes that followed the server's greeting.
     reader: FrameReader,
 }
 
-/// Connects and exchanges greetings, all within the connect timeout.
-fn connect(shared: &Shared) -> io::Result<Greeted> {
+/// Connects to the first place of `target` that answers. The error names the failure at each.
+fn connect_any(shared: &Shared, target: &Target, names: &mut Names) -> io::Result<Box<Greeted>> {
+    names.keep(target);
+    let (mut failures, mut has_address) = (Vec::new(), false);
+    for place in target.places() {
+        let addresses = match names.addresses(place, names::look_up(place, shared.config.connect_timeout)) {
+            Ok(addresses) => addresses,
+            Err(error) => {
+                failures.push(error.to_string());
+                continue;
+            }
+        };
+        if !std::mem::replace(&mut has_address, true) && !addresses.contains(&shared.peer()) {
+            shared.set_peer(addresses[0]);
+        }
+        match connect(shared, place, &addresses) {
+            Ok(greeted) => return Ok(greeted),
+            // The caller's error has the address already.
+            Err(error) if target.address().is_some() => return Err(error),
+            Err(error) => failures.push(format!("{place}: {error}")),
+        }
+    }
+    Err(io::Error::other(failures.join("; ")))
+}
+
+/// Connects to one of the addresses of `place` and exchanges greetings, all within the connect
+/// timeout.
+fn connect(shared: &Shared, place: &Place, addresses: &[SocketAddr]) -> io::Result<Box<Greeted>> {
     let config = &shared.config;
     let deadline = time::now() + config.connect_timeout;
-    let stream = Transport::connect(&shared.peer, config.tls.as_ref(), config.connect_timeout)?;
+    let (stream, peer) = Transport::connect(addresses, place.host(), config.tls.as_ref(), deadline)?;
     stream.set_write_timeout(Some(config.write_timeout))?;
     let pace =
         ReadPace { frame_timeout: config.frame_timeout, min_bytes_per_second: config.min_bytes_per_second };
@@ -57,7 +92,7 @@ fn connect(shared: &Shared) -> io::Result<Greeted> {
     let server =
         greet(shared, &stream, &mut reader, deadline).map_err(|cause| handshake::no_answer(&cause))?;
     Counters::add(&shared.counters.connects);
-    Ok(Greeted { stream, server, reader })
+    Ok(Box::new(Greeted { stream, place: place.clone(), peer, server, reader }))
 }
 
 /// Sends the greeting and waits for the answer.
@@ -93,25 +128,28 @@ fn greet(
 /// Ends the connection however its driver ends, cancellation of the fiber included: no caller waits
 /// for ever.
 struct Ending<'a> {
-    shared: &'a Shared,
     connection: &'a Connection,
     cause: Arc<str>,
 }
 
 impl Drop for Ending<'_> {
     fn drop(&mut self) {
-        self.connection.end(self.shared, &self.cause);
+        self.connection.end(&self.cause);
     }
 }
 
 /// Drives one connection, from its first ping to its end; returns why it ended.
-fn serve(shared: &Arc<Shared>, greeted: Greeted, health: &mut Health, backoff: &mut Backoff) -> Arc<str> {
-    let Greeted { stream, server, reader } = greeted;
-    let connection = Arc::new(Connection::new(stream, server, shared));
-    let mut ending =
-        Ending { shared, connection: &connection, cause: Disconnect::FiberEnded.to_string().into() };
+fn serve(
+    shared: &Arc<Shared>,
+    greeted: Box<Greeted>,
+    health: &mut Health,
+    backoff: &mut Backoff,
+) -> Arc<str> {
+    let Greeted { stream, place, peer, server, reader } = *greeted;
+    let connection = Arc::new(Connection::new(stream, place, peer, server, shared));
+    let mut ending = Ending { connection: &connection, cause: Disconnect::FiberEnded.to_string().into() };
     // Reader, writer and driver share a worker: see `crate::frame_io`.
-    let name = |what| FiberBuilder::new().name(format!("rpc {what} of the channel to {}", shared.peer));
+    let name = |what| FiberBuilder::new().name(format!("rpc {what} of the channel to {peer}"));
     let frames = reader;
     let reader = name("reader").spawn_local({
         let (shared, connection) = (Arc::clone(shared), Arc::clone(&connection));
@@ -121,6 +159,7 @@ fn serve(shared: &Arc<Shared>, greeted: Greeted, health: &mut Health, backoff: &
         let connection = Arc::clone(&connection);
         move || connection.write()
     });
+    let _following = follow_name(shared, &connection);
     health.connected(time::now());
     shared.publish_connection(&connection);
     ending.cause = watch_over(shared, &connection, health, backoff).to_string().into();
@@ -131,6 +170,22 @@ fn serve(shared: &Arc<Shared>, greeted: Greeted, health: &mut Health, backoff: &
     let _ = reader.join();
     let _ = writer.join();
     cause
+}
+
+/// Ends the connection when its name loses its address, if the target asks for that. Dropping the
+/// result stops the lookups.
+fn follow_name(shared: &Shared, connection: &Arc<Connection>) -> Option<oneshot::Sender<()>> {
+    let interval = shared.target().refresh().filter(|_| connection.place.host().is_some())?;
+    let (following, end) = oneshot::channel();
+    let (connection, timeout) = (Arc::clone(connection), shared.config.connect_timeout);
+    let builder = FiberBuilder::new().name(format!("rpc lookups of {}", connection.place));
+    drop(builder.spawn_local(move || {
+        let look_up = || names::look_up(&connection.place, timeout);
+        if names::wait_until_moved(connection.peer, interval, &end, look_up) {
+            connection.report(Disconnect::Moved);
+        }
+    }));
+    Some(following)
 }
 
 fn watch_over(

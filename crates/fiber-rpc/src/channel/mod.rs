@@ -16,6 +16,7 @@ mod changes;
 mod client_stream;
 mod config;
 mod driver;
+mod names;
 mod ping;
 mod queued;
 mod session;
@@ -31,7 +32,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
-use fiber_runtime::sync::oneshot;
+use fiber_runtime::sync::{Spin, oneshot};
 use fiber_runtime::{Handle, time};
 
 pub(crate) use self::call_table::{Arrived, Outcome};
@@ -55,6 +56,7 @@ use crate::health::ChannelState;
 use crate::message::Message;
 use crate::outbox;
 use crate::signalled::Signalled;
+use crate::target::Target;
 
 /// A client of one peer: calls with replies, and one-way sends.
 ///
@@ -80,7 +82,8 @@ impl Drop for Owner {
 }
 
 pub(crate) struct Shared {
-    peer: SocketAddr,
+    /// See [`Channel::peer`].
+    peer: Spin<SocketAddr>,
     config: ChannelConfig,
     runtime: Handle,
     state: Signalled<State>,
@@ -102,7 +105,30 @@ impl Channel {
 
     /// As [`new`](Self::new), from anywhere: the channel's fibers run on `runtime`.
     pub fn new_on(runtime: Handle, peer: SocketAddr, config: ChannelConfig) -> Channel {
+        Channel::to_on(runtime, peer.into(), config)
+    }
+
+    /// Makes a channel to a peer that has a host name, or several places. It connects on first use.
+    ///
+    /// ```
+    /// # use fiber_rpc::{Channel, ChannelConfig};
+    /// # fn in_a_fiber() -> Result<(), fiber_rpc::InvalidTarget> {
+    /// let channel = Channel::to("db1.example:7000".parse()?, ChannelConfig::default());
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Panics
+    /// As [`new`](Self::new).
+    pub fn to(target: Target, config: ChannelConfig) -> Channel {
+        let runtime = Handle::try_current().expect("Channel::to is called in a fiber of a runtime");
+        Channel::to_on(runtime, target, config)
+    }
+
+    /// As [`to`](Self::to), from anywhere: the channel's fibers run on `runtime`.
+    pub fn to_on(runtime: Handle, target: Target, config: ChannelConfig) -> Channel {
+        let peer = Spin::new(target.first_address());
         let state = State {
+            target,
             phase: Phase::Idle,
             driver: None,
             health: ChannelState::Disconnected,
@@ -123,9 +149,21 @@ impl Channel {
         &self.handle.shared
     }
 
-    /// The peer's address.
+    /// The peer's address: that of the connection, or without one that of the first place that has
+    /// an address. It is 0.0.0.0:0 until a name has been looked up.
     pub fn peer(&self) -> SocketAddr {
-        self.shared().peer
+        self.shared().peer()
+    }
+
+    /// The places that the channel connects to.
+    pub fn target(&self) -> Target {
+        self.shared().target()
+    }
+
+    /// Replaces the places, for all handles. The connection stays if `target` has its place.
+    /// Otherwise it ends, and calls in flight have an unknown outcome.
+    pub fn set_target(&self, target: Target) {
+        self.shared().set_target(target);
     }
 
     /// Starts connecting, without waiting, if nothing has started it before.
@@ -265,7 +303,7 @@ impl Caller for Channel {
 
     fn one_way(&self, request: Request) -> Result<(), CallError> {
         let shared = self.shared();
-        shared.send(request).map_err(|reason| CallError::NotSent { peer: shared.peer, reason })
+        shared.send(request).map_err(|reason| CallError::NotSent { peer: shared.peer(), reason })
     }
 
     fn call_async(&self, request: Request) -> PendingCall {
@@ -293,6 +331,7 @@ impl Caller for Channel {
 impl fmt::Debug for Channel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Channel")
+            .field("target", &self.target())
             .field("peer", &self.peer())
             .field("state", &self.state())
             .finish_non_exhaustive()
@@ -356,11 +395,19 @@ impl<C: Deref<Target = Connection>> Drop for OpenCall<C> {
 }
 
 impl Shared {
+    fn peer(&self) -> SocketAddr {
+        self.peer.lock(|peer| *peer)
+    }
+
+    fn set_peer(&self, address: SocketAddr) {
+        self.peer.lock(|peer| *peer = address);
+    }
+
     /// Makes the error for the caller. It yields first: a call may fail at once, and a caller that
     /// repeats it in a loop would otherwise starve the fibers that reconnect on the same worker.
     fn failed(&self, failure: Failure) -> CallError {
         fiber_runtime::yield_now();
-        failure.at(self.peer)
+        failure.at(self.peer())
     }
 
     fn call(self: &Arc<Shared>, request: Request) -> Result<Reply, Failure> {

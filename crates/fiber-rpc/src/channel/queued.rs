@@ -40,7 +40,7 @@ impl QueuedCall {
     }
 
     pub(crate) fn peer(&self) -> SocketAddr {
-        self.channel.peer()
+        self.open.connection.peer
     }
 
     /// The reply of a call that has ended.
@@ -69,7 +69,7 @@ impl Channel {
         let shared = self.shared();
         let began = time::now();
         let deadline = request.options.deadline;
-        let fail = |reason| PendingCall::ended(Err(CallError::NotSent { peer: shared.peer, reason }));
+        let fail = |reason| PendingCall::ended(Err(CallError::NotSent { peer: shared.peer(), reason }));
         if let Err(reason) = shared.check_size(&request) {
             return fail(reason);
         }

@@ -1,7 +1,7 @@
 //! One connection of a channel: its reader, its writer, and the events that they report to the
 //! driver.
 
-use std::net::Shutdown;
+use std::net::{Shutdown, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -22,6 +22,7 @@ use crate::outbox::Outbox;
 use crate::signalled::Signalled;
 use crate::status::Status;
 use crate::stream::core::{ConnectionFlow, Delivered, cost, cost_of};
+use crate::target::Place;
 use crate::transport::Transport;
 
 /// Replies that are handed out before their callers run: the memory that waking them touched is
@@ -67,6 +68,9 @@ impl Events {
 
 pub(super) struct Connection {
     stream: Transport,
+    /// The place of the target that answered, and its address.
+    pub(super) place: Place,
+    pub(super) peer: SocketAddr,
     /// The content of the server's greeting.
     pub(super) server: Peer,
     sending: Sending<Outbound>,
@@ -84,10 +88,18 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(stream: Transport, server: Peer, shared: &Shared) -> Connection {
+    pub(super) fn new(
+        stream: Transport,
+        place: Place,
+        peer: SocketAddr,
+        server: Peer,
+        shared: &Shared,
+    ) -> Connection {
         let config = &shared.config;
         Connection {
             stream,
+            place,
+            peer,
             sending: Sending::new(Outbox::new(config.outbox_frames, config.outbox_bytes, LONG)),
             calls: Calls::new(config.max_calls),
             pings: Pings::default(),
@@ -160,13 +172,13 @@ impl Connection {
     }
 
     /// Ends the connection: wakes the fibers that wait for the socket, and fails the open calls.
-    pub(super) fn end(&self, shared: &Shared, cause: &Arc<str>) {
+    pub(super) fn end(&self, cause: &Arc<str>) {
         self.outbox().close();
         self.pings.end();
         self.flow.close();
         // It may be closed already.
         let _ = self.stream.shutdown(Shutdown::Both);
-        let peer = shared.peer;
+        let peer = self.peer;
         self.calls.fail_all(cause, |sent| {
             let cause = Arc::clone(cause);
             if sent {
@@ -177,7 +189,8 @@ impl Connection {
         });
     }
 
-    fn report(&self, cause: Disconnect) {
+    /// Makes the driver end the connection.
+    pub(super) fn report(&self, cause: Disconnect) {
         // The first of reader and writer to fail reports the cause; the other one only fails as a
         // result.
         self.events.update(|events| {
@@ -302,7 +315,7 @@ impl Connection {
                 let outcome = match Status::from_wire(&header) {
                     None => {
                         let message = Message::of(&header, payload);
-                        Ok(Arrived { message, metadata: header.metadata.into(), peer: shared.peer })
+                        Ok(Arrived { message, metadata: header.metadata.into(), peer: self.peer })
                     }
                     Some(status) => Err(CallError::Remote(status)),
                 };
@@ -365,7 +378,7 @@ impl Connection {
         self.charge_credit(header)?;
         let reason =
             Unknown::ReplyTooLarge { size: header.total_size(), limit: shared.config.frame.max_payload };
-        let error = CallError::OutcomeUnknown { peer: shared.peer, reason };
+        let error = CallError::OutcomeUnknown { peer: self.peer, reason };
         let call_id = header.call_id;
         match header.kind() {
             Some(Kind::Response) => {

@@ -16,10 +16,12 @@ use super::session::Connection;
 use super::{Counters, Shared, driver};
 use crate::error::{Disconnect, NotSent};
 use crate::health::ChannelState;
+use crate::target::Target;
 
 /// # Invariants
 /// - `health` is [`ChannelState::Disconnected`] unless `phase` is [`Phase::Connected`].
 pub(super) struct State {
+    pub(super) target: Target,
     pub(super) phase: Phase,
     /// The fiber that connects, once it is started.
     pub(super) driver: Option<Fiber>,
@@ -84,7 +86,7 @@ impl Shared {
         });
         if start {
             let driver = Driver(Arc::clone(self));
-            let mut builder = FiberBuilder::new().name(format!("rpc channel to {}", self.peer));
+            let mut builder = FiberBuilder::new().name(format!("rpc channel to {}", self.target()));
             if let Some(worker) = worker {
                 builder = builder.worker(worker);
             }
@@ -96,6 +98,29 @@ impl Shared {
             if closed {
                 fiber.cancel();
             }
+        }
+    }
+
+    pub(super) fn target(&self) -> Target {
+        self.state.read(|state| state.target.clone())
+    }
+
+    pub(super) fn set_target(&self, target: Target) {
+        let left = self.state.update_if(|state| {
+            if state.target == target {
+                return (None, false);
+            }
+            state.target = target;
+            let left = match &state.phase {
+                Phase::Connected(connection) if state.target.has(&connection.place) => return (None, false),
+                Phase::Connected(connection) => Some(Arc::clone(connection)),
+                _ => None,
+            };
+            self.set_peer(state.target.first_address());
+            (left, true)
+        });
+        if let Some(connection) = left {
+            connection.report(Disconnect::Moved);
         }
     }
 
@@ -146,10 +171,14 @@ impl Shared {
     }
 
     pub(super) fn publish_connection(&self, connection: &Arc<Connection>) {
-        if self.enter(Phase::Connected(Arc::clone(connection)), ChannelState::Probing) {
-            tracing::debug!(peer = %self.peer, "channel is connected");
-        } else {
+        self.set_peer(connection.peer);
+        if !self.enter(Phase::Connected(Arc::clone(connection)), ChannelState::Probing) {
             connection.events.update(|events| events.close = true);
+        } else if self.target().has(&connection.place) {
+            tracing::debug!(peer = %connection.peer, "channel is connected");
+        } else {
+            // The target changed while the driver connected.
+            connection.report(Disconnect::Moved);
         }
     }
 
@@ -162,15 +191,16 @@ impl Shared {
             (change, change)
         });
         if changed {
-            tracing::debug!(peer = %self.peer, ?health, "channel state");
+            tracing::debug!(peer = %self.peer(), ?health, "channel state");
         }
     }
 
     /// Called when the driver lost its connection or failed to make one: calls fail until `until`,
-    /// when it tries again.
-    pub(super) fn wait_to_reconnect(&self, cause: Arc<str>, until: Instant) {
+    /// when it tries again. Another target than `tried` ends the wait.
+    pub(super) fn wait_to_reconnect(&self, tried: &Target, cause: Arc<str>, until: Instant) {
         if self.enter(Phase::Waiting { cause }, ChannelState::Disconnected) {
-            self.state.wait(Some(until), |state| matches!(state.phase, Phase::Closed).then_some(()));
+            let is_over = |state: &State| matches!(state.phase, Phase::Closed) || state.target != *tried;
+            self.state.wait(Some(until), |state| is_over(state).then_some(()));
         }
     }
 }

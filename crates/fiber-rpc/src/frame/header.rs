@@ -14,7 +14,7 @@
 //!   uint32 status_code    = 10;  // Code; absent is success
 //!   string status_message = 11;
 //!   bytes  trace_context  = 12;  // W3C trace context, see the module `trace`
-//!   bool   not_started    = 13;  // with a status: the server refused the call before its service saw it
+//!   bool   not_started    = 13;  // with a status: the call was not executed, and may be sent again
 //!   uint32 flags          = 14;  // see `flags`
 //!   uint64 message_size   = 15;  // with MORE on the first part: bytes of the whole message as it travels
 //!   uint64 credit         = 16;  // of a Window: bytes that the receiver takes on top
@@ -145,7 +145,7 @@ pub struct Header {
     /// W3C trace context.
     #[prost(bytes = "bytes", tag = "12")]
     pub trace_context: Bytes,
-    /// With a status: the call was refused before its service saw it.
+    /// With a status: the call was not executed.
     #[prost(bool, tag = "13")]
     pub not_started: bool,
     /// See [`flags`].
@@ -209,7 +209,7 @@ pub struct HeaderRef<'a> {
     pub status_message: &'a [u8],
     /// W3C trace context.
     pub trace_context: &'a [u8],
-    /// With a status: the call was refused before its service saw it.
+    /// With a status: the call was not executed.
     pub not_started: bool,
     /// See [`flags`].
     pub flags: u32,

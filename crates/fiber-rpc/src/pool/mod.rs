@@ -34,6 +34,7 @@ use crate::call::{Caller, Readiness, Reply, Request};
 use crate::channel::{Channel, ClientStream};
 use crate::error::{CallError, NotSent};
 use crate::signalled::Signalled;
+use crate::target::Target;
 
 /// A pool of [`Channel`]s, keyed by peer. Cheap to clone. A channel is closed when the last clone
 /// of the pool and the last handle on the channel are dropped.
@@ -65,7 +66,7 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    peers: FxHashMap<SocketAddr, Peer>,
+    peers: FxHashMap<Target, Peer>,
     stats: PoolStats,
     sweeping: bool,
     closed: bool,
@@ -103,13 +104,19 @@ impl Pool {
     /// none, or if all are saturated and one more is allowed. It never waits: a new channel
     /// connects when it is used, and a saturated one accepts more calls.
     pub fn channel(&self, peer: SocketAddr) -> Channel {
+        self.channel_to(&peer.into())
+    }
+
+    /// As [`channel`](Self::channel), for a peer with a host name or several places. Equal targets
+    /// share their connections.
+    pub fn channel_to(&self, peer: &Target) -> Channel {
         let shared = &self.owner.shared;
         let (channel, after_unlock) = shared.state.with(|state| {
             let mut after_unlock = AfterUnlock::default();
             let index = shared
                 .place(state, peer, Ask::Channel, &mut after_unlock)
                 .expect("a caller that accepts a busy channel does not wait");
-            let entry = &state.peers[&peer].entries[index];
+            let entry = &state.peers[peer].entries[index];
             (entry.channel.clone(), after_unlock)
         });
         shared.finish(after_unlock);
@@ -123,13 +130,21 @@ impl Pool {
     /// # Errors
     /// [`NotSent::PoolFull`] if too many wait already, [`NotSent::DeadlineExceeded`].
     pub fn checkout(&self, peer: SocketAddr, deadline: Instant) -> Result<Lease, CallError> {
+        self.checkout_to(&peer.into(), deadline)
+    }
+
+    /// As [`checkout`](Self::checkout), for a [`Target`].
+    ///
+    /// # Errors
+    /// As [`checkout`](Self::checkout).
+    pub fn checkout_to(&self, peer: &Target, deadline: Instant) -> Result<Lease, CallError> {
         let shared = &self.owner.shared;
         let mut after_unlock = AfterUnlock::default();
         let placed = shared.state.with(|state| shared.check_out(state, peer, &mut after_unlock));
         shared.finish(after_unlock);
         let refused = |reason| {
             shared.state.with(|state| state.stats.refused += 1);
-            Err(CallError::NotSent { peer, reason })
+            Err(CallError::NotSent { peer: peer.first_address(), reason })
         };
         let waiting = match placed {
             Ok(lease) => return Ok(lease),
@@ -151,16 +166,26 @@ impl Pool {
     /// Returns a caller that takes a lease for each of its calls: on the connection with the fewest
     /// calls, and waiting for room if there is none.
     pub fn caller(&self, peer: SocketAddr) -> PooledCaller {
-        PooledCaller { pool: self.clone(), peer }
+        self.caller_to(&peer.into())
+    }
+
+    /// As [`caller`](Self::caller), for a [`Target`].
+    pub fn caller_to(&self, peer: &Target) -> PooledCaller {
+        PooledCaller { pool: self.clone(), peer: peer.clone() }
     }
 
     /// Removes all connections to `peer`; they close when the last call on them has ended. Later
     /// callers get new connections.
     pub fn remove(&self, peer: SocketAddr) {
+        self.remove_target(&peer.into());
+    }
+
+    /// As [`remove`](Self::remove), for a [`Target`].
+    pub fn remove_target(&self, peer: &Target) {
         let shared = &self.owner.shared;
         let mut after_unlock = AfterUnlock::default();
         shared.state.with(|state| {
-            if let Some(known) = state.peers.get_mut(&peer) {
+            if let Some(known) = state.peers.get_mut(peer) {
                 after_unlock.discarded.extend(known.entries.drain(..).map(|entry| entry.channel));
                 state.stats.discarded += after_unlock.discarded.len() as u64;
                 shared.serve_waiting(state, peer, &mut after_unlock);
@@ -197,7 +222,7 @@ enum Turn {
 /// Removes a caller from the queue when it stops waiting, with or without a lease.
 struct Waiting<'a> {
     shared: &'a Shared,
-    peer: SocketAddr,
+    peer: &'a Target,
     ticket: u64,
     lease: oneshot::Receiver<Lease>,
 }
@@ -205,7 +230,7 @@ struct Waiting<'a> {
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         let left = self.shared.state.with(|state| {
-            let waiting = state.peers.get_mut(&self.peer).map(|peer| &mut peer.waiting);
+            let waiting = state.peers.get_mut(self.peer).map(|peer| &mut peer.waiting);
             waiting.and_then(|waiting| {
                 let place = waiting.binary_search_by_key(&self.ticket, |waiter| waiter.ticket).ok()?;
                 waiting.remove(place)
@@ -221,13 +246,13 @@ impl Shared {
     fn place(
         &self,
         state: &mut State,
-        address: SocketAddr,
+        target: &Target,
         ask: Ask,
         after_unlock: &mut AfterUnlock,
     ) -> Option<usize> {
         let now = time::now();
         let State { peers, stats, sweeping, .. } = state;
-        let peer = peers.entry(address).or_insert_with(Peer::new);
+        let peer = peers.entry(target.clone()).or_insert_with(Peer::new);
         let spent = peer.take_spent(now);
         stats.discarded += spent.len() as u64;
         after_unlock.discarded.extend(spent);
@@ -240,9 +265,9 @@ impl Shared {
             Choice::Grow => {
                 after_unlock.start_sweeper |= !std::mem::replace(sweeping, true);
                 // This one connects when it is used.
-                self.add(peer, address, now);
+                self.add(peer, target, now);
                 let index = peer.entries.len() - 1;
-                stats.created += 1 + self.fill_up(peer, address, now, after_unlock);
+                stats.created += 1 + self.fill_up(peer, target, now, after_unlock);
                 index
             }
             Choice::Wait => return None,
@@ -253,20 +278,20 @@ impl Shared {
     fn check_out(
         self: &Arc<Shared>,
         state: &mut State,
-        address: SocketAddr,
+        target: &Target,
         after_unlock: &mut AfterUnlock,
     ) -> Result<Lease, Turn> {
-        let in_line = state.peers.get(&address).map_or(0, |peer| peer.waiting.len());
+        let in_line = state.peers.get(target).map_or(0, |peer| peer.waiting.len());
         // A new caller does not pass those that already wait.
         if in_line == 0
-            && let Some(index) = self.place(state, address, Ask::Lease, after_unlock)
+            && let Some(index) = self.place(state, target, Ask::Lease, after_unlock)
         {
-            return Ok(self.lease(state, address, index));
+            return Ok(self.lease(state, target, index));
         }
         if in_line >= self.config.max_waiting_per_peer {
             return Err(Turn::Full { waiting: in_line });
         }
-        let peer = state.peers.entry(address).or_insert_with(Peer::new);
+        let peer = state.peers.entry(target.clone()).or_insert_with(Peer::new);
         let (slot, lease) = oneshot::channel();
         let ticket = peer.number();
         peer.waiting.push_back(Waiter { ticket, slot });
@@ -274,44 +299,39 @@ impl Shared {
         if in_line > 0 {
             // There may be new room although no lease was returned: a peer that has answered may
             // get another connection.
-            self.serve_waiting(state, address, after_unlock);
+            self.serve_waiting(state, target, after_unlock);
         }
         Err(Turn::Wait { ticket, lease })
     }
 
-    fn lease(self: &Arc<Shared>, state: &mut State, address: SocketAddr, index: usize) -> Lease {
-        let peer = state.peers.get_mut(&address).expect("the peer was just placed");
+    fn lease(self: &Arc<Shared>, state: &mut State, target: &Target, index: usize) -> Lease {
+        let peer = state.peers.get_mut(target).expect("the peer was just placed");
         let entry = &mut peer.entries[index];
         entry.leases += 1;
         let channel = entry.channel.clone();
-        Lease { shared: Arc::clone(self), peer: address, entry: entry.number, channel }
+        Lease { shared: Arc::clone(self), peer: target.clone(), entry: entry.number, channel }
     }
 
     /// Gives leases to the waiting callers, in their order, as far as there is room.
-    fn serve_waiting(
-        self: &Arc<Shared>,
-        state: &mut State,
-        address: SocketAddr,
-        after_unlock: &mut AfterUnlock,
-    ) {
-        while state.peers.get(&address).is_some_and(|peer| !peer.waiting.is_empty()) {
-            let Some(index) = self.place(state, address, Ask::Lease, after_unlock) else { return };
-            let lease = self.lease(state, address, index);
-            let peer = state.peers.get_mut(&address).expect("a caller waits for the peer");
+    fn serve_waiting(self: &Arc<Shared>, state: &mut State, target: &Target, after_unlock: &mut AfterUnlock) {
+        while state.peers.get(target).is_some_and(|peer| !peer.waiting.is_empty()) {
+            let Some(index) = self.place(state, target, Ask::Lease, after_unlock) else { return };
+            let lease = self.lease(state, target, index);
+            let peer = state.peers.get_mut(target).expect("a caller waits for the peer");
             let waiter = peer.waiting.pop_front().expect("a caller waits for the peer");
             after_unlock.served.push((waiter.slot, lease));
         }
     }
 
-    fn give_back(self: &Arc<Shared>, address: SocketAddr, number: u64) {
+    fn give_back(self: &Arc<Shared>, target: &Target, number: u64) {
         let mut after_unlock = AfterUnlock::default();
         self.state.with(|state| {
-            if let Some(peer) = state.peers.get_mut(&address) {
+            if let Some(peer) = state.peers.get_mut(target) {
                 // A channel that was discarded meanwhile has no entry.
                 if let Some(entry) = peer.entries.iter_mut().find(|entry| entry.number == number) {
                     entry.leases -= 1;
                 }
-                self.serve_waiting(state, address, &mut after_unlock);
+                self.serve_waiting(state, target, &mut after_unlock);
             }
         });
         self.finish(after_unlock);
@@ -349,10 +369,10 @@ impl Shared {
         let now = time::now();
         let mut after_unlock = AfterUnlock::default();
         let done = self.state.with(|state| {
-            for (&address, peer) in &mut state.peers {
+            for (target, peer) in &mut state.peers {
                 after_unlock.discarded.extend(peer.take_spent(now));
                 after_unlock.discarded.extend(peer.take_idle(now, &self.config));
-                state.stats.created += self.fill_up(peer, address, now, &mut after_unlock);
+                state.stats.created += self.fill_up(peer, target, now, &mut after_unlock);
             }
             state.stats.discarded += after_unlock.discarded.len() as u64;
             // A removed channel may have been at its limit, so waiters may get a new one now.
@@ -360,10 +380,10 @@ impl Shared {
                 .peers
                 .iter()
                 .filter(|(_, peer)| !peer.waiting.is_empty())
-                .map(|(&address, _)| address)
+                .map(|(target, _)| target.clone())
                 .collect();
-            for address in waited_for {
-                self.serve_waiting(state, address, &mut after_unlock);
+            for target in &waited_for {
+                self.serve_waiting(state, target, &mut after_unlock);
             }
             state.peers.retain(|_, peer| !peer.entries.is_empty() || !peer.waiting.is_empty());
             let done = state.peers.is_empty();
@@ -376,24 +396,18 @@ impl Shared {
         done
     }
 
-    fn add(&self, peer: &mut Peer, address: SocketAddr, now: Instant) -> Channel {
-        let channel = Channel::new_on(self.runtime.clone(), address, self.config.channel.clone());
+    fn add(&self, peer: &mut Peer, target: &Target, now: Instant) -> Channel {
+        let channel = Channel::to_on(self.runtime.clone(), target.clone(), self.config.channel.clone());
         let number = peer.number();
         peer.entries.push(Entry { number, channel: channel.clone(), leases: 0, last_used: now });
         channel
     }
 
     /// Makes the connections that the peer lacks for its minimum; returns how many.
-    fn fill_up(
-        &self,
-        peer: &mut Peer,
-        address: SocketAddr,
-        now: Instant,
-        after_unlock: &mut AfterUnlock,
-    ) -> u64 {
+    fn fill_up(&self, peer: &mut Peer, target: &Target, now: Instant, after_unlock: &mut AfterUnlock) -> u64 {
         let before = after_unlock.connect.len();
         while peer.entries.len() < self.config.min_connections_per_peer {
-            let channel = self.add(peer, address, now);
+            let channel = self.add(peer, target, now);
             after_unlock.connect.push(channel);
         }
         (after_unlock.connect.len() - before) as u64
@@ -406,7 +420,7 @@ impl Shared {
 #[must_use = "dropping a Lease gives it back"]
 pub struct Lease {
     shared: Arc<Shared>,
-    peer: SocketAddr,
+    peer: Target,
     entry: u64,
     channel: Channel,
 }
@@ -421,7 +435,7 @@ impl Deref for Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        self.shared.give_back(self.peer, self.entry);
+        self.shared.give_back(&self.peer, self.entry);
     }
 }
 
@@ -436,13 +450,18 @@ impl fmt::Debug for Lease {
 #[derive(Clone, Debug)]
 pub struct PooledCaller {
     pool: Pool,
-    peer: SocketAddr,
+    peer: Target,
 }
 
 impl PooledCaller {
-    /// The peer's address.
+    /// The address of the peer's first place; 0.0.0.0:0 if that has a name.
     pub fn peer(&self) -> SocketAddr {
-        self.peer
+        self.peer.first_address()
+    }
+
+    /// The places of the peer.
+    pub fn target(&self) -> &Target {
+        &self.peer
     }
 }
 
@@ -450,12 +469,12 @@ impl Caller for PooledCaller {
     /// # Errors
     /// As [`Pool::checkout`] and [`Channel::unary`](Caller::unary).
     fn unary(&self, request: Request) -> Result<Reply, CallError> {
-        self.pool.checkout(self.peer, request.options.deadline)?.unary(request)
+        self.pool.checkout_to(&self.peer, request.options.deadline)?.unary(request)
     }
 
     /// The lease lasts as long as the stream.
     fn open(&self, request: Request) -> Result<ClientStream, CallError> {
-        let lease = self.pool.checkout(self.peer, request.options.deadline)?;
+        let lease = self.pool.checkout_to(&self.peer, request.options.deadline)?;
         let stream = lease.open(request)?;
         stream.keep(lease);
         Ok(stream)
@@ -463,11 +482,11 @@ impl Caller for PooledCaller {
 
     /// Without a lease, since it does not wait.
     fn one_way(&self, request: Request) -> Result<(), CallError> {
-        self.pool.channel(self.peer).one_way(request)
+        self.pool.channel_to(&self.peer).one_way(request)
     }
 
     fn connect(&self) {
-        self.pool.channel(self.peer).connect();
+        self.pool.channel_to(&self.peer).connect();
     }
 
     fn readiness(&self) -> Readiness {

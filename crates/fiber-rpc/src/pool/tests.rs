@@ -18,7 +18,7 @@ fn lease_for_a_caller_that_has_just_left_goes_to_the_next_in_line() {
             .map(|_| {
                 let (slot, receiver) = oneshot::channel();
                 pool.owner.shared.state.update(|state| {
-                    let peer = state.peers.get_mut(&peer).unwrap();
+                    let peer = state.peers.get_mut(&Target::from(peer)).unwrap();
                     let ticket = peer.number();
                     peer.waiting.push_back(Waiter { ticket, slot });
                 });

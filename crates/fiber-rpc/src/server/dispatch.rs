@@ -14,6 +14,7 @@ use super::Shared;
 use super::around::around;
 use super::server_stream::{OpenStream, deadline_passed};
 use super::session::{Connection, Outbound};
+use crate::cancellation::Cancellation;
 use crate::deadline;
 use crate::error::Disconnect;
 use crate::frame::{Frame, Header, SendQueue, flags};
@@ -26,7 +27,8 @@ use crate::status::{Code, Status};
 /// A call that has been admitted to run in a fiber of its own.
 ///
 /// # Invariants
-/// - From admission to drop it is counted in its connection and in the server.
+/// - From admission to drop it is counted in its connection and in the server, also after its
+///   caller has gone.
 /// - A call that is not one-way is answered exactly once, even if its service panics or its fiber
 ///   is cancelled.
 pub(super) struct Call {
@@ -141,6 +143,7 @@ impl Call {
             trace_context: take(&mut header.trace_context),
             metadata: take(&mut header.metadata).into(),
             reply: Spin::new(Metadata::new()),
+            cancellation: Cancellation::default(),
         };
         if dispatch == Dispatch::Inline && !streaming {
             if connection.running.read(|running| running.stopping) {
@@ -171,6 +174,9 @@ impl Call {
         let (service, method) = (Arc::clone(service), Bytes::copy_from_slice(&header.method_name));
         cx.trace_context = Bytes::copy_from_slice(&cx.trace_context);
         cx.metadata.compact();
+        if !one_way {
+            cx.cancellation.follow(connection.clone(), call_id);
+        }
         let job = Job { service, method, cx, message, limit, stream };
         // The reply comes back through the outbox, wherever the call runs.
         let builder = FiberBuilder::new().name("rpc call");

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fiber_runtime::Fiber;
+use fiber_runtime::{CancelToken, Fiber};
 use rustc_hash::FxHashMap;
 
 use super::server_stream::OpenStream;
@@ -31,14 +31,17 @@ struct Open {
     /// The fiber of the call, once it has started and if it may be interrupted.
     fiber: Option<Fiber>,
     stream: Option<Arc<OpenStream>>,
+    /// The token of the call, if its method has asked for it.
+    token: Option<CancelToken>,
     cancelled: bool,
 }
 
-/// The fiber and the stream to notify that a call is cancelled; notify them outside the lock.
+/// The parts of a call that learn of its cancellation; notify them outside the lock.
 #[derive(Default)]
 pub(super) struct Interrupted {
     fiber: Option<Fiber>,
     stream: Option<Arc<OpenStream>>,
+    token: Option<CancelToken>,
 }
 
 impl Running {
@@ -68,11 +71,17 @@ impl Running {
         self.open.get(&call_id).is_some_and(|open| open.cancelled)
     }
 
+    /// Cancels `token` when the call is cancelled; `false` if that has happened already.
+    pub(super) fn bind(&mut self, call_id: u64, token: &CancelToken) -> bool {
+        let open = self.open.get_mut(&call_id).filter(|open| !open.cancelled);
+        open.map(|open| open.token = Some(token.clone())).is_some()
+    }
+
     /// Called when the call has ended, or cannot be interrupted any more. Drop the result outside
     /// the lock.
     pub(super) fn remove(&mut self, call_id: u64) -> Interrupted {
-        let Open { fiber, stream, .. } = self.open.remove(&call_id).unwrap_or_default();
-        Interrupted { fiber, stream }
+        let Open { fiber, stream, token, .. } = self.open.remove(&call_id).unwrap_or_default();
+        Interrupted { fiber, stream, token }
     }
 
     pub(super) fn stream(&self, call_id: u64) -> Option<Arc<OpenStream>> {
@@ -99,15 +108,19 @@ impl Running {
 impl Open {
     fn cancel(&mut self) -> Interrupted {
         self.cancelled = true;
-        Interrupted { fiber: self.fiber.take(), stream: self.stream.clone() }
+        Interrupted { fiber: self.fiber.take(), stream: self.stream.clone(), token: self.token.take() }
     }
 }
 
 impl Interrupted {
-    /// Ends the waits of the call.
+    /// Fails the stream of the call, cancels its token, and interrupts its method if that has asked
+    /// for it.
     pub(super) fn tell(self) {
         if let Some(stream) = self.stream {
             stream.fail(Status::cancelled());
+        }
+        if let Some(token) = self.token {
+            token.cancel();
         }
         if let Some(fiber) = self.fiber {
             fiber.cancel();

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
+use fiber_runtime::time;
 
 use super::Shared;
 use super::session::{Connection, Outbound};
@@ -158,6 +159,7 @@ impl OpenStream {
     /// Ends both directions with this status.
     pub(super) fn fail(&self, status: Status) {
         self.connection.return_credit(self.core.fail(status));
+        self.connection.flow().wake();
     }
 
     /// Called when the service asks for the next message, or for no more: it no longer needs the
@@ -203,6 +205,10 @@ impl OpenStream {
     }
 
     fn send(&self, payload: Bytes) -> Result<(), Status> {
+        // A client that has vanished sends no Cancel, and may have left much credit.
+        if self.deadline.is_some_and(|deadline| deadline <= time::now()) {
+            return Err(deadline_passed());
+        }
         let limit = self.connection.client().max_message;
         if payload.len() > limit {
             let text = format!("a message of {} bytes exceeds the client's limit of {limit}", payload.len());
@@ -218,11 +224,11 @@ impl OpenStream {
         }
         match self.core.spend(cost, self.deadline) {
             Spent::Paid => {}
-            Spent::Finished => return Err(Status::new(Code::Cancelled, "the call has ended")),
+            Spent::Finished => return Err(call_ended()),
             Spent::Failed(status) => return Err(status),
             Spent::TimedOut => return Err(deadline_passed()),
         }
-        if !connection.flow().spend(cost, self.deadline) {
+        if !connection.flow().spend_unless(cost, self.deadline, || self.core.outcome().is_some()) {
             return Err(self.why_not());
         }
         connection.push(Outbound::Message { call_id: self.call_id, message });
@@ -234,6 +240,7 @@ impl OpenStream {
     fn why_not(&self) -> Status {
         match self.core.outcome() {
             Some(Err(status)) => status,
+            Some(Ok(())) => call_ended(),
             _ if self.connection.outbox().is_closed() => Status::cancelled(),
             _ => deadline_passed(),
         }
@@ -244,6 +251,10 @@ impl std::fmt::Debug for OpenStream {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("OpenStream").field("call_id", &self.call_id).finish_non_exhaustive()
     }
+}
+
+fn call_ended() -> Status {
+    Status::new(Code::Cancelled, "the call has ended")
 }
 
 pub(super) fn deadline_passed() -> Status {

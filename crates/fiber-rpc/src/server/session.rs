@@ -11,13 +11,14 @@ use std::time::Duration;
 
 use fiber_runtime::net::TcpStream;
 use fiber_runtime::sync::OnceCell;
-use fiber_runtime::{FiberBuilder, time};
+use fiber_runtime::{CancelToken, FiberBuilder, time};
 
 pub(super) use self::outbound::Outbound;
 
 use super::fairness::{PeerKey, Share, is_fair};
 use super::running::Running;
 use super::{ServerLimits, Shared, Stage, accept};
+use crate::cancellation::OpenCalls;
 use crate::error::Disconnect;
 use crate::frame::{FrameLimits, LONG};
 use crate::frame_io::Sending;
@@ -257,5 +258,17 @@ impl Connection {
     /// Calls that have no answer yet, wherever they run.
     pub(super) fn calls_unfinished(&self) -> usize {
         self.calls_running() + usize::from(self.runs_inline.load(Ordering::Relaxed))
+    }
+}
+
+impl OpenCalls for Connection {
+    fn is_cancelled(&self, call_id: u64) -> bool {
+        self.running.read(|running| running.is_cancelled(call_id))
+    }
+
+    fn bind(&self, call_id: u64, token: &CancelToken) {
+        if !self.running.with(|running| running.bind(call_id, token)) {
+            token.cancel();
+        }
     }
 }

@@ -255,16 +255,33 @@ impl ConnectionFlow {
     /// Waits until a message of any stream may be begun, and spends its cost. `false` once
     /// `deadline` has passed or the connection has ended.
     pub(crate) fn spend(&self, cost: u64, deadline: Option<Instant>) -> bool {
+        self.spend_unless(cost, deadline, || false)
+    }
+
+    /// As [`spend`](Self::spend); also `false` if `gives_up` returns true instead of a wait. Call
+    /// [`wake`](Self::wake) when its answer changes.
+    pub(crate) fn spend_unless(
+        &self,
+        cost: u64,
+        deadline: Option<Instant>,
+        gives_up: impl Fn() -> bool,
+    ) -> bool {
         let paid = self.credit.wait(deadline, |shared| {
             if shared.closed {
                 return Some(false);
             }
-            (shared.credit > 0).then(|| {
-                shared.credit = shared.credit.saturating_sub_unsigned(cost);
-                true
-            })
+            if shared.credit <= 0 {
+                return gives_up().then_some(false);
+            }
+            shared.credit = shared.credit.saturating_sub_unsigned(cost);
+            Some(true)
         });
         paid.unwrap_or(false)
+    }
+
+    /// Wakes the senders that wait for credit.
+    pub(crate) fn wake(&self) {
+        self.credit.update(|_| ());
     }
 
     pub(crate) fn grant(&self, credit: u64) {

@@ -119,16 +119,20 @@ impl ClientTls {
     /// # Errors
     /// The handshake failed.
     pub fn connect(&self, stream: TcpStream, deadline: Option<Instant>) -> io::Result<TlsStream> {
-        let (config, name) = self.session(stream.peer_addr()?.ip());
+        let (config, name) = self.session(None, stream.peer_addr()?.ip());
         let stream = TlsStream::client(stream, config, name).map_err(transport::tls_failed)?;
         stream.handshake(deadline).map_err(transport::tls_failed)?;
         Ok(stream)
     }
 
-    /// Returns the settings for a new connection to `peer`.
-    pub(crate) fn session(&self, peer: IpAddr) -> (Arc<ClientConfig>, ServerName<'static>) {
+    /// Returns the settings for a new connection to `peer`, which is an address of `host`.
+    pub(crate) fn session(
+        &self,
+        host: Option<&str>,
+        peer: IpAddr,
+    ) -> (Arc<ClientConfig>, ServerName<'static>) {
         self.reloading.watch();
-        let name = self.name.clone().unwrap_or_else(|| ServerName::from(peer));
+        let name = self.name.clone().or_else(|| server_name(host?).ok()).unwrap_or_else(|| peer.into());
         (self.reloading.current(), name)
     }
 }
@@ -174,7 +178,7 @@ impl ClientTlsBuilder {
     }
 
     /// The name that the server's certificate must contain: a host name or an IP address. Default:
-    /// the IP address that the channel connects to.
+    /// the host name or IP address in the [`Target`](crate::Target) of the channel.
     pub fn server_name(mut self, name: impl Into<String>) -> ClientTlsBuilder {
         self.name = Some(name.into());
         self

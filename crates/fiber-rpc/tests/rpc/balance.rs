@@ -38,6 +38,10 @@ impl Service for Node {
         Ok(payload)
     }
 
+    fn is_interruptible(&self, _: &str) -> bool {
+        true
+    }
+
     fn method_kind(&self, method: &str) -> MethodKind {
         if method == "echoes" { MethodKind::Bidirectional } else { MethodKind::Unary }
     }

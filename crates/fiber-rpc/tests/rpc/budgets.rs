@@ -27,6 +27,10 @@ impl Service for Budgets {
         SERVICE
     }
 
+    fn is_interruptible(&self, _: &str) -> bool {
+        true
+    }
+
     fn method_kind(&self, method: &str) -> MethodKind {
         if method == "metadata" { MethodKind::Unary } else { MethodKind::Bidirectional }
     }

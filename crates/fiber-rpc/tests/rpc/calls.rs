@@ -145,6 +145,33 @@ fn refusal_that_a_service_passes_on_does_not_say_that_the_service_was_not_starte
     });
 }
 
+/// Answers under the name of [`Relay`]'s service behind it that it does not lead.
+struct Follower;
+
+impl Service for Follower {
+    fn name(&self) -> &str {
+        "test.None"
+    }
+
+    fn call(&self, _: &CallContext, _: &str, _: Bytes) -> Result<Bytes, Status> {
+        Err(Status::not_executed(Code::Unavailable, "not the leader").with_leader("db2:7"))
+    }
+}
+
+#[test]
+fn service_says_not_executed_and_names_the_leader_for_its_own_call_only() {
+    run(2, || {
+        let follower = Server::builder().service(Follower).bind(any_address()).unwrap().spawn();
+        let error = channel(&follower).call("test.None", "any", Bytes::new(), soon()).unwrap_err();
+        assert!(error.is_not_executed(), "{error}");
+        assert_eq!(error.status().unwrap().leader(), Some("db2:7"));
+        let relay = Server::builder().service(Relay(channel(&follower))).bind(any_address()).unwrap().spawn();
+        let error = channel(&relay).call("test.Relay", "any", Bytes::new(), soon()).unwrap_err();
+        assert!(!error.is_not_executed(), "the relay may have done its own part");
+        assert_eq!(error.status().unwrap().leader(), None);
+    });
+}
+
 #[test]
 fn missed_deadline_is_an_unknown_outcome_and_the_late_reply_is_dropped() {
     run(2, || {

@@ -22,6 +22,10 @@ impl Service for Observed {
         NAME
     }
 
+    fn is_interruptible(&self, _: &str) -> bool {
+        true
+    }
+
     fn method_kind(&self, method: &str) -> MethodKind {
         if method == "wait" { MethodKind::Unary } else { MethodKind::Bidirectional }
     }

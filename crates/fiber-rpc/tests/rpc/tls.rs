@@ -106,6 +106,20 @@ fn calls_work_over_tls() {
 }
 
 #[test]
+fn certificate_must_have_the_host_name_of_the_target() {
+    run(1, || {
+        let authority = Authority::new();
+        for (name, is_accepted) in [("localhost", true), ("db.test", false)] {
+            let server = serve_tls(server_tls(&authority.server(name)), ServerLimits::default());
+            let tls = Some(ClientTls::builder().root_pem(&authority.root).build().unwrap());
+            let target = format!("localhost:{}", server.local_addr().port()).parse().unwrap();
+            let channel = Channel::to(target, ChannelConfig { tls, ..unhurried() });
+            assert_eq!(channel.call(ANY, "echo", Bytes::new(), soon()).is_ok(), is_accepted, "{name}");
+        }
+    });
+}
+
+#[test]
 fn services_see_the_identity_of_the_client() {
     run(1, || {
         let authority = Authority::new();

@@ -6,6 +6,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 
+use fiber_rpc::Target;
 use fiber_runtime::net::ToSocketAddrs;
 
 use super::{Config, ConfigError, Origin};
@@ -74,19 +75,14 @@ pub fn look_up(place: &str) -> io::Result<Vec<SocketAddr>> {
 
 /// Whether a text is `host:port`, with an IP address or a name.
 pub(crate) fn is_place(text: &str) -> bool {
-    let is_named =
-        || text.rsplit_once(':').is_some_and(|(host, number)| is_name(host) && port(number).is_ok());
-    text.parse().is_ok_and(|address: SocketAddr| address.port() > 0) || is_named()
+    let has_port = text.rsplit_once(':').is_some_and(|(_, number)| port(number).is_ok());
+    has_port && !text.contains(|c: char| c == ',' || c.is_whitespace()) && text.parse::<Target>().is_ok()
 }
 
-/// Whether a text is a name as in DNS. What ends like an IPv4 address is a mistake in one.
+/// Whether a text is a name as in DNS.
 fn is_name(text: &str) -> bool {
-    let is_label = |label: &str| {
-        !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
-    };
-    let labels = text.strip_suffix('.').unwrap_or(text);
-    let last = labels.rsplit('.').next().unwrap_or_default();
-    text.len() <= 253 && labels.split('.').all(is_label) && !last.bytes().all(|byte| byte.is_ascii_digit())
+    let place = format!("{text}:1");
+    is_place(&place) && place.parse::<SocketAddr>().is_err()
 }
 
 /// Whether only programs on the same machine reach such a host.

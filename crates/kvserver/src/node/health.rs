@@ -168,7 +168,7 @@ impl Node {
     /// Asks the leader which members are up, through another member if this node does not hear it.
     fn ask_for_health(&self, leader: Option<NodeId>) -> Option<Vec<MemberHealth>> {
         let asked = self.leader_now(leader).or_else(|| self.detour().map(|hop| hop.to))?;
-        let channel = Intercepted::new(self.pool.channel(self.address(asked)?), self.calls.clone());
+        let channel = Intercepted::new(self.pool.channel_to(&self.target(asked)?), self.calls.clone());
         match health::ask(channel, time::now() + PERIOD) {
             Ok(health) => Some(health.members),
             // Before 0.3.0 a leader does not report. The members say whether they follow one.

@@ -7,22 +7,23 @@
 //! Every change may be repeated, so a change whose answer is lost is made again by the present
 //! leader.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use fiber_rpc::intercept::Intercepted;
 use fiber_rpc::metrics::CallMetrics;
 use fiber_rpc::{CallError, Channel, Code, Status};
-use fiber_runtime::time;
+use fiber_runtime::{time, with_deadline};
 use raft_core::core::{
     ChangeRefused, Member as RaftMember, Membership, NodeId, Role, Standing, TransferRefused,
 };
 use raft_core::replica::{ChangeError, Replica, TransferError};
 
 use super::Node;
+use super::names::target_at;
 use super::versions::lowest;
 use crate::command::{FIRST_APPLICATION_VERSION, Member};
-use crate::config::is_place;
+use crate::config::{is_place, look_up};
 use crate::service::proto::{
     ChangeMemberRequest, KvMembersClient, MemberChange, MemberEntry, TransferRequest,
 };
@@ -63,27 +64,6 @@ impl Node {
         let mut addresses = peers.filter(|id| *id != self.id).filter_map(|id| self.address(id));
         // Connections from any loopback address come from the first one.
         addresses.any(|peer| peer.ip() == address || peer.ip().is_loopback() && address.is_loopback())
-    }
-
-    /// Where a node listens for its peers and for clerks.
-    pub(super) fn address(&self, id: NodeId) -> Option<SocketAddr> {
-        #[cfg(test)]
-        if self.cut_off_from.lock(|cut| *cut == Some(id)) {
-            return Some(SocketAddr::from(([127, 0, 0, 1], 1)));
-        }
-        let report = self.report();
-        if let Some(reported) = report.as_ref().and_then(|report| report.get(id)) {
-            return self.names.address(&reported.rpc);
-        }
-        let members = self.replica.get().map(Replica::members).unwrap_or_default();
-        let recorded = members.get(id).and_then(|member| member.addresses.first());
-        if let Some(place) = recorded.filter(|place| !place.is_empty()) {
-            return self.names.address(place);
-        }
-        match self.config.settings.advertised.get(&id.0) {
-            Some(advertised) => self.names.address(&advertised.rpc),
-            None => self.config.nodes.get(&id.0).map(|node| node.rpc),
-        }
     }
 
     /// Returns the members with their known addresses. A node that is no member yet returns the
@@ -168,10 +148,11 @@ impl Node {
                     return Err(Status::new(Code::Unavailable, "this node does not lead"));
                 }
                 Some((_, status)) => {
-                    match self.leader_now(status.leader).and_then(|leader| self.address(leader)) {
+                    match self.leader_now(status.leader).and_then(|leader| self.target(leader)) {
                         None => Err(Failure::Again("no leader is known".to_owned())),
                         Some(address) => {
-                            let channel = Intercepted::new(self.pool.channel(address), self.calls.clone());
+                            let channel =
+                                Intercepted::new(self.pool.channel_to(&address), self.calls.clone());
                             forward(channel).map_err(from_leader)
                         }
                     }
@@ -214,7 +195,7 @@ impl Node {
         // The others may have been upgraded since the new node was asked.
         let is_too_old =
             move |members: &Membership| members.get(id).is_none() && application < lowest(members);
-        let (config, place) = (self.config.clone(), entry.rpc.clone());
+        let config = self.config.clone();
         let edit = move |members: &mut Membership| match change {
             MemberChange::Add if is_too_old(members) => {}
             MemberChange::Add => {
@@ -249,14 +230,7 @@ impl Node {
             Ok(members) if change == MemberChange::Add && is_too_old(&members) => {
                 Err(Failure::Again("the other nodes were upgraded meanwhile".to_owned()))
             }
-            Ok(_) => {
-                if change == MemberChange::Add
-                    && let Some(transport) = self.transport.get()
-                {
-                    self.reach(id, &place, transport);
-                }
-                Ok(())
-            }
+            Ok(_) => Ok(()),
             Err(
                 error @ (ChangeError::Busy
                 | ChangeError::Stopped
@@ -276,23 +250,23 @@ impl Node {
         deadline: Instant,
     ) -> Result<u16, Failure> {
         let (id, place) = (NodeId(entry.id), &entry.rpc);
-        if !is_place(place) {
+        let Some(target) = target_at(place).filter(|_| is_place(place)) else {
             return Err(Failure::refused(format!("{place:?} is not an address IP:PORT or NAME:PORT")));
-        }
+        };
         let members = replica.members();
-        if place.parse::<SocketAddr>().is_err() && lowest(&members) < NAMES_SINCE {
+        if target.address().is_none() && lowest(&members) < NAMES_SINCE {
             return Err(Failure::refused(format!(
                 "some members run an older release, which cannot look up {place:?}. Name an IP address, or upgrade them first"
             )));
         }
-        let Some(address) = self.find(id, place, false) else {
-            return Err(Failure::refused(self.names.problem(place).unwrap_or_default()));
-        };
+        if let Ok(Err(error)) = with_deadline(deadline, || look_up(place)) {
+            return Err(Failure::refused(format!("cannot look up {place}: {error}")));
+        }
         let (known, lowest) = (members.get(id).map(|member| member.application), lowest(&members));
         // It may be about to start.
         let end = deadline.min(time::now() + ASK_TIMEOUT);
         let version = loop {
-            match self.version_at(id, address, end) {
+            match self.version_at(id, &target, end) {
                 None if time::now() + PAUSE < end => time::sleep(PAUSE),
                 Some(Err(stranger)) => {
                     return Err(Failure::refused(format!("{stranger} answers at {place}, not node {id}")));
@@ -300,13 +274,6 @@ impl Node {
                 version => break version.and_then(Result::ok),
             }
         };
-        if known.is_none()
-            && place.parse::<SocketAddr>().is_err()
-            && let Some(transport) = self.transport.get()
-        {
-            // The transport asks the new node, too, and cannot look up names.
-            transport.set_address(id, address);
-        }
         match (known, version) {
             (Some(known), _) => Ok(known),
             (None, Some(version)) if version.max(FIRST_APPLICATION_VERSION) < lowest => {

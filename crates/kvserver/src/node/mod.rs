@@ -158,7 +158,6 @@ pub struct Node {
     space: Arc<space::Space>,
     backups: backups::Backups,
     forwards: vanished::Forwards,
-    names: names::Names,
     observations: health::Observations,
     /// Set at the start, if the node speaks TLS.
     tls: OnceLock<NodeTls>,
@@ -220,7 +219,6 @@ impl Node {
             space: Arc::default(),
             backups: backups::Backups::default(),
             forwards: vanished::Forwards::default(),
-            names: names::Names::default(),
             observations: health::Observations::new(),
             tls: OnceLock::new(),
             openings: OnceLock::new(),

@@ -15,6 +15,7 @@ use raft_core::core::{NodeId, Role, Term};
 
 use super::Node;
 use super::execute::Hop;
+use super::names::target_at;
 use crate::service::proto::MemberEntry;
 
 /// Pause between two rounds of questions.
@@ -156,12 +157,13 @@ impl Node {
     /// What node `id` reports, and whether it is one of the members. It is a way to the leader if
     /// requests reach it, too.
     fn ask_for_report(&self, id: NodeId, place: &str, deadline: Instant) -> Option<(Report, bool)> {
-        let address = self.find(id, place, false)?;
-        let answer = self.introduced(address, deadline).ok()?;
+        let target = target_at(place)?;
+        let answer = self.introduced(&target, deadline).ok()?;
         let is_useful = self.stranger(id, &answer).is_none() && !answer.present.is_empty();
         let mut report = Report { term: answer.present_term, members: answer.present, way: None };
         let is_member = report.get(id).is_some();
-        report.way = Some(id).filter(|_| is_member && self.address(id) == Some(address));
+        report.way =
+            Some(id).filter(|_| is_member && self.target(id).is_some_and(|used| used.contains(&target)));
         is_useful.then_some((report, is_member))
     }
 }

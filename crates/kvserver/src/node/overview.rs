@@ -33,8 +33,9 @@ impl Node {
     }
 
     fn ask_for_status(&self, member: &Member) -> JoinHandle<Result<NodeStatus, String>> {
-        let address = self.address(NodeId(member.id));
-        let channel = address.map(|address| Intercepted::new(self.pool.channel(address), self.calls.clone()));
+        let address = self.target(NodeId(member.id));
+        let channel =
+            address.map(|address| Intercepted::new(self.pool.channel_to(&address), self.calls.clone()));
         FiberBuilder::new().name("overview").spawn(move || {
             let client = KvClient::new(channel.ok_or("its address is not known")?);
             let answer = client.status(&StatusRequest {}, time::now() + PATIENCE);

@@ -1,14 +1,13 @@
 //! What nodes tell each other before they take part: the service that answers, and the question.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_rpc::intercept::Intercepted;
-use fiber_rpc::{CallContext, CallError, Channel, Code, Dispatch, Service, Status};
+use fiber_rpc::{CallContext, CallError, Channel, Code, Dispatch, Service, Status, Target};
 use fiber_runtime::{FiberBuilder, offload, time};
 use raft_core::core::{Member, Membership, NodeId, Term};
 use raft_core::replica::{RaftService, Replica, RpcTransport};
@@ -131,13 +130,6 @@ pub(super) fn ask(
     nodes.sort_unstable();
     nodes.dedup();
     nodes.retain(|id| *id != node.id);
-    let unknown = |id: &NodeId| {
-        // A name may be known already, and its node not be connected yet: it was not asked either.
-        let reason =
-            || Some(node.names.problem(&node.place_of(*id)?).unwrap_or("not connected yet".to_owned()));
-        transport.channel(*id).is_none().then(|| Some((*id, Answer::Silent(reason()?)))).flatten()
-    };
-    let mut answers: BTreeMap<NodeId, Answer> = nodes.iter().filter_map(unknown).collect();
     let asked: Vec<_> = nodes
         .into_iter()
         .filter_map(|id| Some((id, transport.channel(id)?.clone())))
@@ -149,8 +141,7 @@ pub(super) fn ask(
         })
         .collect();
     let answer = |answer: Result<Answer, _>| answer.unwrap_or(Answer::Silent("asking it failed".to_owned()));
-    answers.extend(asked.into_iter().map(|(id, fiber)| (id, answer(fiber.join()))));
-    answers
+    asked.into_iter().map(|(id, fiber)| (id, answer(fiber.join()))).collect()
 }
 
 fn ask_one(
@@ -230,10 +221,10 @@ impl Node {
     /// What the program at an address says about itself.
     pub(super) fn introduced(
         &self,
-        address: SocketAddr,
+        address: &Target,
         deadline: Instant,
     ) -> Result<IntroduceResponse, CallError> {
-        let client = KvPeerClient::new(Intercepted::new(self.pool.channel(address), self.calls.clone()));
+        let client = KvPeerClient::new(Intercepted::new(self.pool.channel_to(address), self.calls.clone()));
         client.introduce(&IntroduceRequest { from: self.id.0, ..IntroduceRequest::default() }, deadline)
     }
 
@@ -272,10 +263,6 @@ impl Service for Registered {
 
     fn dispatch(&self, method: &str) -> Dispatch {
         self.0.0.get().map_or(Dispatch::Inline, |service| service.dispatch(method))
-    }
-
-    fn is_interruptible(&self, method: &str) -> bool {
-        self.0.0.get().is_none_or(|service| service.is_interruptible(method))
     }
 
     fn call(&self, cx: &CallContext, method: &str, payload: Bytes) -> Result<Bytes, Status> {

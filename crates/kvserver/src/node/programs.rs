@@ -296,13 +296,13 @@ impl Node {
         ExecuteOptions { deadline, reply_bytes, read_mode, .. }: ExecuteOptions,
     ) -> Result<Vec<ProgramAnswer>, Trouble> {
         let refuse = |reason| Err(Trouble { reason, leader: Some(leader) });
-        let Some(address) = self.address(leader) else { return refuse(Refusal::LeaderUnreachable) };
+        let Some(address) = self.target(leader) else { return refuse(Refusal::LeaderUnreachable) };
         self.forwarded.increment();
         let only_reads = batch.iter().all(commands::only_reads);
         // A read that gets no answer may go to the next leader; a write must wait for its own
         // answer.
         let deadline = if only_reads { deadline.min(time::now() + self.leader_patience()) } else { deadline };
-        let channel = self.pool.channel(address);
+        let channel = self.pool.channel_to(&address);
         let _under_way = self.forwards.begin(leader, &channel);
         let caller = self.commands_over(channel);
         match programs::run(&caller, batch, deadline, reply_bytes, read_mode, must_lead) {

@@ -36,8 +36,8 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 impl Node {
     /// Whether another node answers, and its disk is not full.
     pub(super) fn has_room(&self, id: NodeId) -> bool {
-        let Some(address) = self.address(id) else { return false };
-        let client = KvClient::new(Intercepted::new(self.pool.channel(address), self.calls.clone()));
+        let Some(address) = self.target(id) else { return false };
+        let client = KvClient::new(Intercepted::new(self.pool.channel_to(&address), self.calls.clone()));
         let answer = client.status(&StatusRequest {}, time::now() + STATUS_TIMEOUT).ok();
         let status = answer.and_then(|answer| serde_json::from_str::<NodeStatus>(&answer.json).ok());
         status.is_some_and(|status| !status.disk_full)
@@ -51,7 +51,7 @@ impl Node {
         ExecuteOptions { deadline, reply_bytes, read_mode, .. }: ExecuteOptions,
     ) -> Forwarded {
         let not_appended = |reason| Forwarded::NotAppended(Trouble { reason, leader: Some(leader) });
-        let Some(address) = self.address(leader) else {
+        let Some(address) = self.target(leader) else {
             return not_appended(Refusal::LeaderUnreachable);
         };
         self.forwarded.increment();
@@ -66,7 +66,7 @@ impl Node {
             // answer.
             deadline: if only_reads { deadline.min(time::now() + self.leader_patience()) } else { deadline },
         };
-        let channel = self.pool.channel(address);
+        let channel = self.pool.channel_to(&address);
         let _under_way = self.forwards.begin(leader, &channel);
         let caller = self.commands_over(channel);
         let lost = match client::execute(&caller, batch, options) {

@@ -97,10 +97,10 @@ impl Node {
     /// Asks the leader for a page, or a member that reaches it.
     fn scan_at(&self, leader: NodeId, request: PageRequest, deadline: Instant) -> Result<KeyPage, KvError> {
         let refuse = |reason| Err(KvError::NotAppended { reason, leader: Some(leader) });
-        let Some(address) = self.address(leader) else {
+        let Some(address) = self.target(leader) else {
             return refuse(Refusal::LeaderUnreachable);
         };
-        let client = KvScanClient::new(Intercepted::new(self.pool.channel(address), self.calls.clone()));
+        let client = KvScanClient::new(Intercepted::new(self.pool.channel_to(&address), self.calls.clone()));
         // What gets no answer may be asked of the next leader.
         let attempt = deadline.min(time::now() + self.leader_patience());
         match client.page(&request, attempt) {
@@ -168,8 +168,8 @@ impl Node {
 
     fn status_at(&self, node: NodeId, deadline: Instant) -> Result<NodeStatus, KvError> {
         let unreachable = || KvError::NotAppended { reason: Refusal::LeaderUnreachable, leader: Some(node) };
-        let address = self.address(node).ok_or_else(unreachable)?;
-        let client = KvClient::new(Intercepted::new(self.pool.channel(address), self.calls.clone()));
+        let address = self.target(node).ok_or_else(unreachable)?;
+        let client = KvClient::new(Intercepted::new(self.pool.channel_to(&address), self.calls.clone()));
         let status = client.status(&StatusRequest {}, deadline).map_err(|_| unreachable())?;
         serde_json::from_str(&status.json).map_err(|_| unreachable())
     }

@@ -1,5 +1,6 @@
 //! Starts the parts of a node in order: listeners, the replica, and the fibers that serve the node.
 
+use std::collections::BTreeMap;
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
 use std::io;
@@ -22,7 +23,7 @@ use super::clock::{ClockService, keep_time};
 use super::descriptors::{ConnectionLimits, MEMBER_CONNECTIONS, limit_connections};
 use super::formation::{self, Decision, Newcomer, decide};
 use super::health::observe_members;
-use super::names::{follow_names, listen_addresses};
+use super::names::{listen_addresses, target_at};
 use super::numbering::number_cluster;
 use super::openings::Openings;
 use super::outside::follow_members;
@@ -96,10 +97,10 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         tracing::warn!("sync=none: a power failure loses acknowledged writes");
     }
     let cluster = xxh3_64(settings.cluster.as_bytes());
-    // Those with names are connected when the names are looked up.
-    let place = |peer: &u64| Some((NodeId(*peer), config.member(*peer)?.rpc.parse().ok()?));
+    let transport = Arc::new(RpcTransport::new(cluster, &BTreeMap::new(), &channels));
+    let place = |peer: &u64| Some((NodeId(*peer), target_at(&config.member(*peer)?.rpc)?));
     let peers = config.nodes.keys().filter_map(place).filter(|(peer, _)| *peer != id);
-    let transport = Arc::new(RpcTransport::new(cluster, &peers.collect(), &channels));
+    peers.for_each(|(peer, target)| transport.set_target(peer, target));
     assert!(node.transport.set(Arc::clone(&transport)).is_ok(), "a node has one transport");
     for (peer, channel) in
         config.nodes.keys().filter_map(|peer| Some((peer, transport.channel(NodeId(*peer))?)))
@@ -221,8 +222,6 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         regain_vote(&member, &to_peers);
     };
     FiberBuilder::new().name("regain-vote").spawn(regain).detach();
-    let (member, to_peers) = (Arc::clone(&node), Arc::clone(&transport));
-    FiberBuilder::new().name("follow-names").spawn(move || follow_names(&member, &to_peers)).detach();
     let member = Arc::clone(&node);
     FiberBuilder::new().name("follow-members").spawn(move || follow_members(&member)).detach();
     let (member, to_peers) = (Arc::clone(&node), Arc::clone(&transport));

@@ -96,7 +96,7 @@ pub(super) fn leave_vanished_leaders(node: &Node) {
             }
             tracing::warn!(node = %id, "requests under way are given up: the node does not lead any more, and does not answer");
             channels.iter().for_each(Channel::close);
-            node.pool.remove(channels[0].peer());
+            node.pool.remove_target(&channels[0].target());
         }
     }
 }

@@ -13,10 +13,9 @@
 //! So the lowest version never falls, and a command that was written once is understood by every
 //! later member, too.
 
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use fiber_rpc::{CallError, Code};
+use fiber_rpc::{CallError, Code, Target};
 use fiber_runtime::time;
 use raft_core::core::{Membership, NodeId, Role};
 use raft_core::replica::Replica;
@@ -94,7 +93,7 @@ impl Node {
     pub(super) fn version_at(
         &self,
         id: NodeId,
-        address: SocketAddr,
+        address: &Target,
         deadline: Instant,
     ) -> Option<Result<u16, String>> {
         match self.introduced(address, deadline) {
@@ -163,7 +162,7 @@ fn risen_versions(node: &Node, replica: &Replica<KvMachine>) -> Option<Vec<(Node
         .map(|member| {
             let version = match member.id {
                 own if own == node.id => node.application,
-                id => node.version_at(id, node.address(id)?, deadline)?.ok()?,
+                id => node.version_at(id, &node.target(id)?, deadline)?.ok()?,
             };
             (version > lowest(&members)).then_some((member.id, version))
         })

@@ -22,6 +22,11 @@ impl KvService {
 }
 
 impl KvMembers for KvService {
+    /// A change that still waits for a leader must not be made after its operator has given up.
+    fn is_interruptible(&self, _: &str) -> bool {
+        true
+    }
+
     fn list(&self, _: &CallContext, _: ListMembersRequest) -> Result<MemberList, Status> {
         Ok(MemberList { members: self.node.member_entries() })
     }

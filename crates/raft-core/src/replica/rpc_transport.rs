@@ -6,20 +6,22 @@
 //! with a deadline.
 //!
 //! Peers are added and removed with the members ([`Transport::add_peers`]). An address in the list
-//! of members has precedence over that of the configuration, because it is newer.
+//! of members has precedence over that of the configuration, because it is newer. It may have a
+//! host name, which the channel looks up.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_rpc::{
     CallContext, CallError, CallOptions, Caller, Channel, ChannelConfig, Code, Dispatch, Request, Service,
-    Status,
+    Status, Target,
 };
-use fiber_runtime::time;
+use fiber_runtime::sync::Spin;
+use fiber_runtime::{Handle, time};
 
 use crate::core::{Body, Member, Membership, Message, NodeId, PROTOCOL};
 use crate::snapshot::{SnapshotAck, SnapshotChunk};
@@ -50,11 +52,18 @@ const LARGE_BYTES: usize = 256 << 10;
 /// Most bytes of entries in a frame, whatever the channel would take.
 const MAX_FRAME_BYTES: usize = 4 << 20;
 
-/// Sends to peers by their address.
+/// While a peer is connected, its name is looked up at this interval: another node may have got the
+/// address.
+const NAME_REFRESH: Duration = Duration::from_secs(10);
+
+/// Sends to peers by their address or host name.
 pub struct RpcTransport {
     cluster: u64,
     config: ChannelConfig,
+    runtime: Handle,
     peers: Peers,
+    /// Where each peer is. `peers` changes under this lock only.
+    places: Spin<BTreeMap<NodeId, Places>>,
     /// Most bytes of entries in a frame; one message may exceed it.
     frame_bytes: usize,
     /// Sent with each frame, see [`sender`].
@@ -65,18 +74,33 @@ pub struct RpcTransport {
     metadata: OnceLock<(&'static str, Bytes)>,
 }
 
-/// A peer at one address.
+/// The places of a peer, in the order in which they are tried.
+#[derive(Default)]
+struct Places {
+    /// From the list of members, or from the configuration before there is one.
+    recorded: Option<Target>,
+    /// See [`RpcTransport::set_further_places`].
+    further: Option<Target>,
+}
+
+impl Places {
+    fn target(&self) -> Option<Target> {
+        let all = self.recorded.iter().chain(&self.further).cloned().reduce(|first, next| first.or(&next));
+        all.map(|target| target.refresh_every(NAME_REFRESH))
+    }
+}
+
+/// The channel to a peer.
 struct Peer {
     id: NodeId,
-    address: SocketAddr,
     channel: Channel,
-    /// The peer has left, or has another address now.
+    /// The peer has left. If it comes back, it gets a new entry.
     is_gone: AtomicBool,
     next: Peers,
 }
 
 /// A list that only grows, so that references to channels stay valid without a lock. It has one
-/// entry for each peer and address since the start.
+/// entry for each time that a peer was added.
 #[derive(Default)]
 struct Peers(OnceLock<Box<Peer>>);
 
@@ -99,52 +123,76 @@ impl Peers {
     }
 }
 
-impl Peer {
-    fn leave(&self) {
-        self.is_gone.store(true, Ordering::Release);
-        self.channel.close();
-    }
-}
-
 impl RpcTransport {
     /// Makes the transport of a member of `cluster` to its peers. Connects at once, in the
-    /// background. Must be called in a fiber.
+    /// background. Peers with host names are added by [`RpcTransport::set_target`]. Must be called
+    /// in a fiber.
     pub fn new(cluster: u64, peers: &BTreeMap<NodeId, SocketAddr>, config: &ChannelConfig) -> RpcTransport {
         // The rest is for the data around the entries.
         let frame_bytes = (config.frame.max_payload / 2).min(MAX_FRAME_BYTES);
         let transport = RpcTransport {
             cluster,
             config: config.clone(),
+            runtime: Handle::try_current().expect("RpcTransport::new is called in a fiber of a runtime"),
             peers: Peers::default(),
+            places: Spin::new(BTreeMap::new()),
             frame_bytes,
             sender: OnceLock::new(),
             numbered: OnceLock::new(),
             metadata: OnceLock::new(),
         };
-        peers.iter().for_each(|(&id, &address)| transport.connect(id, address));
+        peers.iter().for_each(|(&id, &address)| transport.set_address(id, address));
         transport
     }
 
-    fn connect(&self, id: NodeId, address: SocketAddr) {
-        let channel = Channel::new(address, self.config.clone());
-        channel.connect_on(WORKER);
-        self.peers.push(Peer {
-            id,
-            address,
-            channel,
-            is_gone: AtomicBool::new(false),
-            next: Peers::default(),
-        });
+    /// Sets the address of a peer, until a list of members has another one.
+    pub fn set_address(&self, id: NodeId, address: SocketAddr) {
+        self.set_target(id, address.into());
     }
 
-    /// Sets the current address of a peer. For members whose address in the list is a name.
-    pub fn set_address(&self, id: NodeId, address: SocketAddr) {
-        let known = self.peers.present().find(|peer| peer.id == id);
-        if known.is_none_or(|peer| peer.address != address) {
-            self.connect(id, address);
-            if let Some(earlier) = known {
-                earlier.leave();
+    /// As [`RpcTransport::set_address`], for a peer with a host name. The name is looked up at each
+    /// reconnect, and every 10 seconds while the peer is connected.
+    pub fn set_target(&self, id: NodeId, target: Target) {
+        self.change_places(id, |places| places.recorded = Some(target));
+    }
+
+    /// Sets the places at which a node is tried when its recorded address does not answer. They
+    /// replace those of an earlier call; `None` removes them. The node need not be a member, and
+    /// keeps these places and its channel when the list of members changes.
+    pub fn set_further_places(&self, id: NodeId, further: Option<Target>) {
+        self.change_places(id, |places| places.further = further);
+    }
+
+    /// Changes the places of a node, and opens, redirects or closes its channel to match.
+    fn change_places(&self, id: NodeId, change: impl FnOnce(&mut Places)) {
+        // Under the lock, so that two changes leave one channel with the later places. Nothing here
+        // suspends the fiber.
+        let changed = self.places.lock(|all| {
+            let places = all.entry(id).or_default();
+            change(places);
+            let peer = self.peers.present().find(|peer| peer.id == id);
+            match (places.target(), peer) {
+                (Some(target), Some(peer)) => peer.channel.set_target(target),
+                (Some(target), None) => {
+                    let channel = Channel::to_on(self.runtime.clone(), target, self.config.clone());
+                    self.peers.push(Peer {
+                        id,
+                        channel,
+                        is_gone: AtomicBool::new(false),
+                        next: Peers::default(),
+                    });
+                }
+                (None, peer) => {
+                    all.remove(&id);
+                    return peer.inspect(|peer| peer.is_gone.store(true, Ordering::Release));
+                }
             }
+            self.peers.present().find(|peer| peer.id == id)
+        });
+        match changed {
+            Some(peer) if peer.is_gone.load(Ordering::Acquire) => peer.channel.close(),
+            Some(peer) => peer.channel.connect_on(WORKER),
+            None => {}
         }
     }
 
@@ -241,14 +289,16 @@ impl Transport for RpcTransport {
 
     fn add_peers(&self, members: &Membership) {
         for member in members.members() {
-            if let Some(address) = address(member) {
-                self.set_address(member.id, address);
+            if let Some(target) = recorded(member) {
+                self.set_target(member.id, target);
             }
         }
     }
 
     fn keep_peers(&self, members: &Membership) {
-        self.peers.present().filter(|peer| members.get(peer.id).is_none()).for_each(Peer::leave);
+        for peer in self.peers.present().filter(|peer| members.get(peer.id).is_none()) {
+            self.change_places(peer.id, |places| places.recorded = None);
+        }
     }
 
     fn protocol(&self, from: NodeId, to: &Member, deadline: Instant) -> Result<u16, TransportError> {
@@ -261,10 +311,11 @@ impl Transport for RpcTransport {
             Err(CallError::Remote(status)) if status.code() == Code::UnknownMethod => Ok(0),
             Err(error) => Err(failed(error.to_string())),
         };
-        match (address(to), self.peers.present().find(|peer| peer.id == to.id)) {
-            (wanted, Some(peer)) if wanted.is_none_or(|wanted| wanted == peer.address) => ask(&peer.channel),
-            (Some(address), _) => {
-                let channel = Channel::new(address, self.config.clone());
+        match (recorded(to), self.channel(to.id)) {
+            (None, Some(channel)) => ask(channel),
+            (Some(target), Some(channel)) if channel.target().contains(&target) => ask(channel),
+            (Some(target), _) => {
+                let channel = Channel::to(target, self.config.clone());
                 let answer = ask(&channel);
                 channel.close();
                 answer
@@ -274,8 +325,8 @@ impl Transport for RpcTransport {
     }
 }
 
-/// Returns the address on which a member listens for its peers, if the list has it.
-fn address(member: &Member) -> Option<SocketAddr> {
+/// Returns where a member listens for its peers, if the list has it.
+fn recorded(member: &Member) -> Option<Target> {
     member.addresses.first()?.parse().ok()
 }
 
@@ -350,12 +401,6 @@ impl<S: StateMachine> Service for RaftService<S> {
     fn dispatch(&self, method: &str) -> Dispatch {
         // Delivering messages never blocks; storing a chunk does.
         if method == MESSAGES { Dispatch::Inline } else { Dispatch::Fiber }
-    }
-
-    /// The last chunk of a snapshot is answered when all of it is durable, which may take longer
-    /// than the leader waits.
-    fn is_interruptible(&self, _: &str) -> bool {
-        false
     }
 
     fn call(&self, cx: &CallContext, method: &str, payload: Bytes) -> Result<Bytes, Status> {

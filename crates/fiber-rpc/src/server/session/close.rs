@@ -32,11 +32,11 @@ impl Connection {
         self.push(Outbound::GoAway(status));
         self.outbox().finish();
         self.drain_input(&mut &self.stream);
-        self.interrupt_calls();
+        self.cancel_calls();
     }
 
-    /// Interrupts all calls, because no peer is left to answer to.
-    fn interrupt_calls(&self) {
+    /// Cancels all calls, because no peer is left to answer to.
+    fn cancel_calls(&self) {
         for interrupted in self.running.with(|running| running.cancel_all()) {
             interrupted.tell();
         }
@@ -91,7 +91,7 @@ impl Connection {
         // It may be closed already.
         let _ = self.stream.shutdown(Shutdown::Both);
         self.end_streams();
-        self.interrupt_calls();
+        self.cancel_calls();
         // Fibers that wait for the calls also check the outbox, so they must be woken.
         self.running.update(|_| ());
     }

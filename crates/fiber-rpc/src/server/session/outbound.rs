@@ -133,7 +133,9 @@ fn push_message(queue: &mut SendQueue, header: HeaderRef<'_>, message: Message) 
 }
 
 fn push_status(queue: &mut SendQueue, header: HeaderRef<'_>, status: &Status) {
+    let leader = status.wire_leader();
     let header = HeaderRef {
+        metadata: leader.as_slice(),
         status_code: status.code().to_wire(),
         status_message: status.wire_message(),
         not_started: status.is_not_started(),

@@ -143,10 +143,6 @@ impl fiber_rpc::Service for Counted {
         self.service.dispatch(method)
     }
 
-    fn is_interruptible(&self, method: &str) -> bool {
-        self.service.is_interruptible(method)
-    }
-
     fn call(
         &self,
         cx: &fiber_rpc::CallContext,
@@ -386,4 +382,32 @@ fn a_snapshot_is_written_with_a_lower_priority() {
     let meta = SnapshotMeta { last: EntryId { term: 1, index: 5 }, conf: ConfState::default() };
     save_aside(store, meta, Membership::default(), Box::new(frozen), Arc::default()).unwrap();
     assert_eq!(seen.load(Ordering::Relaxed), (priority() + 5).min(19));
+}
+
+#[test]
+fn transport_reaches_a_name_then_further_places_and_keeps_those_of_a_node_that_is_no_member() {
+    crate::testing::start(Runtime::builder().workers(1)).unwrap().block_on(|| {
+        let serve = || fiber_rpc::Server::builder().bind(([127, 0, 0, 1], 0).into()).unwrap().spawn();
+        let (recorded, further, id) = (serve(), serve(), NodeId(1));
+        let transport = RpcTransport::new(CLUSTER, &BTreeMap::new(), &fiber_rpc::ChannelConfig::lan());
+        let reaches = |server: &fiber_rpc::ServerHandle| {
+            let (channel, deadline) = (transport.channel(id).unwrap(), soon());
+            while channel.ping(deadline).is_err() || channel.peer() != server.local_addr() {
+                assert!(time::now() < deadline, "{channel:?} does not reach {server:?}");
+                time::sleep(Duration::from_millis(5));
+            }
+        };
+        let (mut member, mut members) = (crate::core::Member::new(id), Membership::default());
+        member.addresses = vec![format!("localhost:{}", recorded.local_addr().port())];
+        members.set(member);
+        transport.add_peers(&members);
+        transport.set_further_places(id, Some(further.local_addr().into()));
+        reaches(&recorded);
+        recorded.shutdown(soon());
+        reaches(&further);
+        transport.keep_peers(&Membership::default());
+        reaches(&further);
+        transport.set_further_places(id, None);
+        assert!(transport.channel(id).is_none());
+    });
 }
