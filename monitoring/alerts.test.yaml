@@ -74,3 +74,26 @@ tests:
             exp_annotations:
               summary: The clock of the cluster and the date of node b differ by 86400 s
               description: Keys expire by the dates of a majority. Correct the date of this node. If all nodes report it, finish the upgrade.
+
+  # Node a was repaired between two scrapes, and node b finds no majority.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_state_differs{job="kvserver", instance="a"}', values: "0x5"}
+      - {series: 'kv_state_kept_directories{job="kvserver", instance="a"}', values: "0 0 1x3"}
+      - {series: 'kv_state_disputed{job="kvserver", instance="b"}', values: "0 0 1x3"}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: KvStateDiffers}
+      - eval_time: 3m
+        alertname: KvStateDiffers
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kvserver, instance: a}
+            exp_annotations:
+              summary: The state of node a has differed from the majority
+              description: Clients may have read wrong data. `kvctl status` names the kept files. The alert ends when they are removed.
+      - eval_time: 3m
+        alertname: KvStateDisputed
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kvserver, instance: b}
+            exp_annotations:
+              summary: Node b finds different states, and none has a majority
+              description: No node repairs itself. Start the missing voters, or replace the directory of the wrong node.

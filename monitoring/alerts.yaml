@@ -41,6 +41,20 @@ groups:
           summary: "The leader has changed about {{ $value }} times in 15 minutes"
           description: "Each change delays requests. Look for busy machines, slow disks and lost packets, or raise election_ms."
 
+      - alert: KvStateDiffers
+        expr: kv_state_differs == 1 or kv_state_kept_directories > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The state of node {{ $labels.instance }} has differed from the majority"
+          description: "Clients may have read wrong data. `kvctl status` names the kept files. The alert ends when they are removed."
+
+      - alert: KvStateDisputed
+        expr: kv_state_disputed == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.instance }} finds different states, and none has a majority"
+          description: "No node repairs itself. Start the missing voters, or replace the directory of the wrong node."
+
       - alert: KvClockOffset
         expr: abs(kv_clock_offset_seconds) > 2
         for: 2m

@@ -16,6 +16,8 @@ mod certificates;
 
 mod clock;
 
+mod comparison;
+
 mod descriptors;
 
 mod directory;
@@ -139,6 +141,7 @@ pub struct Node {
     growth: Growth,
     memory: memory::Limit,
     clock: clock::Clock,
+    findings: comparison::Findings,
     scripts: scripts::Scripts,
     /// Whether every member understands programs. It stays so.
     knows_programs: AtomicBool,
@@ -207,6 +210,7 @@ impl Node {
             config,
             store,
             clock: clock::Clock::new(),
+            findings: comparison::Findings::default(),
             scripts: scripts::Scripts::new(),
             knows_programs: AtomicBool::new(false),
             complete_term: AtomicU64::new(0),

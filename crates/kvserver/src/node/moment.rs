@@ -37,6 +37,9 @@ impl Node {
 
     /// Returns a view that includes every write that was acknowledged before the call.
     pub(crate) fn state_now(&self, deadline: Instant) -> Result<Pin, KvError> {
+        if self.is_stopping() {
+            return Err(KvError::refused(Refusal::Stopping));
+        }
         let replica = self.replica.get().ok_or(KvError::refused(Refusal::Starting))?;
         let status = replica.status();
         if status.role == Role::Leader {

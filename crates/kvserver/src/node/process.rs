@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fiber_runtime::sync::Mutex;
+use fiber_runtime::sync::channel::Sender;
 use fiber_runtime::{FiberBuilder, JoinHandle, Runtime};
 use raft_core::core::NodeId;
 use raft_core::replica::ReplicaError;
@@ -13,7 +15,9 @@ use rustix::fs::Mode;
 use signal_hook::consts::{SIGHUP, SIGUSR1};
 use signal_hook::iterator::Signals;
 
+use super::comparison::repair;
 use super::reload::{self, Reload};
+use super::running::Running;
 use super::signals::stop_signals;
 use super::startup::{load_password, no_traces, start_with};
 use super::{Node, check_certificates, directory, manager};
@@ -93,6 +97,13 @@ enum Stop {
     /// It has no place in its cluster.
     Refused(NodeError),
     Failed(Arc<ReplicaError>),
+}
+
+/// What the main fiber of a node waits for.
+enum Event {
+    Stop(Stop),
+    /// The state of the node differs from that of the majority, and the report says how.
+    Differs(String),
 }
 
 /// How a node is run, beside its configuration.
@@ -201,36 +212,32 @@ fn run_node(config: Config, id: u64, options: Options, read: Option<reload::Read
         node: Arc::clone(&running.node),
         resp: running.resp.as_ref().map(|(handle, _)| handle.clone()),
     });
-    let reason = runtime.block_on({
-        let (node, forming) = (Arc::clone(&running.node), running.forming.take());
-        let (checking, refuse) = (running.checking.take(), stop.clone());
-        move || {
-            manager::tell(manager::READY);
-            manager::keep_telling();
-            if let Some(mut reload) = reload {
-                let follow = move || {
-                    while hangups.recv().is_ok() {
-                        reload.run();
-                    }
-                };
-                FiberBuilder::new().name("reload").spawn(follow).detach();
-            }
-            if let Some(checking) = checking {
-                let watch = move || {
-                    if let Ok(Err(error)) = checking.join() {
-                        let _ = refuse.try_send(Stop::Refused(error));
-                    }
-                };
-                FiberBuilder::new().name("watch-cluster").spawn(watch).detach();
-            }
-            let watch = move || {
-                if let Some(reason) = wait_for_trouble(&node, forming) {
-                    // Full or closed: the node is stopping already.
-                    let _ = stop.try_send(reason);
+    let reload = reload.map(|reload| Arc::new(Mutex::new(reload)));
+    let (running, reason) = runtime.block_on(move || {
+        manager::tell(manager::READY);
+        manager::keep_telling();
+        if let Some(reload) = reload.clone() {
+            let follow = move || {
+                while hangups.recv().is_ok() {
+                    reload.lock().run();
                 }
             };
-            FiberBuilder::new().name("watch").spawn(watch).detach();
-            stops.recv().unwrap_or(Stop::InputClosed)
+            FiberBuilder::new().name("reload").spawn(follow).detach();
+        }
+        loop {
+            watch(&mut running, &stop);
+            let report = match stops.recv().unwrap_or(Event::Stop(Stop::InputClosed)) {
+                Event::Stop(reason) => return (Some(running), reason),
+                Event::Differs(report) => report,
+            };
+            let mut reload = reload.as_ref().map(|reload| reload.lock());
+            let mut config = running.node.config.clone();
+            reload.iter().for_each(|reload| config.settings.clone_from(&reload.settings));
+            running = match repair(running, &report, config, options) {
+                Ok(running) => running,
+                Err(error) => return (None, Stop::Refused(error)),
+            };
+            reload.iter_mut().for_each(|reload| reload.follow(&running));
         }
     });
     manager::tell(manager::STOPPING);
@@ -241,7 +248,7 @@ fn run_node(config: Config, id: u64, options: Options, read: Option<reload::Read
         Stop::Failed(error) => tracing::error!(%error, "stopping: the replica cannot go on"),
     }
     let grace = if matches!(reason, Stop::Failed(_)) { Duration::ZERO } else { settings.stop_timeout_ms };
-    runtime.block_on(move || running.stop(grace));
+    runtime.block_on(move || running.map(|running| running.stop(grace)));
     let report = runtime.stop(Duration::from_millis(100));
     // Fibers that wait for ever are cancelled. One that does not end then holds something up.
     if report.leftover.is_empty() {
@@ -254,6 +261,23 @@ fn run_node(config: Config, id: u64, options: Options, read: Option<reload::Read
         Stop::Refused(error) => Err(error),
         Stop::Signal(_) | Stop::InputClosed => Ok(()),
     }
+}
+
+/// Sends an event when the node cannot go on as it is.
+fn watch(running: &mut Running, events: &Sender<Event>) {
+    let spawn = |name: &'static str, wait: Box<dyn FnOnce() -> Option<Event> + Send>| {
+        let events = events.clone();
+        // Full or closed: the node is stopping already.
+        FiberBuilder::new()
+            .name(name)
+            .spawn(move || drop(wait().map(|event| events.try_send(event))))
+            .detach();
+    };
+    let (checking, comparing) = (running.checking.take(), running.comparing.take());
+    let (node, forming) = (Arc::clone(&running.node), running.forming.take());
+    spawn("watch-cluster", Box::new(|| Some(Event::Stop(Stop::Refused(checking?.join().ok()?.err()?)))));
+    spawn("watch-state", Box::new(|| comparing?.join().ok()?.map(Event::Differs)));
+    spawn("watch", Box::new(move || wait_for_trouble(&node, forming).map(Event::Stop)));
 }
 
 /// Waits until the node cannot go on, and returns why. `None` if it was asked to stop.
@@ -277,9 +301,9 @@ fn runtime(settings: &Settings) -> Result<Runtime, NodeError> {
 /// Turns signals, and if asked for the end of standard input, into a reason to stop. SIGHUP is sent
 /// to `hangup` instead.
 fn listen_for_stop(
-    stop: fiber_runtime::sync::channel::Sender<Stop>,
+    stop: Sender<Event>,
     stop_with_stdin: bool,
-    hangup: Option<fiber_runtime::sync::channel::Sender<()>>,
+    hangup: Option<Sender<()>>,
 ) -> Result<(), NodeError> {
     let system = |action| move |source| NodeError::System { action, source };
     let mut signals = Signals::new(stop_signals()).map_err(system("listen for signals"))?;
@@ -300,7 +324,7 @@ fn listen_for_stop(
                 }
                 asked = true;
                 // Full or closed: the node is stopping already.
-                let _ = on_signal.try_send(Stop::Signal(signal));
+                let _ = on_signal.try_send(Event::Stop(Stop::Signal(signal)));
             }
         })
         .map_err(system("start the thread for signals"))?;
@@ -310,7 +334,7 @@ fn listen_for_stop(
             .spawn(move || {
                 // Whatever is written there is not for this program; an error is an end as well.
                 let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
-                let _ = stop.try_send(Stop::InputClosed);
+                let _ = stop.try_send(Event::Stop(Stop::InputClosed));
             })
             .map_err(system("start the thread for standard input"))?;
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use fiber_runtime::offload;
 
 use super::Node;
+use super::running::Running;
 use crate::config::{Config, Settings};
 use crate::{logging, resp};
 
@@ -21,7 +22,7 @@ pub(super) fn is_wanted(settings: &Settings) -> bool {
 /// The parts of a node that take over changed settings.
 pub(super) struct Reload {
     pub(super) read: Read,
-    /// The settings of the start.
+    /// The settings of the start, with the password that was read last.
     pub(super) settings: Settings,
     pub(super) log: logging::Control,
     pub(super) node: Arc<Node>,
@@ -29,6 +30,12 @@ pub(super) struct Reload {
 }
 
 impl Reload {
+    /// Takes the parts of a node that has started again in this process.
+    pub(super) fn follow(&mut self, running: &Running) {
+        self.node = Arc::clone(&running.node);
+        self.resp = running.resp.as_ref().map(|(handle, _)| handle.clone());
+    }
+
     /// Reads everything again. What cannot be read stays as it was. Called in a fiber.
     pub(super) fn run(&mut self) {
         self.log.reopen();
@@ -42,6 +49,8 @@ impl Reload {
         }
         match offload(|| settings.client_password()) {
             Ok(password) => {
+                self.settings.password.clone_from(&settings.password);
+                self.settings.password_file.clone_from(&settings.password_file);
                 self.node.note_password(&password);
                 if let Some(resp) = &self.resp {
                     resp.set_password(password);

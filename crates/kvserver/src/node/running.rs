@@ -32,6 +32,8 @@ pub(super) struct Running {
     pub(super) checking: Option<JoinHandle<Result<(), NodeError>>>,
     /// Counts both.
     pub(super) under_way: WaitGroup,
+    /// Ends with a report if the state of the node differs from that of the majority.
+    pub(super) comparing: Option<JoinHandle<Option<String>>>,
     pub(super) transport: Arc<RpcTransport>,
     pub(super) resp: Option<(resp::ServerHandle, JoinHandle<()>)>,
     pub(super) http: Option<(http::ServerHandle, JoinHandle<()>)>,

@@ -20,6 +20,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::arrival::{Recovery, check_directory, find_place, regain_vote};
 use super::backups::write_backups;
 use super::clock::{ClockService, keep_time};
+use super::comparison::{StateService, compare_states};
 use super::descriptors::{ConnectionLimits, MEMBER_CONNECTIONS, limit_connections};
 use super::formation::{self, Decision, Newcomer, decide};
 use super::health::observe_members;
@@ -163,6 +164,7 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         .service(Registered(raft, Arc::clone(&starts)))
         .service(PeerService::new(Arc::clone(&node), Arc::clone(&starts), own.clone()))
         .service(ClockService::new(Arc::clone(&node)))
+        .service(StateService::new(Arc::clone(&node)))
         .service(KvService::new(Arc::clone(&node)))
         .service(KvService::scans(Arc::clone(&node)))
         .service(KvService::streams(Arc::clone(&node)))
@@ -242,7 +244,9 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
     FiberBuilder::new().name("leave-vanished").spawn(move || leave_vanished_leaders(&member)).detach();
     let member = Arc::clone(&node);
     FiberBuilder::new().name("write-backups").spawn(move || write_backups(&member)).detach();
-    Ok(Running { node, forming, checking, under_way, transport, resp, http, rpc })
+    let member = Arc::clone(&node);
+    let comparing = Some(FiberBuilder::new().name("compare-states").spawn(move || compare_states(&member)));
+    Ok(Running { node, forming, checking, comparing, under_way, transport, resp, http, rpc })
 }
 
 pub(super) fn no_traces(reason: String) -> NodeError {

@@ -56,6 +56,10 @@ impl Node {
             status.fsyncs = raft.fsyncs;
             status.wal_bytes = raft.wal_bytes;
         }
+        status.note = self.findings.add_note(status.note);
+        if self.findings.differs() {
+            (status.role, status.leader_id) = (Role::Follower, None);
+        }
         status
     }
 
@@ -75,6 +79,13 @@ impl Node {
     /// Whether clients can be served: the node has caught up once since its start, and it leads or
     /// follows a live leader.
     pub(super) fn readiness(&self) -> Result<(), String> {
+        self.serves().map_err(|reason| self.findings.add_note(reason))
+    }
+
+    fn serves(&self) -> Result<(), String> {
+        if self.findings.differs() {
+            return Err("node does not serve".to_owned());
+        }
         if self.is_stopping() {
             return Err("node is stopping".to_owned());
         }
@@ -148,6 +159,7 @@ impl Node {
             write_replica(&mut text, &replica.status());
         }
         self.write_health(&mut text);
+        self.findings.write_metrics(&mut text);
         if let Some(runtime) = Handle::try_current() {
             write_runtime(&mut text, &runtime.metrics());
         }

@@ -3,6 +3,7 @@
 mod backup;
 mod clerk;
 mod clock;
+mod comparison;
 mod disks;
 mod leadership;
 mod leases;

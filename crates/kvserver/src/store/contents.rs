@@ -25,6 +25,7 @@ use fiber_runtime::sync::Spin;
 
 use super::changes::Changes;
 use super::database::Database;
+use super::hashes::Hashes;
 use super::keyspace::{Keyspace, RESERVED, RESERVED_DATABASE, USERS};
 use super::page::HeldString;
 use super::pins::{Horizon, Pins, Reach};
@@ -131,6 +132,10 @@ pub(super) struct Contents {
     /// The time of the log at each revision, as the only key's value.
     pub(super) clock: Versions<u64>,
     pub(super) removals: Removals,
+    pub(super) hashes: Hashes,
+    /// Tests make the state differ: the next entry is not applied.
+    #[cfg(test)]
+    pub(super) skips_entry: std::sync::atomic::AtomicBool,
     /// [`Summary::next_deadline`], for a quick look.
     next_deadline: AtomicU64,
     /// The sum over all databases, for a quick look.
@@ -156,6 +161,9 @@ impl Contents {
             sessions: Versions::new(),
             clock: Versions::new(),
             removals: Removals::new(),
+            hashes: Hashes::default(),
+            #[cfg(test)]
+            skips_entry: Default::default(),
             next_deadline: AtomicU64::new(u64::MAX),
             memory_bytes: AtomicU64::new(0),
             next_sweep: AtomicU64::new(u64::MAX),
@@ -190,6 +198,7 @@ impl Contents {
     /// Shows readers everything up to `summary.applied_index`.
     pub(super) fn publish(&self, summary: Summary) {
         self.summary.lock(|shown| *shown = summary);
+        self.hashes.note(summary.applied_index, summary.state_hash);
         self.next_deadline.store(summary.next_deadline, Ordering::Relaxed);
         let memory_bytes = summary.databases.iter().map(DatabaseCounts::memory_bytes).sum();
         self.memory_bytes.store(memory_bytes, Ordering::Relaxed);
@@ -264,6 +273,21 @@ impl Store {
     /// The counts of the published state.
     pub fn summary(&self) -> Summary {
         self.view().summary()
+    }
+
+    /// The state hash at a recent index, if this node has noted it.
+    pub(crate) fn hash_at(&self, index: u64) -> Option<u64> {
+        self.view().contents.hashes.at(index)
+    }
+
+    /// Recent indices that other nodes are likely to know, the newest first, with their hashes.
+    pub(crate) fn newest_hashes(&self) -> Vec<(u64, u64)> {
+        self.view().contents.hashes.newest()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn skip_next_entry(&self) {
+        self.view().contents.skips_entry.store(true, Ordering::Relaxed);
     }
 
     /// Answers one read at the published revision.

@@ -21,6 +21,7 @@ use super::contents::{Contents, Datum, Item, Pin, Store, Summary, Value};
 use super::database::{Load, Share};
 use super::deadlines::{Deadlines, Ending};
 use super::garbage::{Garbage, Version};
+use super::hashes;
 use super::keyspace::{Changes, Keyspace};
 use super::page::{self, HeldString, own};
 use super::pins::Horizon;
@@ -164,7 +165,14 @@ impl KvMachine {
     fn apply_entry(&mut self, index: u64, Entry { time, body }: Entry) -> Outcome {
         assert!(index > self.index, "entry {index} comes after entry {} was applied", self.index);
         self.fresh.bound(self.index, self.store.changes().limit());
+        if (index - 1).is_multiple_of(hashes::STEP) {
+            self.contents.hashes.note(index - 1, self.state_hash());
+        }
         self.index = index;
+        #[cfg(test)]
+        if self.contents.skips_entry.swap(false, std::sync::atomic::Ordering::Relaxed) {
+            return Outcome::Done { revision: index };
+        }
         let Some(time) = time else { return self.apply_body(index, body) };
         // 0 stands for a log without a clock.
         let time = time.max(1);
@@ -333,10 +341,6 @@ impl KvMachine {
         let databases = self.counts();
         let versions: usize =
             (0..DATABASES).map(|database| self.contents.database(database).versions()).sum();
-        let mut hash = self.sessions.hash().wrapping_add(self.contents.removals.hash());
-        if self.time > 0 {
-            hash = hash.wrapping_add(xxh3_64_with_seed(&self.time.to_be_bytes(), 0));
-        }
         let deadlines = self.databases.iter().map(|totals| &totals.deadlines);
         Summary {
             applied_index: self.index,
@@ -344,7 +348,7 @@ impl KvMachine {
             keys: databases.iter().map(|counts| counts.keys).sum(),
             live_bytes: databases.iter().map(|counts| counts.bytes).sum(),
             sessions: self.sessions.len() as u64,
-            state_hash: self.databases.iter().fold(hash, |hash, totals| hash.wrapping_add(totals.hash)),
+            state_hash: self.state_hash(),
             versions: (versions + self.contents.sessions.len()) as u64,
             databases,
             time: self.time,
@@ -353,6 +357,14 @@ impl KvMachine {
             ended_keys: self.ended_keys,
             is_sweeping: !self.sweeps.is_empty(),
         }
+    }
+
+    fn state_hash(&self) -> u64 {
+        let mut hash = self.sessions.hash().wrapping_add(self.contents.removals.hash());
+        if self.time > 0 {
+            hash = hash.wrapping_add(xxh3_64_with_seed(&self.time.to_be_bytes(), 0));
+        }
+        self.databases.iter().fold(hash, |hash, totals| hash.wrapping_add(totals.hash))
     }
 
     fn counts(&self) -> [DatabaseCounts; DATABASES as usize] {

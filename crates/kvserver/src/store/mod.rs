@@ -35,6 +35,8 @@ mod contents;
 
 mod dump;
 
+mod hashes;
+
 mod garbage;
 
 mod ahead;

@@ -11,15 +11,6 @@ fn reply(port: u16, command: &str) -> String {
     text.strip_suffix("+OK\r\n").unwrap().to_owned()
 }
 
-#[track_caller]
-fn wait_until(what: &str, is_so: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 #[test]
 fn a_dead_member_is_down_everywhere() {
     let free = free_listeners(9);

@@ -4,6 +4,7 @@
 
 mod certificates;
 mod cluster;
+mod comparison;
 mod console;
 mod data;
 mod exchange;
@@ -103,6 +104,15 @@ struct Ports {
     rpc: u16,
     resp: u16,
     http: u16,
+}
+
+#[track_caller]
+fn wait_until(what: &str, is_so: impl Fn() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !is_so() {
+        assert!(Instant::now() < deadline, "timed out: {what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
 }
 
 fn connect(port: u16) -> TcpStream {

@@ -122,7 +122,7 @@ fn every_revision_that_is_kept_agrees_with_a_model() {
         let (mut driver, mut model) = (Driver::new(), Model::default());
         // It gets the same log, in larger batches and without snapshots.
         let mut other = KvMachine::new();
-        let (mut time, mut pins) = (START, Vec::new());
+        let (mut time, mut pins, mut restored_at) = (START, Vec::new(), 0);
         for step in 0..1200 {
             let context = format!("seed {seed}, step {step}");
             time += random.below(20);
@@ -152,6 +152,10 @@ fn every_revision_that_is_kept_agrees_with_a_model() {
             }
             let summary = driver.machine.summary();
             assert_eq!(summary.state_hash, other.summary().state_hash, "{context}");
+            for (index, hash) in other.store().newest_hashes() {
+                let own = driver.machine.store().hash_at(index);
+                assert_eq!(own, (index >= restored_at).then_some(hash), "{context}, index {index}");
+            }
             assert_eq!(summary.keys, model.keys.len() as u64, "{context}");
             let deadlines =
                 model.keys.values().map(|(_, deadline)| *deadline).filter(|deadline| *deadline > 0);
@@ -170,6 +174,7 @@ fn every_revision_that_is_kept_agrees_with_a_model() {
             }
             if random.below(300) == 0 {
                 driver = Driver::restored(&driver.snapshot());
+                restored_at = driver.index;
                 assert_eq!(driver.machine.summary().state_hash, summary.state_hash, "{context}");
             }
         }

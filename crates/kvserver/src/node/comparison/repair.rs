@@ -1,0 +1,71 @@
+//! Gives a node whose state differs its data anew, and finds the files that it has kept.
+//!
+//! Log and snapshots are set aside like damaged ones, with a file [`REPORT`] beside them. The node
+//! reports the repair as long as that directory exists, also after a restart.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use fiber_runtime::offload;
+use raft_core::replica::set_aside;
+use raft_core::wal::RealDisk;
+
+use crate::config::Config;
+use crate::node::Node;
+use crate::node::process::{NodeError, Options};
+use crate::node::running::Running;
+use crate::node::startup::start_with;
+use crate::store::KvMachine;
+
+/// Name of the file that says why a directory was set aside.
+const REPORT: &str = "differs";
+
+/// With so many kept directories a node that differs again stays out of service: the cause has not
+/// gone, and each repair takes room on the disk.
+pub(super) const MAX_KEPT: usize = 3;
+
+/// How long the listeners wait for their clients. All requests are refused already.
+const GRACE: Duration = Duration::from_millis(200);
+
+/// Ends a node for which [`compare_states`](super::compare_states) has returned `report`, sets its
+/// files aside, and starts it as a node without data. Called in a fiber.
+///
+/// # Errors
+/// The files cannot be moved, or the node does not start.
+pub(in crate::node) fn repair(
+    running: Running,
+    report: &str,
+    config: Config,
+    options: Options,
+) -> Result<Running, NodeError> {
+    let (id, path) = (running.node.id, directory(&running.node));
+    let store = running.node.store.clone();
+    running.stop(GRACE);
+    // The memory is needed for the next state, whichever fiber still holds the former node.
+    drop(KvMachine::behind(store));
+    let aside = offload(|| set_aside(&RealDisk, &path));
+    let aside =
+        aside.map_err(|source| NodeError::System { action: "set the data of this node aside", source })?;
+    if let Err(error) = offload(|| std::fs::write(aside.join(REPORT), format!("{report}\n"))) {
+        tracing::warn!(%error, "cannot record why the files were set aside");
+    }
+    tracing::warn!(kept = %aside.display(), "the state that differed is set aside. The node gets its data anew");
+    // The flag was given for the first start, and would let the empty node vote.
+    start_with(config, id, Options { votes_without_data: false, ..options })
+}
+
+/// Returns the directories that repairs of this node have left.
+pub(super) fn kept(node: &Node) -> Vec<PathBuf> {
+    let find = |path: &Path| -> Vec<PathBuf> {
+        let entries = path.read_dir().into_iter().flatten().flatten();
+        entries.map(|entry| entry.path()).filter(|aside| aside.join(REPORT).exists()).collect()
+    };
+    let path = directory(node);
+    let mut kept = offload(|| find(&path));
+    kept.sort();
+    kept
+}
+
+fn directory(node: &Node) -> PathBuf {
+    node.config.settings.data.join(format!("node-{}", node.id))
+}

@@ -1,0 +1,75 @@
+//! A node whose snapshot is whole, but has another state than the others.
+
+use std::sync::Arc;
+
+use kvserver::command::{Command as Change, Write};
+use kvserver::store::KvMachine;
+use raft_core::snapshot::{SnapshotStore, SnapshotStoreConfig};
+use raft_core::wal::RealDisk;
+
+use super::*;
+
+/// Replaces the state in each snapshot of a stopped node by one with a single key.
+fn falsify(node: &Path) {
+    let config = SnapshotStoreConfig::default();
+    let store = SnapshotStore::open(Arc::new(RealDisk), node.join("snapshots"), config).unwrap();
+    for id in store.list().unwrap() {
+        let reader = store.reader(id).unwrap();
+        let mut machine = KvMachine::new();
+        let put = Change::from(Write::Put { key: "foreign".into(), value: "v".into() });
+        machine.apply_command(id.index, put.encode());
+        let mut writer = store.create_with(reader.meta(), reader.members()).unwrap();
+        machine.frozen().write(&mut writer).unwrap();
+        writer.finish().unwrap();
+    }
+}
+
+#[test]
+fn a_node_that_differs_repairs_itself_in_its_process() {
+    let free = free_listeners(5);
+    let ports: Vec<u16> = free.iter().map(|listener| listener.local_addr().unwrap().port()).collect();
+    drop(free);
+    let (resp, http) = (ports[3], ports[4]);
+    let nodes: String =
+        (0..3).map(|id| format!("node{id}ip=127.0.0.1\nnode{id}port={}\n", ports[id])).collect();
+    let place =
+        Place::new(0, &format!("{nodes}node2resp={resp}\nnode2http={http}\nsnapshot_log_bytes=64KiB\n"));
+    let log = place.folder.path().join("node.log");
+    let start = |id: &str| {
+        let mut command = place.kvserver(&["--id", id, "--set", &format!("log_file={}", log.display())]);
+        Guard::start(command.stdout(Stdio::null()).stderr(Stdio::null()))
+    };
+    let is_logged = |text: &str| std::fs::read_to_string(&log).unwrap().contains(text);
+    let page = |path| TcpStream::connect(("127.0.0.1", http)).map_or(String::new(), |_| http_get(http, path));
+    let [_first, _second, third] = ["0", "1", "2"].map(start);
+    place.wait_until_served();
+    wait_until("a snapshot", || {
+        place.kvctl(&["put", "filler", &"x".repeat(30_000)]);
+        let metrics = page("/metrics");
+        metrics.contains("kv_raft_snapshot_index ") && !metrics.contains("kv_raft_snapshot_index 0\n")
+    });
+    drop(third);
+    let directory = place.data().join("node-2");
+    falsify(&directory);
+
+    let mut third = start("2");
+    wait_until("the repair", || is_logged("The node gets its data anew"));
+    wait_until("readiness", || page("/readyz").starts_with("HTTP/1.1 200"));
+    assert!(is_logged("this node stops serving: its state differs from the majority at index"));
+    assert!(directory.join("damaged-1/snapshots").read_dir().unwrap().count() > 0);
+    let metrics = page("/metrics");
+    assert!(
+        metrics.contains("\nkv_keys 2\n") && metrics.contains("\nkv_state_kept_directories 1\n"),
+        "{metrics}"
+    );
+    let status = text(&place.kvctl(&["status"]));
+    assert!(status.contains("node 2: a state that differed from the majority was set aside"), "{status}");
+
+    // Signals reach the node that has started again.
+    let conf = std::fs::read_to_string(place.conf()).unwrap();
+    std::fs::write(place.conf(), conf + "password=secret\n").unwrap();
+    third.signal("HUP");
+    wait_until("the password", || redis(resp, "PING").starts_with("-NOAUTH"));
+    third.signal("TERM");
+    assert!(third.wait_for_end().success());
+}
