@@ -11,7 +11,7 @@ use fiber_runtime::sync::channel::{RecvTimeoutError, SendTimeoutError, Sender};
 use fiber_runtime::sync::oneshot;
 use fiber_runtime::{FiberBuilder, time};
 
-use crate::core::{Body, Entry, Index, Member, Membership, Message, NodeId, PROTOCOL, Role, Term};
+use crate::core::{Body, Entry, EntryId, Index, Member, Membership, Message, NodeId, PROTOCOL, Role, Term};
 use crate::snapshot::{SnapshotAck, SnapshotChunk};
 use crate::wal::Identity;
 
@@ -297,6 +297,11 @@ impl<S: StateMachine> Replica<S> {
     /// its data directory, until it has caught up.
     pub fn remembers(&self) -> bool {
         self.shared.remembers()
+    }
+
+    /// The last entry of its log, which need not be durable or committed yet.
+    pub fn last_entry(&self) -> EntryId {
+        self.shared.last_entry()
     }
 
     /// The random number of its data directory.

@@ -61,6 +61,8 @@ pub(super) struct Parts<O, D: Disk> {
     pub(super) identity: Arc<Identity>,
     /// Whether this node asks for a lease when it leads.
     pub(super) asks_for_lease: bool,
+    /// See [`Core::campaign_only_as`].
+    pub(super) incarnations: Vec<u64>,
 }
 
 pub(super) struct Owner<O, D: Disk> {
@@ -121,6 +123,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             term if parts.identity.votes_at_once => core.note_loss(term),
             term => core.withhold_votes(term),
         }
+        core.campaign_only_as(&parts.incarnations);
         let (heartbeat, election) = (parts.config.core.heartbeat_ticks, parts.config.core.election_ticks);
         let election_timeout = parts.config.tick * election;
         core.set_time(time::since_boot());
@@ -548,6 +551,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             status.leader = core.leader();
             status.commit_index = core.commit_index();
             status.last_log_index = core.last().index;
+            self.shared.last_term.store(core.last().term, Ordering::Relaxed);
             status.persisted_index = core.persisted_index();
             status.snapshot_index = snapshot_index;
             status.backlog_bytes = core.leading_bytes();

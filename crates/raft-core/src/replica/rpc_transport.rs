@@ -350,12 +350,25 @@ pub struct RaftService<S: StateMachine> {
     replica: Replica<S>,
     cluster: u64,
     refused: AtomicU64,
+    filter: Option<Filter>,
 }
+
+/// See [`RaftService::with_filter`].
+type Filter = Box<dyn Fn(u64, &Message) -> bool + Send + Sync>;
 
 impl<S: StateMachine> RaftService<S> {
     /// Receives the messages that members of `cluster` send to `replica`.
     pub fn new(replica: Replica<S>, cluster: u64) -> RaftService<S> {
-        RaftService { replica, cluster, refused: AtomicU64::new(0) }
+        RaftService { replica, cluster, refused: AtomicU64::new(0), filter: None }
+    }
+
+    /// Drops each message for which `filter` returns false. It gets the incarnation of the sender's
+    /// data directory, or 0 if the sender names none, and must not block.
+    pub fn with_filter(
+        self,
+        filter: impl Fn(u64, &Message) -> bool + Send + Sync + 'static,
+    ) -> RaftService<S> {
+        RaftService { filter: Some(Box::new(filter)), ..self }
     }
 
     /// Refuses a frame that cannot be decoded or is not for this node: peers are not trusted.
@@ -367,14 +380,14 @@ impl<S: StateMachine> RaftService<S> {
         Status::invalid_argument(reason.to_string())
     }
 
-    /// Refuses a frame of another cluster.
-    fn check_sender(&self, cx: &CallContext) -> Result<(), Status> {
+    /// Refuses a frame of another cluster. Returns the incarnation of the sender, or 0.
+    fn check_sender(&self, cx: &CallContext) -> Result<u64, Status> {
         let replica = &self.replica;
         let own = Sender::new(replica.identity(), replica.cluster(), replica.incarnation());
         let sender = cx.metadata().get(sender::METADATA).and_then(Sender::decode);
         match sender.and_then(|sender| own.refusal(&sender)) {
             Some(reason) => Err(self.refuse(cx, &reason)),
-            None => Ok(()),
+            None => Ok(sender.map_or(0, |sender| sender.incarnation)),
         }
     }
 
@@ -404,17 +417,20 @@ impl<S: StateMachine> Service for RaftService<S> {
     }
 
     fn call(&self, cx: &CallContext, method: &str, payload: Bytes) -> Result<Bytes, Status> {
-        self.check_sender(cx)?;
+        let incarnation = self.check_sender(cx)?;
         match method {
             MESSAGES => {
                 let payload = match payload.len() {
                     0..=COPIED_FRAME_BYTES => Bytes::copy_from_slice(&payload),
                     _ => payload,
                 };
-                let messages =
+                let mut messages =
                     codec::decode_messages(self.cluster, payload).map_err(|error| self.refuse(cx, &error))?;
                 if let Some(first) = messages.first() {
                     self.check(cx, first.from, first.to)?;
+                }
+                if let Some(filter) = &self.filter {
+                    messages.retain(|message| filter(incarnation, message));
                 }
                 self.replica.deliver_traced(messages, cx);
                 Ok(Bytes::new())

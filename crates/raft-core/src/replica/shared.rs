@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::sync::{Notify, Spin, WaitGroup, oneshot};
 use fiber_runtime::time;
 
-use crate::core::{Body, Index, Membership, Message, NodeId, Role, Term, Ticket};
+use crate::core::{Body, EntryId, Index, Membership, Message, NodeId, Role, Term, Ticket};
 use crate::wal::WalStats;
 
 use super::error::ReplicaError;
@@ -53,6 +53,8 @@ pub(super) struct Shared {
     /// The parts that still run.
     pub(super) running: WaitGroup,
     status: Spin<ReplicaStatus>,
+    /// The term of the last entry. Written and read under the lock of `status`.
+    pub(super) last_term: AtomicU64,
     /// Notified when another leader becomes known, and when the replica is asked to stop.
     leader_changed: Notify,
     /// The members in effect. Written by the owner.
@@ -121,6 +123,7 @@ impl Shared {
             gauge: Arc::new(gauge),
             running: WaitGroup::new(),
             status: Spin::new(status),
+            last_term: AtomicU64::new(0),
             leader_changed: Notify::new(),
             cluster: AtomicU64::new(members.cluster()),
             members: Spin::new(Arc::new(members)),
@@ -240,6 +243,11 @@ impl Shared {
 
     pub(super) fn standing(&self) -> (Role, Term, Option<NodeId>) {
         self.status.lock(|status| (status.role, status.term, status.leader))
+    }
+
+    pub(super) fn last_entry(&self) -> EntryId {
+        let term = || self.last_term.load(Ordering::Relaxed);
+        self.status.lock(|status| EntryId { term: term(), index: status.last_log_index })
     }
 
     pub(super) fn members(&self) -> Arc<Membership> {

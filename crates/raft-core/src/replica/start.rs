@@ -39,6 +39,7 @@ pub struct Prepared<S: StateMachine, D: Disk> {
     config: Arc<ReplicaConfig>,
     storage: Storage<S, D>,
     asks_for_lease: bool,
+    incarnations: Vec<u64>,
     spans: Option<Arc<dyn SpanSink>>,
 }
 
@@ -114,7 +115,7 @@ impl<S: StateMachine> Replica<S> {
         let config = Arc::new(config);
         let opened = config.clone();
         let storage = offload(move || storage::open(&opened, &origin, machine, disk))?;
-        Ok(Prepared { config, storage, asks_for_lease: false, spans: None })
+        Ok(Prepared { config, storage, asks_for_lease: false, incarnations: Vec::new(), spans: None })
     }
 }
 
@@ -123,6 +124,18 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
     /// need not do so.
     pub fn with_lease(mut self) -> Prepared<S, D> {
         self.asks_for_lease = true;
+        self
+    }
+
+    /// The random number of the data directory.
+    pub fn incarnation(&self) -> u64 {
+        self.storage.wal.incarnation()
+    }
+
+    /// Lets the node campaign only while the list of members has one of these incarnations for it,
+    /// or none. For applications that record each new data directory in the list.
+    pub fn campaigns_only_as(mut self, incarnations: Vec<u64>) -> Prepared<S, D> {
+        self.incarnations = incarnations;
         self
     }
 
@@ -138,7 +151,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
     /// # Errors
     /// As [`Replica::start`].
     pub fn start(self, transport: Arc<dyn Transport>) -> Result<Replica<S>, ReplicaError> {
-        let Prepared { config, storage, asks_for_lease, spans } = self;
+        let Prepared { config, storage, asks_for_lease, incarnations, spans } = self;
         let Storage { wal, recovered, store, machine, members, snapshot_bytes } = storage;
         let (mut identity, incarnation) = (wal.identity().cloned().unwrap_or_default(), wal.incarnation());
         if identity.members.cluster() == 0 {
@@ -179,6 +192,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             members: members.clone(),
             identity: identity.clone(),
             asks_for_lease,
+            incarnations,
         };
         let restored = Restored { hard_state, snapshot, entries, applied: last.index };
         let owner = Owner::new(parts, restored)?;

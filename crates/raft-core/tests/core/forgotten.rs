@@ -2,7 +2,9 @@
 
 use raft_core::core::{HardState, Restored, Role};
 
-use crate::harness::{Cluster, Node, ask_pre_vote, ask_vote, at, bodies, plain, pre_vote, vote};
+use crate::harness::{
+    Cluster, Node, append, ask_pre_vote, ask_vote, at, bodies, entry, plain, pre_vote, snapshot, vote,
+};
 
 /// Node `n` of three with an empty directory. Its earlier one may have voted in terms up to `term`.
 fn emptied(n: u64, term: u64) -> Node {
@@ -69,4 +71,22 @@ fn an_emptied_node_refuses_votes_and_questions_and_does_not_campaign() {
     assert_eq!(bodies(node.answer(3, 9, ask_vote(at(7, 100)))), [vote(false)]);
     node.tick(100);
     assert_eq!((node.core.role(), node.core.term()), (Role::Follower, 9));
+}
+
+#[test]
+fn a_node_that_votes_without_its_data_does_not_campaign() {
+    let mut node = emptied(2, 7);
+    node.core.note_loss(7);
+    node.tick(100);
+    assert_eq!((node.core.role(), node.core.term()), (Role::Follower, 8));
+    assert_eq!(bodies(node.answer(3, 9, ask_vote(at(7, 100)))), [vote(true)]);
+}
+
+#[test]
+fn a_leader_that_contradicts_the_snapshot_is_fatal() {
+    let hard_state = HardState { term: 2, ..HardState::default() };
+    let restored = Restored { hard_state, snapshot: Some(snapshot(2, 30, 3)), ..Restored::default() };
+    let mut node = Node::new(plain(1, 3), restored);
+    node.receive(2, 3, append(at(0, 0), vec![entry(3, 1)], 0));
+    assert!(node.fatal.is_some_and(|message| message.contains("replaces a committed one")));
 }

@@ -63,7 +63,7 @@ impl Core {
     }
 
     fn may_campaign(&self) -> bool {
-        self.may_vote() && self.members.may_campaign(self.config.id)
+        self.remembers() && self.is_listed_directory() && self.members.may_campaign(self.config.id)
     }
 
     /// Starts an election. With PreVote it asks first, unless the leader itself requested the

@@ -115,14 +115,13 @@ impl Core {
         }
         let commit = self.log.commit();
         let last_new = prev.index + entries.len() as Index;
+        let sent = std::iter::once(prev).chain(entries.iter().map(|entry| entry.id));
+        if sent.take_while(|id| id.index <= commit).any(|id| self.fail_if_contradicted(id)) {
+            return;
+        }
         if prev.index < commit {
             // The append overlaps committed entries, which are the same in every leader's log.
             let known = entries.len().min((commit - prev.index) as usize);
-            if let Some(entry) = entries[..known].iter().find(|entry| self.contradicts(entry.id)) {
-                let message =
-                    format!("leader's entry {:?} replaces a committed one (commit {commit})", entry.id);
-                return self.fatal(message);
-            }
             entries.drain(..known);
         } else if !self.log.contains(prev) {
             return self.reject_append(prev);
@@ -142,8 +141,16 @@ impl Core {
         self.commit_to(commit_index.min(verified));
     }
 
-    fn contradicts(&self, id: EntryId) -> bool {
-        self.log.term_at(id.index).is_some_and(|term| term != id.term)
+    /// Ends the node if a leader has another entry in the place of a committed one. Terms never fall
+    /// along a log, so this also shows for entries that the snapshot has replaced.
+    fn fail_if_contradicted(&mut self, id: EntryId) -> bool {
+        let commit = self.log.commit();
+        let differs =
+            self.log.term_at(id.index).map_or(id.term > self.log.base().term, |term| term != id.term);
+        if id.index <= commit && differs {
+            self.fatal(format!("leader's entry {id:?} replaces a committed one (commit {commit})"));
+        }
+        self.failed
     }
 
     /// Answers where the logs might still agree: no entry of a later term than `prev` can match
@@ -197,7 +204,7 @@ impl Core {
         if term > self.term {
             self.become_follower(term, Some(from));
         }
-        if !self.follow(from) {
+        if !self.follow(from) || self.fail_if_contradicted(meta.last) {
             return;
         }
         if meta.last.index > self.log.commit() {

@@ -31,9 +31,21 @@ impl Core {
     }
 
     /// As [`Core::withhold_votes`], for a node that votes nevertheless, because the driver knows
-    /// that no majority depends on what the node has forgotten.
+    /// that no majority depends on what the node has forgotten. It still does not campaign: a node
+    /// without data must never lead one that has some.
     pub fn note_loss(&mut self, term: Term) {
         (self.forgotten_term, self.withholds_votes) = (term, false);
+    }
+
+    /// Lets this node campaign only while its list of members has one of these incarnations for it,
+    /// or none. A new data directory replays the lists in which an earlier one was a voter.
+    pub fn campaign_only_as(&mut self, incarnations: &[u64]) {
+        self.incarnations = incarnations.to_vec();
+    }
+
+    pub(super) fn is_listed_directory(&self) -> bool {
+        let listed = self.membership().get(self.config.id).map_or(0, |own| own.incarnation);
+        listed == 0 || self.incarnations.is_empty() || self.incarnations.contains(&listed)
     }
 
     /// Whether this node holds all committed entries that it has ever acknowledged.

@@ -112,6 +112,8 @@ pub struct Core {
     forgotten_term: Term,
     /// See [`Core::withhold_votes`].
     withholds_votes: bool,
+    /// See [`Core::campaign_only_as`]. Empty if any incarnation will do.
+    incarnations: Vec<u64>,
     promise: lease::Promise,
     effects: Vec<Effect>,
     failed: bool,
@@ -210,6 +212,7 @@ impl Core {
             catch_up: CatchUp::default(),
             forgotten_term: 0,
             withholds_votes: false,
+            incarnations: Vec::new(),
             promise: lease::Promise::default(),
             effects: Vec::new(),
             failed: false,
