@@ -14,6 +14,8 @@ pub mod store;
 
 mod script;
 
+mod members;
+
 pub mod node;
 
 pub mod service;

@@ -25,13 +25,18 @@ const OPENING: [&str; 10] =
 /// makes nested directories.
 const DEPTH: usize = 6;
 
+/// The directory of node `id`.
+pub(super) fn path(data: &Path, id: NodeId) -> PathBuf {
+    data.join(format!("node-{id}"))
+}
+
 /// Makes the directory of a node if it is missing, readable by its owner only, and returns it.
 ///
 /// # Errors
 /// It cannot be made, or the node's data is in a misnamed one.
 pub(super) fn prepare(data: &Path, id: NodeId) -> Result<PathBuf, NodeError> {
     check(data, id)?;
-    let path = data.join(format!("node-{id}"));
+    let path = path(data, id);
     make_private(data, &path).map_err(|source| NodeError::Data { path: path.clone(), source })?;
     Ok(path)
 }
@@ -41,7 +46,7 @@ pub(super) fn prepare(data: &Path, id: NodeId) -> Result<PathBuf, NodeError> {
 /// # Errors
 /// Names both, and what to do.
 pub(super) fn check(data: &Path, id: NodeId) -> Result<(), NodeError> {
-    let path = data.join(format!("node-{id}"));
+    let path = path(data, id);
     if holds_log(&path) {
         return Ok(());
     }

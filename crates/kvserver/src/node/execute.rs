@@ -230,7 +230,7 @@ impl Node {
     fn route(&self) -> Option<Route> {
         let Some(replica) = self.replica.get() else {
             // A cluster that forms has no leader yet; a node that recovers may take long.
-            return self.waits_for().map(|_| Route::Nowhere);
+            return self.roster.is_read().then_some(Route::Nowhere);
         };
         let (role, term, leader) = replica.standing();
         Some(match (role, self.leader_now(leader)) {

@@ -1,29 +1,20 @@
-//! The members of the cluster: where they are, and how operators change them.
-//!
-//! The conf file says where the nodes listen with which the cluster began. The first added member
-//! makes the cluster record the addresses of all members; from then on the recorded ones count, on
-//! every node.
-//!
-//! Every change may be repeated, so a change whose answer is lost is made again by the present
-//! leader.
+//! The members of the cluster as clients and operators see them, and the way of a change to the
+//! leader. A change whose answer is lost is made again by the present leader.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use fiber_rpc::intercept::Intercepted;
 use fiber_rpc::metrics::CallMetrics;
 use fiber_rpc::{CallError, Channel, Code, Status};
 use fiber_runtime::{time, with_deadline};
-use raft_core::core::{
-    ChangeRefused, Member as RaftMember, Membership, NodeId, Role, Standing, TransferRefused,
-};
-use raft_core::replica::{ChangeError, Replica, TransferError};
+use raft_core::core::{Member as RaftMember, NodeId, Role, TransferRefused};
+use raft_core::replica::{Replica, TransferError};
 
 use super::Node;
-use super::names::target_at;
-use super::versions::lowest;
-use crate::command::{FIRST_APPLICATION_VERSION, Member};
+use crate::command::Member;
 use crate::config::{is_place, look_up};
+use crate::members::{self, Change, Question, lowest_version};
 use crate::service::proto::{
     ChangeMemberRequest, KvMembersClient, MemberChange, MemberEntry, TransferRequest,
 };
@@ -34,9 +25,6 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 /// The version of the application that looks up names of members.
 const NAMES_SINCE: u16 = 2;
-
-/// How long a node that is to be added may take to tell its version.
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The way to the leader.
 type LeaderChannel = Intercepted<Channel, CallMetrics>;
@@ -177,172 +165,48 @@ impl Node {
         deadline: Instant,
     ) -> Result<(), Failure> {
         let entry = request.member.clone().unwrap_or_default();
-        let (id, change) = (NodeId(entry.id), request.change());
-        if change != MemberChange::Add && replica.members().get(id).is_none() {
-            // Also what a repeated removal finds.
-            return match change {
-                MemberChange::Remove => Ok(()),
-                _ => Err(Failure::refused(format!("node {id} is no member of this cluster"))),
-            };
-        }
-        let Ok(priority) = i8::try_from(entry.priority) else {
-            return Err(Failure::refused(format!("{} is no priority from -128 to 127", entry.priority)));
-        };
-        let application = match change {
-            MemberChange::Add => self.version_to_add(replica, &entry, deadline)?,
-            _ => FIRST_APPLICATION_VERSION,
-        };
-        // The others may have been upgraded since the new node was asked.
-        let is_too_old =
-            move |members: &Membership| members.get(id).is_none() && application < lowest(members);
-        let config = self.config.clone();
-        let edit = move |members: &mut Membership| match change {
-            MemberChange::Add if is_too_old(members) => {}
+        let id = NodeId(entry.id);
+        let change = match request.change() {
             MemberChange::Add => {
-                // New members must learn where the others are.
-                for mut member in members.members().to_vec() {
-                    if let (true, Some(at)) = (member.addresses.is_empty(), config.member(member.id.0)) {
-                        member.addresses = addresses(&at);
-                        members.set(member);
-                    }
+                check_place(replica, &entry.rpc, deadline)?;
+                if self.config.nodes.len() == 1 {
+                    tracing::warn!(
+                        "the conf file names no other node. Add node {id} to it, so that this node finds its cluster if it loses its disk"
+                    );
                 }
-                add(members, &entry, application);
+                Change::Add { addresses: vec![entry.rpc.clone(), entry.resp, entry.http], votes: entry.votes }
             }
-            MemberChange::Remove => members.remove(id),
-            MemberChange::Prioritize => {
-                if let Some(mut member) = members.get(id).cloned() {
-                    member.priority = priority;
-                    members.set(member);
-                }
-            }
-            MemberChange::Promote | MemberChange::Demote => {
-                if let Some(mut member) = members.get(id).cloned() {
-                    member.promote = change == MemberChange::Promote && !member.votes();
-                    let learner = change == MemberChange::Demote;
-                    members.set(if learner { member.with(Standing::Learner) } else { member });
-                }
-            }
+            MemberChange::Remove => Change::Remove,
+            MemberChange::Promote => Change::Promote,
+            MemberChange::Demote => Change::Demote,
+            MemberChange::Prioritize => Change::Prioritize(i8::try_from(entry.priority).map_err(|_| {
+                Failure::refused(format!("{} is no priority from -128 to 127", entry.priority))
+            })?),
         };
-        if !request.force {
-            self.check_majority(replica, &edit)?;
-        }
-        match replica.change_members(edit, deadline) {
-            Ok(members) if change == MemberChange::Add && is_too_old(&members) => {
-                Err(Failure::Again("the other nodes were upgraded meanwhile".to_owned()))
+        let ask = |place: &str, end| Ok(self.ask_peer(id, place, &Question::default(), end)?.node);
+        members::change(&self.roster, &ask, id, change, request.force, deadline).map_err(|failure| {
+            match failure {
+                members::Failure::Again(reason) => Failure::Again(reason),
+                members::Failure::Refused(reason) => Failure::refused(reason),
             }
-            Ok(_) => Ok(()),
-            Err(
-                error @ (ChangeError::Busy
-                | ChangeError::Stopped
-                | ChangeError::OutcomeUnknown { .. }
-                | ChangeError::Refused(ChangeRefused::NotLeader { .. })),
-            ) => Err(Failure::Again(error.to_string())),
-            Err(error) => Err(Failure::refused(error)),
-        }
-    }
-
-    /// The version of the application of a node that is to be added, or that is a member and gets
-    /// other addresses.
-    fn version_to_add(
-        &self,
-        replica: &Replica<KvMachine>,
-        entry: &MemberEntry,
-        deadline: Instant,
-    ) -> Result<u16, Failure> {
-        let (id, place) = (NodeId(entry.id), &entry.rpc);
-        let Some(target) = target_at(place).filter(|_| is_place(place)) else {
-            return Err(Failure::refused(format!("{place:?} is not an address IP:PORT or NAME:PORT")));
-        };
-        let members = replica.members();
-        if target.address().is_none() && lowest(&members) < NAMES_SINCE {
-            return Err(Failure::refused(format!(
-                "some members run an older release, which cannot look up {place:?}. Name an IP address, or upgrade them first"
-            )));
-        }
-        if let Ok(Err(error)) = with_deadline(deadline, || look_up(place)) {
-            return Err(Failure::refused(format!("cannot look up {place}: {error}")));
-        }
-        let (known, lowest) = (members.get(id).map(|member| member.application), lowest(&members));
-        // It may be about to start.
-        let end = deadline.min(time::now() + ASK_TIMEOUT);
-        let version = loop {
-            match self.version_at(id, &target, end) {
-                None if time::now() + PAUSE < end => time::sleep(PAUSE),
-                Some(Err(stranger)) => {
-                    return Err(Failure::refused(format!("{stranger} answers at {place}, not node {id}")));
-                }
-                version => break version.and_then(Result::ok),
-            }
-        };
-        match (known, version) {
-            (Some(known), _) => Ok(known),
-            (None, Some(version)) if version.max(FIRST_APPLICATION_VERSION) < lowest => {
-                Err(Failure::refused(format!(
-                    "node {id} runs an older release than the cluster. Start it with the release of the others"
-                )))
-            }
-            (None, None) if lowest > FIRST_APPLICATION_VERSION => Err(Failure::refused(format!(
-                "node {id} does not answer at {place}. Start it first, with --join"
-            ))),
-            (None, version) => Ok(version.unwrap_or(0).max(FIRST_APPLICATION_VERSION)),
-        }
-    }
-
-    /// Refuses a change after which nothing could be written.
-    fn check_majority(
-        &self,
-        replica: &Replica<KvMachine>,
-        edit: &dyn Fn(&mut Membership),
-    ) -> Result<(), Failure> {
-        let mut target = Membership::clone(&replica.members());
-        if target.is_joint() {
-            return Err(Failure::Again("an earlier change has not ended".to_owned()));
-        }
-        edit(&mut target);
-        let voters = target.conf_state().voters;
-        // Each node counts as silent at the beginning of an election timeout, until it answers.
-        let end = time::now() + self.config.settings.election_ms;
-        let mut silent = voters.clone();
-        loop {
-            let status = replica.status();
-            silent.retain(|id| {
-                *id != self.id && !status.peers.iter().any(|it| it.id == *id && it.recent_active)
-            });
-            if 2 * silent.len() < voters.len() || voters.is_empty() {
-                return Ok(());
-            }
-            if time::now() >= end {
-                let silent: Vec<String> = silent.iter().map(NodeId::to_string).collect();
-                return Err(Failure::refused(format!(
-                    "{} of {} voters would be left without an answer (node {}), and nothing could be written",
-                    silent.len(),
-                    voters.len(),
-                    silent.join(", ")
-                )));
-            }
-            time::sleep(PAUSE);
-        }
+        })
     }
 }
 
-/// Adds a node, or gives a member its new addresses.
-fn add(members: &mut Membership, entry: &MemberEntry, application: u16) {
-    let id = NodeId(entry.id);
-    let mut member = members.get(id).cloned().unwrap_or_else(|| {
-        let mut member = RaftMember::new(id);
-        member.application = application;
-        member
-    });
-    let place =
-        Member { id: entry.id, rpc: entry.rpc.clone(), resp: entry.resp.clone(), http: entry.http.clone() };
-    member.addresses = addresses(&place);
-    member.promote |= entry.votes && !member.votes();
-    members.set(member);
-}
-
-/// The addresses as the list of members records them.
-fn addresses(member: &Member) -> Vec<String> {
-    vec![member.rpc.clone(), member.resp.clone(), member.http.clone()]
+/// Refuses an address that some member could not use.
+fn check_place(replica: &Replica<KvMachine>, place: &str, deadline: Instant) -> Result<(), Failure> {
+    if !is_place(place) {
+        return Err(Failure::refused(format!("{place:?} is not an address IP:PORT or NAME:PORT")));
+    }
+    if place.parse::<SocketAddr>().is_err() && lowest_version(&replica.members()) < NAMES_SINCE {
+        return Err(Failure::refused(format!(
+            "some members run version 0.1, which cannot look up {place:?}. Name an IP address, or upgrade them first"
+        )));
+    }
+    match with_deadline(deadline, || look_up(place)) {
+        Ok(Err(error)) => Err(Failure::refused(format!("cannot look up {place}: {error}"))),
+        _ => Ok(()),
+    }
 }
 
 /// Converts the error of a forwarded change.

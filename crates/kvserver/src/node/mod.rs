@@ -8,8 +8,6 @@
 //! The listeners are opened before anything else, so that a port that is taken is one clear line
 //! and nothing has happened yet.
 
-mod arrival;
-
 mod backups;
 
 mod certificates;
@@ -26,11 +24,13 @@ mod disk;
 
 mod execute;
 
-mod formation;
-
 mod growth;
 
 mod health;
+
+mod host;
+
+mod introduction;
 
 mod manager;
 
@@ -41,8 +41,6 @@ mod memory;
 mod moment;
 
 mod names;
-
-mod numbering;
 
 mod openings;
 
@@ -56,9 +54,9 @@ mod process;
 
 mod programs;
 
-mod reload;
+mod recovery;
 
-mod replacement;
+mod reload;
 
 mod routes;
 
@@ -73,8 +71,6 @@ mod scripts;
 mod signals;
 
 mod space;
-
-mod starts;
 
 mod startup;
 
@@ -105,21 +101,25 @@ use fiber_rpc::{Caller, Channel, Pool};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use raft_core::core::NodeId;
-use raft_core::replica::{Replica, RpcTransport};
+use raft_core::replica::{RaftService, Replica, RpcTransport};
+use raft_core::wal::RealDisk;
 
 pub use certificates::check_certificates;
 pub(crate) use execute::{ExecuteOptions, Forwarding};
-pub use formation::VOTE_FLAG;
 use growth::Growth;
 pub use process::{NodeError, Options, check, run, run_reloading, run_with};
 pub(crate) use programs::ProgramAnswer;
+pub use recovery::Recovery;
 pub use signals::stop_signals;
+
+pub use crate::members::{RecoverError, Survivor, VOTE_FLAG};
 
 use crate::command::since::USERS_SINCE;
 use crate::command::{
     Backend, DatabaseCounts, Health, KeyPage, KvError, NodeStatus, Program, ReadMode, Request, Response,
 };
 use crate::config::{Config, NodeTls};
+use crate::members::Roster;
 use crate::metrics::Registry;
 use crate::stop::Stop;
 use crate::store::{KvMachine, RESERVED_DATABASE, Store};
@@ -152,12 +152,10 @@ pub struct Node {
     /// Set once the replica has recovered.
     replica: OnceLock<Replica<KvMachine>>,
     stop: Stop,
-    /// What the node waits for before it has a replica.
-    waiting: Spin<Option<String>>,
-    /// The node has lost its data and does not vote yet.
-    replacing: AtomicBool,
-    /// The data in the directory is damaged. The data of the other nodes is to take its place.
-    damaged: AtomicBool,
+    /// Its place in the cluster.
+    roster: Arc<Roster<KvMachine>>,
+    /// Set with the replica.
+    raft: OnceLock<RaftService<KvMachine>>,
     space: Arc<space::Space>,
     backups: backups::Backups,
     forwards: vanished::Forwards,
@@ -196,15 +194,17 @@ impl fmt::Debug for Node {
 
 impl Node {
     /// A node that has not recovered yet: it refuses every request.
-    pub(crate) fn new(id: NodeId, application: u16, config: Config, store: Store, pool: Pool) -> Node {
+    pub(crate) fn new(id: NodeId, options: Options, config: Config, store: Store, pool: Pool) -> Node {
         let metrics = Registry::new();
         let forwarded =
             metrics.counter("kv_forwarded_total", "Batches of requests forwarded to the leader.", &[]);
         let calls = CallMetrics::new();
         let diagnostics = Diagnostics::new().pool("forward", &pool).calls(&calls);
+        let path = directory::path(&config.settings.data, id);
+        let roster = Arc::new(Roster::new(host::conf(&config, id, options), path, Arc::new(RealDisk)));
         Node {
             id,
-            application,
+            application: options.application(),
             growth: Growth::new(config.settings.max_value_bytes),
             memory: memory::Limit::new(config.settings.max_memory),
             config,
@@ -217,9 +217,8 @@ impl Node {
             applied_at_leader: AtomicU64::new(0),
             replica: OnceLock::new(),
             stop: Stop::default(),
-            waiting: Spin::new(None),
-            replacing: AtomicBool::new(false),
-            damaged: AtomicBool::new(false),
+            roster,
+            raft: OnceLock::new(),
             space: Arc::default(),
             backups: backups::Backups::default(),
             forwards: vanished::Forwards::default(),
@@ -267,20 +266,10 @@ impl Node {
         assert!(self.replica.set(replica).is_ok(), "a node recovers once");
     }
 
-    /// The node has no data and looks for its place in the cluster. Says what it waits for, for
-    /// people.
-    pub(crate) fn wait_for(&self, reason: String) {
-        self.waiting.lock(|waiting| *waiting = Some(reason));
-    }
-
-    /// What the node waits for before it takes part. Nothing if it does, or is about to.
-    pub(crate) fn waits_for(&self) -> Option<String> {
-        if self.replica.get().is_some() { None } else { self.waiting.lock(|waiting| waiting.clone()) }
-    }
-
     /// From now on requests are refused.
     pub(crate) fn begin_stop(&self) {
         self.stop.begin();
+        self.roster.stop();
         self.forwards.stop();
         self.scripts.close();
         self.store.changes().tell();

@@ -159,7 +159,7 @@ impl Node {
     fn ask_for_report(&self, id: NodeId, place: &str, deadline: Instant) -> Option<(Report, bool)> {
         let target = target_at(place)?;
         let answer = self.introduced(&target, deadline).ok()?;
-        let is_useful = self.stranger(id, &answer).is_none() && !answer.present.is_empty();
+        let is_useful = !self.is_stranger(id, &answer) && !answer.present.is_empty();
         let mut report = Report { term: answer.present_term, members: answer.present, way: None };
         let is_member = report.get(id).is_some();
         report.way =

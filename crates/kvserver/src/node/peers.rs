@@ -1,223 +1,139 @@
-//! What nodes tell each other before they take part: the service that answers, and the question.
+//! The RPC between the member code of two nodes: the service that answers, and the question.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_rpc::intercept::Intercepted;
 use fiber_rpc::{CallContext, CallError, Channel, Code, Dispatch, Service, Status, Target};
-use fiber_runtime::{FiberBuilder, offload, time};
-use raft_core::core::{Member, Membership, NodeId, Term};
-use raft_core::replica::{RaftService, Replica, RpcTransport};
+use raft_core::core::{Membership, NodeId};
+use raft_core::replica::Replica;
 
-use super::formation::{Answer, Newcomer};
+use super::names::target_at;
 use super::running::hand_over;
-use super::starts::{self, Start, Starts, Verdict};
-use super::{Node, replacement};
+use super::{Node, introduction};
 use crate::command::{NodeStatus, Role};
+use crate::members::{Data, Holds, Introduction, Question, Reply, Start};
 use crate::service::proto::{
     EndTermRequest, EndTermResponse, IntroduceRequest, IntroduceResponse, KvClient, KvPeer, KvPeerClient,
     KvPeerServer, ReplaceRequest, ReplaceResponse, StatusRequest,
 };
-use crate::store::KvMachine;
 
-/// How long a node may take to introduce itself.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+/// Name of the metadata of Raft messages that says from which start they come.
+pub(super) const START_METADATA: &str = "moon-start";
 
 /// Introduces a node to the others.
-pub(super) struct PeerService {
-    node: Arc<Node>,
-    starts: Arc<Starts>,
-    own: Newcomer,
-}
+pub(super) struct PeerService(Arc<Node>);
+
+/// The Raft service of a node that may not have a replica yet. Until then it refuses what arrives.
+/// It takes messages only from starts of other nodes that are recorded.
+pub(super) struct LateRaftService(pub(super) Arc<Node>);
 
 impl PeerService {
-    /// The service of `node`, which is `own` as long as it has no data.
-    pub(super) fn new(node: Arc<Node>, starts: Arc<Starts>, own: Newcomer) -> KvPeerServer<PeerService> {
-        KvPeerServer::new(PeerService { node, starts, own })
+    pub(super) fn new(node: Arc<Node>) -> KvPeerServer<PeerService> {
+        KvPeerServer::new(PeerService(node))
     }
 }
 
 impl KvPeer for PeerService {
     fn introduce(&self, _: &CallContext, request: IntroduceRequest) -> Result<IntroduceResponse, Status> {
-        if self.node.damaged.load(Ordering::Relaxed) && self.node.replica.get().is_none() {
+        let caller =
+            request.caller.map(introduction::decode).transpose().map_err(Status::invalid_argument)?;
+        let question = Question {
+            start: Start::decode(&request.start),
+            caller: caller.map(|caller| (NodeId(request.to), caller)),
+        };
+        let reply = self.0.roster.answer(question).map_err(|error| {
+            tracing::warn!(%error, "cannot record the start of node {}", request.from);
+            Status::new(Code::Unavailable, error.to_string())
+        })?;
+        if reply.node.holds == Holds::Damage {
             // It does not count as empty, because no new cluster may begin with it.
             return Err(Status::new(Code::Unavailable, "its data is damaged"));
         }
-        let mut answer = IntroduceResponse {
-            id: self.own.id.0,
-            cluster: self.node.config.settings.cluster.clone(),
-            incarnation: self.own.incarnation,
-            application: self.own.application.into(),
-            address: self.own.address.clone(),
-            votes_without_data: self.own.votes_without_data,
-            ..IntroduceResponse::default()
-        };
-        if let Some(start) = Start::decode(&request.start) {
-            let starts = Arc::clone(&self.starts);
-            let verdict = offload(move || starts.note(start));
-            let verdict = verdict.map_err(|error| {
-                tracing::warn!(%error, "cannot record the start of node {}", request.from);
-                Status::new(Code::Unavailable, error.to_string())
-            })?;
-            answer.is_outdated = verdict == Verdict::Outdated;
-        }
-        if let Some(replica) = self.node.replica.get() {
-            answer.incarnation = replica.incarnation();
-            answer.has_data = true;
-            answer.number = replica.cluster();
-            answer.term = replica.status().term;
-            answer.remembers = replica.remembers();
-            answer.has_no_vote = !replica.members().get(self.node.id).is_some_and(Member::votes);
-            answer.members = replica.identity().members.encode();
-            answer.nodes = replica.members().members().iter().map(|member| member.id.0).collect();
-            if let Some(report) = self.node.report_to_others() {
-                (answer.present_term, answer.present) = (report.term, report.members);
-            }
+        let mut answer =
+            IntroduceResponse { is_outdated: reply.is_outdated, ..introduction::encode(&reply.node) };
+        if let Some(report) = self.0.report_to_others() {
+            (answer.present_term, answer.present) = (report.term, report.members);
         }
         Ok(answer)
     }
 
     fn end_term(&self, _: &CallContext, request: EndTermRequest) -> Result<EndTermResponse, Status> {
-        if let Some(replica) = self.node.replica.get().filter(|replica| replica.status().term <= request.term)
-        {
-            hand_over(&self.node, replica, Some(NodeId(request.from)));
+        if let Some(replica) = self.0.replica.get().filter(|replica| replica.status().term <= request.term) {
+            hand_over(&self.0, replica, Some(NodeId(request.from)));
         }
         Ok(EndTermResponse {})
     }
 
-    fn replace(&self, cx: &CallContext, request: ReplaceRequest) -> Result<ReplaceResponse, Status> {
-        let Some(replica) = self.node.replica.get() else {
-            return Err(Status::new(Code::Unavailable, "the node does not take part in its cluster yet"));
-        };
-        let deadline = cx.deadline().unwrap_or_else(|| time::now() + ANSWER_TIMEOUT);
-        replacement::replace(replica, &request, deadline)?;
+    /// The leader records a directory by what its own question finds, so this only makes it ask.
+    fn replace(&self, _: &CallContext, _: ReplaceRequest) -> Result<ReplaceResponse, Status> {
+        self.0.roster.ask_soon();
         Ok(ReplaceResponse {})
     }
 
-    fn dispatch(&self, method: &str) -> Dispatch {
-        let _ = method;
+    fn dispatch(&self, _: &str) -> Dispatch {
         Dispatch::Fiber
     }
 }
 
-/// Has a later term than `term` begin without an election timeout. If that fails, the first answer
-/// of this node to the old leader does the same more slowly.
-pub(super) fn end_term(node: &Node, transport: &RpcTransport, term: Term) {
-    let deadline = time::now() + ANSWER_TIMEOUT;
-    let request = EndTermRequest { from: node.id.0, term };
-    for channel in node.config.nodes.keys().filter_map(|id| transport.channel(NodeId(*id))) {
-        let _ = KvPeerClient::new(channel.clone()).end_term(&request, deadline);
-    }
-}
-
-/// Asks every other node of the conf file, and every other member, to introduce itself, all at the
-/// same time.
-///
-/// A node with data tells them its start. They take no Raft message of it before that.
-pub(super) fn ask(
-    node: &Arc<Node>,
-    transport: &RpcTransport,
-    start: Option<Start>,
-) -> BTreeMap<NodeId, Answer> {
-    let deadline = time::now() + ANSWER_TIMEOUT;
-    let start = start.map_or_else(Bytes::new, |start| start.encode());
-    let members = node.replica.get().map(Replica::members).unwrap_or_default();
-    let mut nodes: Vec<NodeId> = members.members().iter().map(|member| member.id).collect();
-    nodes.extend(node.config.nodes.keys().map(|id| NodeId(*id)));
-    nodes.sort_unstable();
-    nodes.dedup();
-    nodes.retain(|id| *id != node.id);
-    let asked: Vec<_> = nodes
-        .into_iter()
-        .filter_map(|id| Some((id, transport.channel(id)?.clone())))
-        .map(|(id, channel)| {
-            let node = Arc::clone(node);
-            let request = IntroduceRequest { from: node.id.0, start: start.clone() };
-            let ask = move || ask_one(&node, id, &request, &channel, deadline);
-            (id, FiberBuilder::new().name("introduce").spawn(ask))
-        })
-        .collect();
-    let answer = |answer: Result<Answer, _>| answer.unwrap_or(Answer::Silent("asking it failed".to_owned()));
-    asked.into_iter().map(|(id, fiber)| (id, answer(fiber.join()))).collect()
-}
-
-fn ask_one(
-    node: &Node,
-    id: NodeId,
-    request: &IntroduceRequest,
-    channel: &Channel,
-    deadline: Instant,
-) -> Answer {
-    let response = match KvPeerClient::new(channel.clone()).introduce(request, deadline) {
-        Ok(response) => response,
-        Err(CallError::Remote(status))
-            if matches!(status.code(), Code::UnknownService | Code::UnknownMethod) =>
-        {
-            return ask_last_release(channel, deadline);
-        }
-        Err(error) => return Answer::Silent(error.to_string()),
-    };
-    let own_cluster = &node.config.settings.cluster;
-    if response.cluster != *own_cluster {
-        return Answer::Silent(format!(
-            "it belongs to the cluster {:?}, not to {own_cluster:?}",
-            response.cluster
-        ));
-    }
-    if response.id != id.0 {
-        return Answer::Silent(format!("node {} answers at its address", response.id));
-    }
-    if response.is_outdated {
-        return Answer::Outdated;
-    }
-    if !response.has_data {
-        return Answer::Empty(Newcomer {
-            id,
-            incarnation: response.incarnation,
-            application: u16::try_from(response.application).unwrap_or(u16::MAX),
-            address: response.address,
-            votes_without_data: response.votes_without_data,
-            joins: false,
-        });
-    }
-    match Membership::decode(&response.members) {
-        Ok(founders) => Answer::Member {
-            term: response.term,
-            remembers: response.remembers,
-            votes: !response.has_no_vote,
-            cluster: response.number,
-            founders,
-            nodes: response.nodes.into_iter().map(NodeId).collect(),
-        },
-        Err(error) => Answer::Silent(error.to_string()),
-    }
-}
-
-/// A node of the last release does not introduce itself. It votes at once, so it counts as one with
-/// data.
-fn ask_last_release(channel: &Channel, deadline: Instant) -> Answer {
-    let answer = match KvClient::new(channel.clone()).status(&StatusRequest {}, deadline) {
-        Ok(answer) => answer,
-        Err(error) => return Answer::Silent(error.to_string()),
-    };
-    match serde_json::from_str::<NodeStatus>(&answer.json) {
-        Ok(status) if status.role != Role::Starting => Answer::Member {
-            term: status.term,
-            remembers: true,
-            votes: true,
-            cluster: 0,
-            founders: Membership::default(),
-            nodes: Vec::new(),
-        },
-        Ok(_) => Answer::Silent("it is starting".to_owned()),
-        Err(error) => Answer::Silent(error.to_string()),
-    }
-}
-
 impl Node {
+    /// Asks the process at `place`, which should be node `id`. The error is text for operators.
+    pub(super) fn ask_peer(
+        &self,
+        id: NodeId,
+        place: &str,
+        question: &Question,
+        deadline: Instant,
+    ) -> Result<Reply, String> {
+        let channel = self.channel_at(id, place)?;
+        let request = IntroduceRequest {
+            from: self.id.0,
+            start: question.start.map(|start| start.encode()).unwrap_or_default(),
+            to: id.0,
+            caller: question.caller.as_ref().map(|(_, caller)| introduction::encode(caller)),
+        };
+        match KvPeerClient::new(channel.clone()).introduce(&request, deadline) {
+            Ok(answer) => Ok(Reply { is_outdated: answer.is_outdated, node: introduction::decode(answer)? }),
+            Err(CallError::Remote(status))
+                if matches!(status.code(), Code::UnknownService | Code::UnknownMethod) =>
+            {
+                Ok(Reply { node: self.ask_first_release(channel, deadline)?, is_outdated: false })
+            }
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// The Raft channel to node `id` if it leads to `place`, else one of the pool.
+    fn channel_at(&self, id: NodeId, place: &str) -> Result<Channel, String> {
+        #[cfg(test)]
+        if self.cut_off_from.lock(|cut| *cut == Some(id)) {
+            return Err("it is cut off".to_owned());
+        }
+        let target = target_at(place).ok_or_else(|| format!("{place:?} is not an address"))?;
+        let raft = self.transport.get().and_then(|transport| transport.channel(id));
+        let leads_there = |channel: &&Channel| target.contains(&channel.target());
+        Ok(raft.filter(leads_there).cloned().unwrap_or_else(|| self.pool.channel_to(&target)))
+    }
+
+    /// Version 0.1 does not introduce itself. It votes at once, so it counts as a node with data,
+    /// and its members are the nodes of the conf file.
+    fn ask_first_release(&self, channel: Channel, deadline: Instant) -> Result<Introduction, String> {
+        let answer =
+            KvClient::new(channel).status(&StatusRequest {}, deadline).map_err(|error| error.to_string())?;
+        let status: NodeStatus = serde_json::from_str(&answer.json).map_err(|error| error.to_string())?;
+        if status.role == Role::Starting {
+            return Err("it is starting".to_owned());
+        }
+        let members =
+            Membership::of_voters(&self.config.nodes.keys().map(|id| NodeId(*id)).collect::<Vec<_>>());
+        let (term, leader) = (status.term, status.leader_id.map(NodeId));
+        let data =
+            Data { founders: members.clone(), members, term, leader, remembers: true, ..Data::default() };
+        let (id, name) = (NodeId(status.id), self.config.settings.cluster.clone());
+        Ok(Introduction { id, name, holds: Holds::Data(Box::new(data)), ..Introduction::default() })
+    }
+
     /// What the program at an address says about itself.
     pub(super) fn introduced(
         &self,
@@ -228,52 +144,29 @@ impl Node {
         client.introduce(&IntroduceRequest { from: self.id.0, ..IntroduceRequest::default() }, deadline)
     }
 
-    /// Which node has answered, if it is not node `id` of this cluster.
-    pub(super) fn stranger(&self, id: NodeId, answer: &IntroduceResponse) -> Option<String> {
+    /// Whether another than node `id` of this cluster has answered.
+    pub(super) fn is_stranger(&self, id: NodeId, answer: &IntroduceResponse) -> bool {
         let own = self.replica.get().map_or(0, Replica::cluster);
-        if answer.cluster != self.config.settings.cluster {
-            Some(format!("a node of the cluster {:?}", answer.cluster))
-        } else if own != 0 && answer.number != 0 && own != answer.number {
-            Some("a node with data of another cluster".to_owned())
-        } else {
-            (answer.id != id.0).then(|| format!("node {}", answer.id))
-        }
+        answer.cluster != self.config.settings.cluster
+            || answer.id != id.0
+            || own != 0 && ![0, own].contains(&answer.number)
     }
 }
 
-/// The Raft service of a node that may not have a replica yet. Until then it refuses what arrives.
-#[derive(Default)]
-pub(super) struct LateRaftService(OnceLock<RaftService<KvMachine>>);
-
-impl LateRaftService {
-    /// From now on `service` answers.
-    pub(super) fn begin(&self, service: RaftService<KvMachine>) {
-        assert!(self.0.set(service).is_ok(), "a node has one replica");
-    }
-}
-
-/// A registered [`LateRaftService`]. It takes messages only from starts of other nodes that are
-/// written down.
-pub(super) struct Registered(pub(super) Arc<LateRaftService>, pub(super) Arc<Starts>);
-
-impl Service for Registered {
+impl Service for LateRaftService {
     fn name(&self) -> &str {
         "moon.Raft"
     }
 
     fn dispatch(&self, method: &str) -> Dispatch {
-        self.0.0.get().map_or(Dispatch::Inline, |service| service.dispatch(method))
+        self.0.raft.get().map_or(Dispatch::Inline, |service| service.dispatch(method))
     }
 
     fn call(&self, cx: &CallContext, method: &str, payload: Bytes) -> Result<Bytes, Status> {
-        // Earlier releases do not say from which start their messages come.
-        if let Some(start) = cx.metadata().get(starts::METADATA)
-            && !Start::decode(start).is_some_and(|start| self.1.accepts(&start))
-        {
-            return Err(Status::new(Code::Unavailable, "the start of the sender is not known here yet"));
-        }
-        match self.0.0.get() {
-            Some(service) => service.call(cx, method, payload),
+        let is_accepted = self.0.roster.accepts(cx.metadata().get(START_METADATA).and_then(Start::decode));
+        match self.0.raft.get() {
+            Some(service) if is_accepted => service.call(cx, method, payload),
+            Some(_) => Err(Status::new(Code::Unavailable, "the start of the sender is not known here yet")),
             None => Err(Status::new(Code::Unavailable, "the node does not take part in its cluster yet")),
         }
     }

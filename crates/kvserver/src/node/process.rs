@@ -273,23 +273,27 @@ fn watch(running: &mut Running, events: &Sender<Event>) {
             .spawn(move || drop(wait().map(|event| events.try_send(event))))
             .detach();
     };
-    let (checking, comparing) = (running.checking.take(), running.comparing.take());
-    let (node, forming) = (Arc::clone(&running.node), running.forming.take());
-    spawn("watch-cluster", Box::new(|| Some(Event::Stop(Stop::Refused(checking?.join().ok()?.err()?)))));
+    let (agent, comparing) = (running.agent.take(), running.comparing.take());
+    let node = Arc::clone(&running.node);
+    spawn("watch-cluster", Box::new(|| wait_for_refusal(agent?).map(Event::Stop)));
     spawn("watch-state", Box::new(|| comparing?.join().ok()?.map(Event::Differs)));
-    spawn("watch", Box::new(move || wait_for_trouble(&node, forming).map(Event::Stop)));
+    spawn("watch", Box::new(move || wait_for_failure(&node).map(Event::Stop)));
 }
 
-/// Waits until the node cannot go on, and returns why. `None` if it was asked to stop.
-fn wait_for_trouble(node: &Node, forming: Option<JoinHandle<Result<(), NodeError>>>) -> Option<Stop> {
-    match forming.map(JoinHandle::join) {
-        None | Some(Ok(Ok(()))) => node.replica.get()?.wait_fatal().map(Stop::Failed),
-        Some(Ok(Err(error))) => Some(Stop::Refused(error)),
-        Some(Err(_)) => {
-            let source = io::Error::other("a fiber panicked");
-            Some(Stop::Refused(NodeError::System { action: "join the cluster", source }))
-        }
+/// Waits until the member code finds no place for the node. `None` if the node was asked to stop.
+fn wait_for_refusal(agent: JoinHandle<Result<(), NodeError>>) -> Option<Stop> {
+    let panicked = |_| {
+        Err(NodeError::System { action: "join the cluster", source: io::Error::other("a fiber panicked") })
+    };
+    agent.join().unwrap_or_else(panicked).err().map(Stop::Refused)
+}
+
+/// Waits until the replica cannot go on. `None` if the node was asked to stop.
+fn wait_for_failure(node: &Node) -> Option<Stop> {
+    while node.replica.get().is_none() && !node.is_stopping() {
+        node.pause(Duration::from_millis(100));
     }
+    node.replica.get()?.wait_fatal().map(Stop::Failed)
 }
 
 fn runtime(settings: &Settings) -> Result<Runtime, NodeError> {

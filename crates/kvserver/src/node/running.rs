@@ -26,11 +26,9 @@ const LAST_TRACES: Duration = Duration::from_secs(1);
 /// The running parts of a node.
 pub(super) struct Running {
     pub(super) node: Arc<Node>,
-    /// A node without data that looks for its place. It ends when the node has a replica, or stops.
-    pub(super) forming: Option<JoinHandle<Result<(), NodeError>>>,
-    /// A node with data that asks whether the others belong to the same cluster.
-    pub(super) checking: Option<JoinHandle<Result<(), NodeError>>>,
-    /// Counts both.
+    /// The fiber of the member code. It ends with an error if the node has no place in its cluster.
+    pub(super) agent: Option<JoinHandle<Result<(), NodeError>>>,
+    /// Counts that fiber.
     pub(super) under_way: WaitGroup,
     /// Ends with a report if the state of the node differs from that of the majority.
     pub(super) comparing: Option<JoinHandle<Option<String>>>,

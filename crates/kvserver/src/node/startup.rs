@@ -1,13 +1,10 @@
 //! Starts the parts of a node in order: listeners, the replica, and the fibers that serve the node.
 
 use std::collections::BTreeMap;
-use std::collections::hash_map::RandomState;
-use std::hash::{BuildHasher, Hasher};
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fiber_rpc::{ChannelConfig, Pool, PoolConfig, Server, ServerLimits};
@@ -17,29 +14,26 @@ use raft_core::core::NodeId;
 use raft_core::replica::{ReplicaConfig, RpcTransport};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::arrival::{Recovery, check_directory, find_place, regain_vote};
 use super::backups::write_backups;
 use super::clock::{ClockService, keep_time};
 use super::comparison::{StateService, compare_states};
 use super::descriptors::{ConnectionLimits, MEMBER_CONNECTIONS, limit_connections};
-use super::formation::{self, Decision, Newcomer, decide};
 use super::health::observe_members;
+use super::host::NodeHost;
 use super::names::{listen_addresses, target_at};
-use super::numbering::number_cluster;
 use super::openings::Openings;
 use super::outside::follow_members;
-use super::peers::{self, LateRaftService, PeerService, Registered};
+use super::peers::{LateRaftService, PeerService};
 use super::process::{NodeError, Options};
 use super::programs::remove_ended_keys;
 use super::running::Running;
 use super::scripts::execute_scripts;
-use super::starts::Starts;
 use super::vanished::leave_vanished_leaders;
-use super::versions::record_versions;
 use super::watches::tell_watches;
 use super::{Node, certificates, directory};
 use crate::command::Backend;
 use crate::config::{Config, NodeTls, Password, Settings, SyncMode, TlsClients};
+use crate::members::Agent;
 use crate::service::KvService;
 use crate::store::KvMachine;
 use crate::traces::Traces;
@@ -67,10 +61,10 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         directory::has_data(&path).map_err(|source| NodeError::Data { path: path.clone(), source })?;
 
     let channels = channel_config(&settings, tls.as_ref());
-    let machine = KvMachine::new();
-    machine.store().changes().set_limit(settings.watch_history_bytes);
+    let store = KvMachine::new().store();
+    store.changes().set_limit(settings.watch_history_bytes);
     let pool = Pool::new(PoolConfig { channel: channels.clone(), ..PoolConfig::default() });
-    let node = Arc::new(Node::new(id, options.application(), config.clone(), machine.store(), pool));
+    let node = Arc::new(Node::new(id, options, config.clone(), store, pool));
     if let Some(traces) = Traces::start(&settings, id.0, node.registry()).map_err(no_traces)? {
         assert!(node.traces.set(traces).is_ok(), "a node starts once");
     }
@@ -108,61 +102,15 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
     {
         node.diagnostics().clone().channel(format!("raft to node {peer}"), channel);
     }
-    let own = Newcomer {
-        id,
-        incarnation: random_number(),
-        application: options.application(),
-        address: config.member(id.0).expect("the node is one of the conf file").rpc,
-        votes_without_data: options.votes_without_data,
-        joins: options.joins,
-    };
-    let starts = Starts::read(&path, id).map_err(|source| NodeError::Data { path: path.clone(), source })?;
-    let starts = Arc::new(starts);
-    let raft = Arc::new(LateRaftService::default());
-    let recovery = |machine| Recovery {
-        node: Arc::clone(&node),
-        path: path.clone(),
-        machine,
-        transport: Arc::clone(&transport),
-        raft: Arc::clone(&raft),
-        starts: Arc::clone(&starts),
-        cluster,
-    };
-    // An operator may make a node a member as soon as it has started.
-    let enters = || {
-        let decision = decide(&own, &peers::ask(&node, &transport, None), true);
-        if decision == Decision::Enter { decision.origin(&own, &settings.cluster) } else { None }
-    };
-    let origin = if has_data || config.nodes.len() == 1 && !options.joins {
-        Some(formation::alone(&own, &config, has_data))
-    } else if options.joins {
-        enters()
-    } else {
-        None
-    };
-    let newcomer = match origin {
-        Some(origin) => match recovery(machine).run(origin) {
-            Ok(()) => None,
-            Err(NodeError::Recover { source, .. }) if source.is_damage() && config.nodes.len() > 1 => {
-                tracing::error!(error = %source, "asking the other nodes for their data");
-                node.damaged.store(true, Ordering::Relaxed);
-                node.wait_for(source.to_string());
-                Some(recovery(KvMachine::behind(node.store.clone())))
-            }
-            Err(error) => return Err(error),
-        },
-        None => {
-            node.wait_for(String::new());
-            Some(recovery(machine))
-        }
-    };
+    let host = NodeHost { node: Arc::clone(&node), transport: Arc::clone(&transport) };
+    let mut agent = Agent::open(Arc::new(host), has_data).map_err(|error| node.failure(error))?;
 
     let member = Arc::clone(&node);
     let rpc = Server::builder()
         .reflection(true)
         .diagnostics(node.diagnostics().clone())
-        .service(Registered(raft, Arc::clone(&starts)))
-        .service(PeerService::new(Arc::clone(&node), Arc::clone(&starts), own.clone()))
+        .service(LateRaftService(Arc::clone(&node)))
+        .service(PeerService::new(Arc::clone(&node)))
         .service(ClockService::new(Arc::clone(&node)))
         .service(StateService::new(Arc::clone(&node)))
         .service(KvService::new(Arc::clone(&node)))
@@ -202,36 +150,17 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
     let text = |address: Option<SocketAddr>| address.map_or("-".to_owned(), |address| address.to_string());
     tracing::info!(rpc = %addresses.rpc, resp = text(addresses.resp), http = text(addresses.http), "listening");
     let under_way = WaitGroup::new();
-    let forming = newcomer.map(|recovery| {
-        let token = under_way.enter();
-        FiberBuilder::new().name("join-cluster").spawn(move || {
-            let _token = token;
-            find_place(recovery, &own)
-        })
-    });
-    let checking = (config.nodes.len() > 1).then(|| {
-        let token = under_way.enter();
-        let (node, transport) = (Arc::clone(&node), Arc::clone(&transport));
-        FiberBuilder::new().name("check-directory").spawn(move || {
-            let _token = token;
-            check_directory(&node, &transport, &starts)
-        })
-    });
-    let token = under_way.enter();
-    let (member, to_peers) = (Arc::clone(&node), Arc::clone(&transport));
-    let regain = move || {
+    let begun = agent.begin();
+    let (token, member) = (under_way.enter(), Arc::clone(&node));
+    let run = move || {
         let _token = token;
-        regain_vote(&member, &to_peers);
+        agent.run().map_err(|error| member.failure(error))
     };
-    FiberBuilder::new().name("regain-vote").spawn(regain).detach();
+    let agent = begun.is_ok().then(|| FiberBuilder::new().name("members").spawn(run));
     let member = Arc::clone(&node);
     FiberBuilder::new().name("follow-members").spawn(move || follow_members(&member)).detach();
-    let (member, to_peers) = (Arc::clone(&node), Arc::clone(&transport));
-    FiberBuilder::new().name("number-cluster").spawn(move || number_cluster(&member, &to_peers)).detach();
     let member = Arc::clone(&node);
     FiberBuilder::new().name("observe-members").spawn(move || observe_members(&member)).detach();
-    let member = Arc::clone(&node);
-    FiberBuilder::new().name("record-versions").spawn(move || record_versions(&member)).detach();
     let member = Arc::clone(&node);
     FiberBuilder::new().name("keep-time").spawn(move || keep_time(&member)).detach();
     let member = Arc::clone(&node);
@@ -246,7 +175,13 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
     FiberBuilder::new().name("write-backups").spawn(move || write_backups(&member)).detach();
     let member = Arc::clone(&node);
     let comparing = Some(FiberBuilder::new().name("compare-states").spawn(move || compare_states(&member)));
-    Ok(Running { node, forming, checking, comparing, under_way, transport, resp, http, rpc })
+    let running = Running { node, agent, comparing, under_way, transport, resp, http, rpc };
+    if let Err(error) = begun {
+        let error = running.node.failure(error);
+        running.stop(Duration::ZERO);
+        return Err(error);
+    }
+    Ok(running)
 }
 
 pub(super) fn no_traces(reason: String) -> NodeError {
@@ -377,11 +312,6 @@ pub(super) fn replica_config(
     // Nodes that start together must not campaign together.
     replica.core.seed = id.0 ^ u64::from(std::process::id()) << 32 ^ started_nanos();
     replica
-}
-
-/// A number that no other start of a node has.
-pub(super) fn random_number() -> u64 {
-    RandomState::new().build_hasher().finish().max(1)
 }
 
 /// The low bits of the clock: entropy for election timeouts, nothing else.

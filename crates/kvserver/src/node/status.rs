@@ -1,7 +1,5 @@
 //! Where the node stands: `/status`, `/readyz`, and the node's part of `/metrics`.
 
-use std::sync::atomic::Ordering;
-
 use fiber_runtime::{Handle, Metrics, WorkerMetrics, time};
 use raft_core::core::Role as RaftRole;
 use raft_core::replica::ReplicaStatus;
@@ -32,9 +30,9 @@ impl Node {
             activity: self.activity(),
             ..NodeStatus::default()
         };
-        status.note = self.waits_for().unwrap_or_default();
+        status.note = self.roster.note();
         if let Some(replica) = self.replica.get() {
-            if !replica.remembers() || self.replacing.load(Ordering::Relaxed) {
+            if status.note.is_empty() && replica.identity().forgotten_term > 0 && self.roster.is_replacing() {
                 "its earlier data is lost; it gets it back from the others, and votes after that"
                     .clone_into(&mut status.note);
             }
@@ -90,14 +88,14 @@ impl Node {
             return Err("node is stopping".to_owned());
         }
         let Some(replica) = self.replica.get() else {
-            let reason = self.waits_for().filter(|reason| !reason.is_empty());
+            let reason = Some(self.roster.note()).filter(|reason| !reason.is_empty());
             return Err(reason.unwrap_or_else(|| "node is starting".to_owned()));
         };
         if let Some(outside) = self.outside() {
             return Err(outside);
         }
         if replica.caught_up() {
-            let replacing = self.replacing.load(Ordering::Relaxed);
+            let replacing = self.roster.is_replacing();
             let waits = || "node has its data back and waits for its vote".to_owned();
             return if replacing { Err(waits()) } else { Ok(()) };
         }

@@ -10,6 +10,7 @@ macro_rules! say {
 }
 
 mod cluster;
+mod recover;
 
 use std::ffi::OsString;
 use std::io::{self, Write as _};
@@ -105,6 +106,20 @@ enum Command {
         #[command(flatten)]
         settings: SettingArguments,
     },
+    /// Make a stopped node the only voter of a new cluster, after most nodes were lost
+    ///
+    /// Without --force it only shows what the directory of the node holds. Writes that only the
+    /// lost nodes had are lost. The node gets the addresses that the conf file has for it.
+    Recover {
+        /// Which node of the conf file to recover
+        #[arg(long, value_name = "ID")]
+        id: u64,
+        /// Change the directory
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        settings: SettingArguments,
+    },
     /// Print every key of a conf file with its default and what it is for
     Reference {
         /// How many nodes the file has
@@ -181,6 +196,7 @@ fn main() -> ExitCode {
         Some(Command::Check { conf, settings }) => {
             check(&SettingArguments { file: conf.or(settings.file.clone()), ..settings })
         }
+        Some(Command::Recover { id, force, settings }) => recover::run(id, force, &settings),
         Some(Command::Reference { nodes }) => {
             show(&reference_for(nodes as usize));
             Ok(())

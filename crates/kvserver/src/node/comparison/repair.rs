@@ -50,8 +50,9 @@ pub(in crate::node) fn repair(
         tracing::warn!(%error, "cannot record why the files were set aside");
     }
     tracing::warn!(kept = %aside.display(), "the state that differed is set aside. The node gets its data anew");
-    // The flag was given for the first start, and would let the empty node vote.
-    start_with(config, id, Options { votes_without_data: false, ..options })
+    // The flag was given for the first start, and would let the empty node vote. Whatever its conf
+    // file names, it must not found a cluster.
+    start_with(config, id, Options { votes_without_data: false, joins: true, ..options })
 }
 
 /// Returns the directories that repairs of this node have left.

@@ -197,26 +197,89 @@ fn a_new_cluster_waits_for_a_missing_node_and_names_it() {
 }
 
 #[test]
-fn a_conf_file_with_other_nodes_is_refused_with_both_lists() {
+fn a_node_with_data_starts_whatever_nodes_its_conf_file_names() {
     in_runtime(|| {
         let mut cluster = Cluster::start(3, &[]);
         cluster.put_some(cluster.leader(), "k");
-        cluster.stop(1);
-        // As a crash leaves them. A start that is not refused removes them.
-        let leftovers = ["wal", "snapshots"].map(|part| cluster.directory(1).join(part).join("1.tmp"));
-        leftovers.iter().for_each(|path| std::fs::write(path, "").unwrap());
-        let mut edited = cluster.config.clone();
-        let another = edited.nodes[&0];
-        edited.nodes.insert(3, another);
-        let message = cluster.refusal(&edited, 1);
-        assert!(message.contains("nodes 0, 1, 2,") && message.contains("names 0, 1, 2, 3."), "{message}");
-        edited.nodes.retain(|id, _| *id == 1);
-        let message = cluster.refusal(&edited, 1);
-        assert!(message.contains("nodes 0, 1, 2,") && message.contains("names 1."), "{message}");
-        cluster.restart(1);
-        assert!(leftovers.iter().all(|path| !path.exists()));
+        let mut more = cluster.config.clone();
+        more.nodes
+            .insert(3, NodeAddresses { rpc: free_listener().local_addr().unwrap(), resp: None, http: None });
+        let mut fewer = cluster.config.clone();
+        fewer.nodes.retain(|id, _| *id == 1);
+        for edited in [more, fewer] {
+            cluster.stop(1);
+            cluster.nodes[1] = Some(start(edited, NodeId(1)).unwrap());
+            cluster.wait_until_ready(1);
+            assert_eq!(cluster.node(1).status().members.len(), 3);
+        }
         cluster.assert_has("k");
         cluster.assert_equal_states();
+    });
+}
+
+/// Node 2 starts once without its volume. Then node 1 misses writes, and the volume is back.
+#[test]
+fn a_former_directory_gives_no_vote_until_it_is_recorded_again() {
+    in_runtime(|| {
+        let mut cluster = Cluster::start(3, &[]);
+        cluster.put_some(cluster.leader(), "first");
+        cluster.stop(2);
+        let (directory, volume) = (cluster.directory(2), cluster.directory(2).with_extension("volume"));
+        std::fs::rename(&directory, &volume).unwrap();
+        cluster.restart(2);
+        cluster.wait_until_ready(2);
+        cluster.assert_equal_states();
+        cluster.stop(1);
+        cluster.put_some(cluster.leader(), "second");
+        cluster.stop(0);
+        cluster.replace_disk(2);
+        std::fs::rename(&volume, &directory).unwrap();
+        cluster.restart(1);
+        cluster.restart(2);
+        let waits = |note: &String| note.contains("only 1 of 3 voting nodes");
+        wait("the reason", || Some(cluster.node(2).status().note).filter(waits));
+        cluster.restart(0);
+        cluster.wait_until_ready(2);
+        cluster.assert_has("second");
+        cluster.assert_equal_states();
+    });
+}
+
+#[test]
+fn nodes_that_must_vote_without_data_elect_the_one_that_has_it() {
+    in_runtime(|| {
+        let mut cluster = Cluster::start(3, &[]);
+        cluster.put_some(cluster.leader(), "k");
+        cluster.assert_equal_states();
+        (0..2).for_each(|id| cluster.replace_disk(id));
+        let options = Options { votes_without_data: true, ..Options::default() };
+        for id in 0..2 {
+            cluster.nodes[id] = Some(start_with(cluster.config.clone(), NodeId(id as u64), options).unwrap());
+        }
+        (0..3).for_each(|id| cluster.wait_until_ready(id));
+        cluster.assert_has("k");
+        cluster.assert_equal_states();
+    });
+}
+
+#[test]
+fn a_recovered_node_serves_its_data_alone_and_its_former_peers_stop() {
+    in_runtime(|| {
+        let mut cluster = Cluster::start(3, &[]);
+        cluster.put_some(cluster.leader(), "k");
+        cluster.assert_equal_states();
+        let recovery = |cluster: &Cluster| super::super::Recovery::open(&cluster.config, 2);
+        assert!(recovery(&cluster).is_err(), "the node runs");
+        (0..3).for_each(|id| cluster.stop(id));
+        let stopped = recovery(&cluster).unwrap();
+        assert_eq!((stopped.keys(), stopped.survivor().members.members().len()), (20, 3));
+        stopped.run().unwrap();
+        cluster.restart(2);
+        cluster.assert_has("k");
+        let mut former = start(cluster.config.clone(), NodeId(0)).unwrap();
+        let error = former.agent.take().unwrap().join().unwrap().unwrap_err().to_string();
+        assert!(error.contains("`kvserver recover` has made node 2 the cluster"), "{error}");
+        former.stop(Duration::ZERO);
     });
 }
 
@@ -269,7 +332,7 @@ fn refuse_each_other(mut orders: Cluster, mut billing: Cluster) {
     billing.stop(0);
     std::fs::rename(billing.directory(0), orders.directory(0)).unwrap();
     let mut foreign = start(orders.config.clone(), NodeId(0)).unwrap();
-    let error = foreign.checking.take().expect("it has data").join().unwrap().unwrap_err().to_string();
+    let error = foreign.agent.take().expect("it has data").join().unwrap().unwrap_err().to_string();
     assert!(error.contains("data of another cluster with the same name"), "{error}");
     assert_eq!(foreign.node().status().leader_id, None, "no leader talks to it");
     foreign.stop(Duration::ZERO);
@@ -288,8 +351,11 @@ fn an_older_copy_of_a_directory_is_refused_by_nodes_that_have_seen_a_later_start
         let (directory, backup) = (cluster.directory(1), cluster.directory(1).with_extension("backup"));
         copy(&directory, &backup);
         cluster.restart(1);
-        let introduced = cluster.nodes[1].as_mut().unwrap().checking.take().unwrap().join().unwrap();
-        introduced.expect("all others know it");
+        let start = |id: usize| {
+            let starts = std::fs::read_to_string(cluster.directory(id).join("starts")).unwrap();
+            starts.lines().find(|line| line.starts_with("1 ")).map(str::to_owned)
+        };
+        wait("a start that all others know", || (start(0) == start(1) && start(2) == start(1)).then_some(()));
         cluster.stop(2);
         cluster.put_some(cluster.leader(), "acknowledged");
         cluster.stop(0);
@@ -298,10 +364,14 @@ fn an_older_copy_of_a_directory_is_refused_by_nodes_that_have_seen_a_later_start
         std::fs::rename(&backup, &directory).unwrap();
         cluster.restart(1);
         cluster.restart(2);
-        let checked = cluster.nodes[1].as_mut().unwrap().checking.take().unwrap().join().unwrap();
+        let checked = cluster.nodes[1].as_mut().unwrap().agent.take().unwrap().join().unwrap();
         let message = checked.unwrap_err().to_string();
         assert!(message.contains("is an older copy: node 2 knows a later start of it"), "{message}");
         cluster.stop(1);
+        assert!(
+            cluster.refusal(&cluster.config, 1).contains("is an older copy"),
+            "also when no node answers"
+        );
         cluster.restart(0);
         cluster.assert_has("acknowledged");
     });

@@ -26,10 +26,16 @@ fn a_member_that_does_not_reach_the_leader_serves_its_clients_through_another() 
         node.cut_off_from.lock(|cut| *cut = Some(id(leader)));
         works("one way");
         let dead = SocketAddr::from(([127, 0, 0, 1], 1));
-        for (from, to) in [(leader, cut_off), (cut_off, leader)] {
-            cluster.node(from).transport.get().unwrap().set_address(id(to), dead);
-        }
-        wait("silence", || node.replica().status().leader.is_none().then_some(()));
+        cluster.node(leader).cut_off_from.lock(|cut| *cut = Some(id(cut_off)));
+        wait("silence", || {
+            // An answer that was in flight may bring the right address back.
+            for (from, to) in [(leader, cut_off), (cut_off, leader)] {
+                let transport = cluster.node(from).transport.get().unwrap();
+                transport.set_further_places(id(to), None);
+                transport.set_address(id(to), dead);
+            }
+            node.replica().status().leader.is_none().then_some(())
+        });
         works("no way");
         assert_eq!(cluster.leader(), leader);
     });

@@ -1,0 +1,549 @@
+//! The fiber that gathers the facts, lets the rules decide, and carries out their step. It decides
+//! nothing itself.
+//!
+//! In a *round* it asks for every node at every place that it knows: from its log, from its conf
+//! file, from nodes that have called, and from the answers themselves. It makes rounds until the
+//! step is settled, and again when something changes.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fiber_runtime::{FiberBuilder, offload, time};
+use raft_core::core::{Membership, NodeId, Term};
+use raft_core::replica::{Origin, Prepared, Replica, ReplicaError, StateMachine, set_aside};
+use raft_core::wal::{Disk, is_damage, is_full};
+
+use super::facts::{
+    Answer, Facts, Introduction, Question, Reply, StandIn, ids, numbers, recency, recorded_place,
+    voting_directory,
+};
+use super::gate::Votes;
+use super::notes::{self, Notes, Start};
+use super::roster::Roster;
+use super::rules::{LISTENING, Loss, PATIENCE, Service, Step, decide};
+use super::upkeep::{Upkeep, process};
+
+/// How long a node may take to answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// How long a change of the list may take.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The pause between two rounds. It doubles while nothing changes.
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
+const PAUSE_WITHOUT_LEADER: Duration = Duration::from_millis(200);
+const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+
+/// Most places that one round asks. Those of the own log and conf file are always asked.
+const MAX_PLACES: usize = 2048;
+
+/// What the agent needs from its node: a replica, and a way to the others.
+pub(crate) trait Host: Send + Sync + 'static {
+    type Machine: StateMachine;
+    type Disk: Disk;
+
+    fn roster(&self) -> &Roster<Self::Machine>;
+
+    fn disk(&self) -> Arc<Self::Disk>;
+
+    /// Opens or makes the log and the snapshots, with an empty state machine.
+    fn prepare(&self, origin: Origin) -> Result<Prepared<Self::Machine, Self::Disk>, ReplicaError>;
+
+    /// Starts the replica. Its messages carry `start`.
+    fn start(
+        &self,
+        prepared: Prepared<Self::Machine, Self::Disk>,
+        start: Start,
+    ) -> Result<Replica<Self::Machine>, ReplicaError>;
+
+    /// Asks the process at `place`, which should be node `id`. The error is text for operators.
+    fn ask(&self, id: NodeId, place: &str, question: &Question, deadline: Instant) -> Result<Reply, String>;
+
+    /// Sends everything for node `id` to `place` from now on.
+    fn reach(&self, id: NodeId, place: &str);
+
+    /// Asks node `id` to hand its leadership over if it leads in `term` or an earlier one.
+    fn end_term(&self, id: NodeId, term: Term, deadline: Instant);
+
+    /// Asks the leader to record the directory of this node. A leader of version 0.2 needs that.
+    fn ask_to_replace(&self, leader: NodeId, deadline: Instant);
+
+    /// Called when the cluster has got its number, if it had none at the start.
+    fn numbered(&self);
+}
+
+/// Why a node takes no part in its cluster.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StartError {
+    #[error(transparent)]
+    Replica(#[from] ReplicaError),
+    #[error(transparent)]
+    Files(#[from] io::Error),
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// See the module's documentation.
+pub(crate) struct Agent<H: Host> {
+    host: Arc<H>,
+    began: Instant,
+    /// The last round with a leader, or the start.
+    led_at: Instant,
+    /// Why the directory cannot be used.
+    damage: Option<ReplicaError>,
+    /// The answers of the last round.
+    answers: Vec<Answer>,
+    /// The term, the leader and the members at the last round.
+    seen: Option<(Term, Option<NodeId>, Arc<Membership>)>,
+    is_settled: bool,
+    is_numbered: bool,
+    /// The last warnings about the own place and about the conf file.
+    said: [String; 2],
+}
+
+impl<H: Host> Agent<H> {
+    /// Reads the directory, and starts the replica if `has_data` and the data is whole. The replica
+    /// takes part in no election before the first round.
+    ///
+    /// # Errors
+    /// If the directory cannot be used, for another reason than damage.
+    pub(crate) fn open(host: Arc<H>, has_data: bool) -> Result<Agent<H>, StartError> {
+        let now = time::now();
+        let said = Default::default();
+        let (answers, is_settled, is_numbered) = (Vec::new(), false, false);
+        let mut agent = Agent {
+            host,
+            began: now,
+            led_at: now,
+            damage: None,
+            answers,
+            seen: None,
+            is_settled,
+            is_numbered,
+            said,
+        };
+        if has_data {
+            agent.read_notes()?;
+            // A log of version 0.1 takes its members from here.
+            let configured: Vec<NodeId> = agent.roster().conf.nodes.keys().copied().collect();
+            match agent.start(Origin::new(Membership::of_voters(&configured))) {
+                Err(StartError::Replica(error)) if error.is_damage() => {
+                    tracing::error!(%error, "asking the other nodes for their data");
+                    agent
+                        .roster()
+                        .state
+                        .lock(|state| (state.is_damaged, state.note) = (true, error.to_string()));
+                    agent.damage = Some(error);
+                }
+                result => result?,
+            }
+        }
+        agent.roster().state.lock(|state| state.is_read = true);
+        Ok(agent)
+    }
+
+    /// Makes the first rounds of a node that need not wait for others, so that its start ends with
+    /// a replica or an error: one that joins, or whose conf file has no other node. Call it when
+    /// the node answers questions.
+    ///
+    /// # Errors
+    /// As [`Agent::run`].
+    pub(crate) fn begin(&mut self) -> Result<(), StartError> {
+        self.began = time::now();
+        let conf = &self.roster().conf;
+        if conf.nodes.len() == 1 || conf.joins && self.roster().replica.get().is_none() {
+            while self.round()? == Step::Wait(String::new()) {
+                self.roster().pause(LISTENING / 10);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns when the node stops.
+    ///
+    /// # Errors
+    /// If the node must end.
+    pub(crate) fn run(mut self) -> Result<(), StartError> {
+        let mut pause = FIRST_PAUSE;
+        while !self.roster().is_stopping() {
+            let has_news = self.has_news();
+            if has_news || !self.is_settled {
+                let is_done = matches!(
+                    self.round()?,
+                    Step::Found(_) | Step::Enter { .. } | Step::Join(_) | Step::StandIn(_)
+                );
+                if is_done {
+                    continue;
+                }
+            }
+            let has_leader = self.seen.as_ref().is_some_and(|(_, leader, _)| leader.is_some());
+            let longest = if has_leader { LONGEST_PAUSE } else { PAUSE_WITHOUT_LEADER };
+            pause = if has_news { FIRST_PAUSE } else { (2 * pause).min(longest) };
+            // A call that brings no news does not shorten the pause: two nodes would call each other
+            // without one.
+            let end = time::now() + if self.is_settled { longest } else { pause };
+            while time::now() < end && !self.roster().is_stopping() && !self.has_new_caller() {
+                self.roster().pause(end.saturating_duration_since(time::now()));
+            }
+            if self.roster().state.lock(|state| std::mem::take(&mut state.has_refused)) {
+                self.is_settled = false;
+            }
+            time::sleep(FIRST_PAUSE);
+        }
+        Ok(())
+    }
+
+    fn roster(&self) -> &Roster<H::Machine> {
+        self.host.roster()
+    }
+
+    fn standing(&self) -> Option<(Term, Option<NodeId>, Arc<Membership>)> {
+        let replica = self.roster().replica.get()?;
+        let (_, term, leader) = replica.standing();
+        Some((term, leader, replica.members()))
+    }
+
+    fn has_news(&self) -> bool {
+        self.standing() != self.seen || self.has_new_caller()
+    }
+
+    /// Whether a caller says something else about its directory than in the last round.
+    fn has_new_caller(&self) -> bool {
+        let gist = |node: &Introduction| {
+            (node.incarnation, node.data().map(|data| (data.start, data.remembers, data.stand_ins.len())))
+        };
+        let is_known = |(id, place): &(NodeId, String), caller: &Introduction| {
+            let answer = self.answers.iter().find(|answer| (answer.id, &answer.place) == (*id, place));
+            // One that cannot be called back is tried in the usual rounds.
+            answer.is_some_and(|answer| answer.node().is_none_or(|node| gist(node) == gist(caller)))
+        };
+        self.roster().state.lock(|state| !state.callers.iter().all(|(key, caller)| is_known(key, caller)))
+    }
+
+    fn round(&mut self) -> Result<Step, StartError> {
+        self.seen = self.standing();
+        self.answers = self.ask_all();
+        self.learn()?;
+        let (now, own) = (time::now(), self.roster().introduction());
+        if own.data().is_some_and(|data| data.leader.is_some()) {
+            self.led_at = now;
+        }
+        let called_at = self.roster().state.lock(|state| state.called_at);
+        let step = decide(Facts {
+            conf: &self.roster().conf,
+            own: &own,
+            answers: &self.answers,
+            is_called: called_at.is_some_and(|then| now.saturating_duration_since(then) < PATIENCE),
+            waited: now.saturating_duration_since(self.led_at),
+            uptime: now.saturating_duration_since(self.began),
+            random: self.roster().next_incarnation,
+        });
+        self.is_settled = false;
+        if !self.roster().is_stopping() {
+            self.carry_out(step.clone())?;
+        }
+        Ok(step)
+    }
+
+    /// Asks at all known places at the same time, and then at those that the answers name.
+    fn ask_all(&self) -> Vec<Answer> {
+        let (roster, own) = (self.roster(), self.roster().introduction());
+        let mut places: BTreeMap<(NodeId, String), bool> = BTreeMap::new();
+        let (callers, answered) =
+            roster.state.lock(|state| (std::mem::take(&mut state.callers), state.places.clone()));
+        let before = self
+            .answers
+            .iter()
+            .filter(|answer| answer.reply.is_ok())
+            .map(|answer| (answer.id, answer.place.clone()));
+        places.extend(callers.into_keys().chain(answered).chain(before).map(|place| (place, false)));
+        let members = own.data().map_or(&[][..], |data| data.members.members());
+        let recorded = members.iter().filter_map(|member| Some((member.id, recorded_place(member)?.clone())));
+        let configured =
+            roster.conf.nodes.keys().filter_map(|id| Some((*id, roster.conf.place(*id)?.clone())));
+        places.extend(recorded.chain(configured).map(|place| (place, true)));
+
+        let cluster = own.data().map_or(0, |data| data.cluster);
+        let mut answers: Vec<Answer> = Vec::new();
+        loop {
+            places.retain(|(_, place), _| own.addresses.first() != Some(place));
+            if places.is_empty() {
+                return answers;
+            }
+            let deadline = time::now() + ANSWER_TIMEOUT;
+            let ask = |((id, place), is_expected): ((NodeId, String), bool)| {
+                let question = Question {
+                    start: own.data().and_then(|data| data.start),
+                    caller: Some((id, own.clone())),
+                };
+                let host = Arc::clone(&self.host);
+                let ask = move || Answer {
+                    reply: ask(&*host, id, &place, &question, deadline),
+                    id,
+                    place,
+                    is_expected,
+                };
+                FiberBuilder::new().name("introduce").spawn(ask)
+            };
+            let asked: Vec<_> = std::mem::take(&mut places).into_iter().map(ask).collect();
+            answers.extend(asked.into_iter().filter_map(|asked| asked.join().ok()));
+            let peers =
+                answers.iter().filter_map(|answer| answer.node()?.data()).filter(|data| data.is_of(cluster));
+            let is_new = |(id, place): &&(NodeId, String)| {
+                !answers.iter().any(|answer| (answer.id, &answer.place) == (*id, place))
+            };
+            let named = peers
+                .flat_map(|data| &data.places)
+                .filter(is_new)
+                .take(MAX_PLACES.saturating_sub(answers.len()));
+            places.extend(named.map(|place| (place.clone(), false)));
+        }
+    }
+
+    /// Takes over from the answers where the nodes are, their starts, and their stand-ins.
+    fn learn(&self) -> io::Result<()> {
+        let (roster, own) = (self.roster(), self.roster().introduction());
+        let Some(data) = own.data() else { return Ok(()) };
+        let (waited, uptime) = (Duration::ZERO, Duration::ZERO);
+        let facts = Facts {
+            conf: &roster.conf,
+            own: &own,
+            answers: &self.answers,
+            is_called: false,
+            waited,
+            uptime,
+            random: 0,
+        };
+        let peers = facts.peers_of(data.cluster);
+        if data.remembers {
+            roster.change_notes(true, |notes| notes.forget_stand_ins(&data.members))?;
+        }
+        for peer in &peers {
+            if let Some(start) = peer.data.start {
+                roster.note_start(start, &peer.data.earlier_starts)?;
+            }
+            for claim in peer.data.stand_ins.iter().filter(|claim| claim.node != own.id) {
+                let is_current = recency(data.last) <= recency(claim.last).max(recency(peer.data.last));
+                roster.change_notes(true, |notes| {
+                    let listed = voting_directory(&data.members, &notes.stand_ins, claim.node);
+                    if is_current && listed == claim.former && listed != 0 && !notes.stand_ins.contains(claim)
+                    {
+                        notes.add_stand_in(*claim);
+                    }
+                })?;
+            }
+        }
+        for peer in peers
+            .iter()
+            .filter(|peer| peer.node.id != own.id)
+            .filter_map(|peer| process(data, &peers, peer.node.id))
+        {
+            self.host.reach(peer.node.id, &peer.answer.place);
+            roster.state.lock(|state| state.places.insert(peer.node.id, peer.answer.place.clone()));
+        }
+        Ok(())
+    }
+
+    fn carry_out(&mut self, step: Step) -> Result<(), StartError> {
+        let deadline = || time::now() + ANSWER_TIMEOUT;
+        match step {
+            Step::Wait(reason) => self.show(Votes::None, false, reason),
+            Step::Refuse { reason, is_final } => {
+                self.show(Votes::None, false, String::new());
+                if is_final
+                    && let Err(error) = self.roster().write_file(notes::REFUSED, format!("{reason}\n"))
+                {
+                    tracing::warn!(%error, "cannot record that this directory is refused");
+                }
+                return Err(self.damage.take().map_or(StartError::Refused(reason), StartError::Replica));
+            }
+            Step::Found(members) => {
+                tracing::info!(cluster = format!("{:016x}", members.cluster()), "the cluster is new");
+                self.create(Origin::new(members), None)?;
+            }
+            Step::Enter { cluster } => {
+                tracing::info!("this node waits until it is made a member");
+                self.create(Origin::new(Membership::new(cluster, [])), None)?;
+            }
+            Step::Join(loss) => self.join(loss)?,
+            Step::Replace { leader, reason } => {
+                self.show(Votes::None, false, reason);
+                leader.into_iter().for_each(|leader| self.host.ask_to_replace(leader, deadline()));
+            }
+            Step::StandIn(claim) => {
+                warn_of(&claim);
+                self.roster().change_notes(false, |notes| notes.add_stand_in(claim))?;
+            }
+            Step::Serve(service) => self.serve(service),
+        }
+        Ok(())
+    }
+
+    fn join(&mut self, Loss { term, founders, stand_in }: Loss) -> Result<(), StartError> {
+        if self.damage.take().is_some() {
+            let aside = self.with_files(|disk, dir| set_aside(disk, &dir))?;
+            tracing::warn!(kept = %aside.display(), "the data of this node is damaged. It receives the data from the others");
+        } else {
+            tracing::warn!(
+                "the cluster has data and this node has none: its disk was replaced or emptied. It receives the data from the others"
+            );
+        }
+        // The new directory begins in a later term. Its first answer would end this one, too, but
+        // with an election timeout.
+        for answer in self.answers.iter().filter(|answer| {
+            answer.node().and_then(|node| node.data()).is_some_and(|data| data.leader == Some(answer.id))
+        }) {
+            self.host.reach(answer.id, &answer.place);
+            self.host.end_term(answer.id, term, time::now() + ANSWER_TIMEOUT);
+        }
+        let mut origin = Origin::new(founders);
+        (origin.forgotten_term, origin.votes_at_once) = (term, stand_in.is_some());
+        stand_in.iter().for_each(warn_of);
+        self.create(origin, stand_in)
+    }
+
+    fn serve(&mut self, Service { votes, note, upkeep, is_settled }: Service) {
+        self.show(votes, true, note);
+        let Some(replica) = self.roster().replica.get().cloned() else { return };
+        if !self.is_numbered && replica.cluster() != 0 {
+            self.is_numbered = true;
+            self.host.numbered();
+        }
+        self.is_settled = is_settled && self.is_numbered && replica.caught_up();
+        if replica.caught_up() {
+            self.compare_conf(&replica.members());
+        }
+        match upkeep {
+            Upkeep::Done | Upkeep::Later => {}
+            Upkeep::HandOver(heir) => replica.transfer_leadership(heir),
+            Upkeep::Record(next, text) => {
+                // The list may have changed since the round began. Then the next round decides anew.
+                let Some((_, _, before)) = self.seen.clone() else { return };
+                let edit = move |members: &mut Membership| {
+                    if *members == *before {
+                        *members = next.clone();
+                    }
+                };
+                match replica.change_members(edit, time::now() + CHANGE_TIMEOUT) {
+                    Ok(_) => tracing::info!("{text}"),
+                    Err(error) => tracing::debug!(%error, "not recorded yet: {text}"),
+                }
+            }
+        }
+    }
+
+    /// Warns once if the conf file names other nodes than the members.
+    fn compare_conf(&mut self, members: &Membership) {
+        let configured: Vec<NodeId> = self.roster().conf.nodes.keys().copied().collect();
+        if !members.is_empty() && ids(members) != configured && self.said[1].is_empty() {
+            self.said[1] = format!(
+                "the cluster's members are the nodes {}, and the conf file names {}. The members count. Name them in the conf \
+                 file, so that this node finds them if it loses its disk",
+                numbers(ids(members)),
+                numbers(configured)
+            );
+            tracing::warn!("{}", self.said[1]);
+        }
+    }
+
+    /// Publishes the state of the node, and logs a note that lasts.
+    fn show(&mut self, votes: Votes, is_counted: bool, note: String) {
+        if !note.is_empty() && note != self.said[0] && self.led_at + PATIENCE <= time::now() {
+            tracing::warn!("{note}");
+            self.said[0].clone_from(&note);
+        }
+        self.roster()
+            .state
+            .lock(|state| (state.votes, state.is_counted, state.note) = (votes, is_counted, note));
+    }
+
+    fn read_notes(&self) -> Result<(), StartError> {
+        let path = self.roster().dir.join(notes::REFUSED);
+        if let Some(reason) = self.with_files(|disk, dir| notes::read(disk, &dir.join(notes::REFUSED)))? {
+            let (reason, path) = (reason.trim(), path.display());
+            return Err(StartError::Refused(format!(
+                "{reason}. An earlier start has found that; to check again, remove {path}"
+            )));
+        }
+        let notes = match self.with_files(|disk, dir| notes::read(disk, &dir.join(notes::STARTS))) {
+            Ok(text) => text.map_or(Some(Notes::default()), |text| Notes::parse(&text)),
+            Err(error) if is_damage(&error) => None,
+            Err(error) => return Err(error.into()),
+        };
+        if notes.is_none() {
+            let path = self.roster().dir.join(notes::STARTS);
+            tracing::warn!(path = %path.display(), "the file is damaged, and is written anew from what the other nodes report");
+        }
+        self.roster().state.lock(|state| state.notes = notes.unwrap_or_default());
+        Ok(())
+    }
+
+    /// Makes a new directory. The claim of a stand-in is durable before the log is.
+    fn create(&mut self, mut origin: Origin, stand_in: Option<StandIn>) -> Result<(), StartError> {
+        self.with_files(|disk, dir| {
+            [notes::REFUSED, notes::STARTS].iter().try_for_each(|name| notes::remove(disk, &dir.join(name)))
+        })?;
+        self.roster().state.lock(|state| state.notes = Notes::default());
+        self.roster()
+            .change_notes(false, |notes| stand_in.into_iter().for_each(|claim| notes.add_stand_in(claim)))?;
+        origin.incarnation = self.roster().next_incarnation;
+        self.start(origin)
+    }
+
+    fn start(&mut self, mut origin: Origin) -> Result<(), StartError> {
+        let (roster, conf) = (self.roster(), &self.roster().conf);
+        (origin.cluster, origin.application) = (conf.name.clone(), conf.application);
+        let prepared = self.host.prepare(origin)?;
+        let own = prepared.incarnation();
+        let (before, claims) =
+            roster.state.lock(|state| (state.notes.start_of(conf.id), state.notes.stand_ins.clone()));
+        match roster.change_notes(false, |notes| notes.count_start(conf.id)) {
+            // It passes for its last start once more.
+            Err(error) if is_full(&error) && before.is_some() => {}
+            result => result?,
+        }
+        let start = roster.state.lock(|state| state.notes.start_of(conf.id)).expect("a start was counted");
+        let formers = claims
+            .iter()
+            .filter(|claim| (claim.node, claim.incarnation) == (conf.id, own))
+            .map(|claim| claim.former);
+        let replica = self.host.start(prepared.campaigns_only_as(formers.chain([own]).collect()), start)?;
+        assert!(roster.replica.set(replica).is_ok(), "a node starts one replica");
+        roster.state.lock(|state| state.note.clear());
+        Ok(())
+    }
+
+    fn with_files<T: Send + 'static>(&self, work: impl FnOnce(&H::Disk, PathBuf) -> T + Send + 'static) -> T {
+        let (disk, dir) = (self.host.disk(), self.roster().dir.clone());
+        offload(move || work(&disk, dir))
+    }
+}
+
+/// Asks at one place. A node with another id, or of a cluster with another name, is no answer.
+fn ask<H: Host>(
+    host: &H,
+    id: NodeId,
+    place: &str,
+    question: &Question,
+    deadline: Instant,
+) -> Result<Reply, String> {
+    let (reply, name) = (host.ask(id, place, question, deadline)?, &host.roster().conf.name);
+    match &reply.node {
+        node if node.name != *name => {
+            Err(format!("it belongs to the cluster {:?}, not to {name:?}", node.name))
+        }
+        node if node.id != id => Err(format!("node {} answers at its address", node.id)),
+        _ => Ok(reply),
+    }
+}
+
+fn warn_of(StandIn { survivor, last, .. }: &StandIn) {
+    tracing::warn!(
+        "this node votes in the place of its lost directory, and the cluster goes on with the data of node {survivor}, up to \
+         entry {}. Writes that only lost directories had are lost",
+        last.index
+    );
+}

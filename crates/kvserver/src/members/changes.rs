@@ -1,0 +1,211 @@
+//! The changes of the members that operators ask for, as the leader makes them. Each may be
+//! repeated.
+//!
+//! The first added member makes the cluster record the addresses of all members, so that new ones
+//! learn where the others are.
+
+use std::time::{Duration, Instant};
+
+use fiber_runtime::time;
+use raft_core::core::{ChangeRefused, Member, Membership, NodeId, Standing};
+use raft_core::replica::{ChangeError, Replica, StateMachine};
+
+use super::facts::{Introduction, is_majority, numbers, recorded_place};
+use super::roster::Roster;
+use super::upkeep::lowest_version;
+use crate::command::FIRST_APPLICATION_VERSION;
+
+/// Pause between two attempts to reach a node.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// How long a node that is to be added may take to answer. It may be about to start.
+const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+
+type Ask<'a> = dyn Fn(&str, Instant) -> Result<Introduction, String> + 'a;
+
+/// A change of one member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Change {
+    /// Adds a node, or gives a member other addresses.
+    Add {
+        addresses: Vec<String>,
+        votes: bool,
+    },
+    Remove,
+    Promote,
+    Demote,
+    Prioritize(i8),
+}
+
+/// Why an attempt at a change has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Failure {
+    /// It may be made again.
+    Again(String),
+    Refused(String),
+}
+
+/// Changes member `id` at the leader. Unless `is_forced`, the voters that answer must be a majority
+/// afterwards. `ask` asks the process at an address, until a deadline.
+pub(crate) fn change<S: StateMachine>(
+    roster: &Roster<S>,
+    ask: &Ask<'_>,
+    id: NodeId,
+    change: Change,
+    is_forced: bool,
+    deadline: Instant,
+) -> Result<(), Failure> {
+    let replica = roster.replica.get().ok_or_else(|| Failure::Again("the node is starting".to_owned()))?;
+    let members = replica.members();
+    let newcomer = match (&change, members.get(id)) {
+        (Change::Add { addresses, .. }, Some(known))
+            if recorded_place(known).or(roster.conf.place(id)) == addresses.first() =>
+        {
+            None
+        }
+        (Change::Add { addresses, .. }, _) => {
+            Some(meet(ask, &roster.conf.name, replica, id, &addresses[0], deadline)?)
+        }
+        // Also what a repeated removal finds.
+        (Change::Remove, None) => return Ok(()),
+        (_, None) => return Err(Failure::Refused(format!("node {id} is no member of this cluster"))),
+        (_, Some(_)) => None,
+    };
+    let addresses_of = |member: &Member| {
+        let mut addresses = roster.conf.nodes.get(&member.id).cloned().unwrap_or_default();
+        addresses.splice(..addresses.len().min(1), roster.place(member.id));
+        (member.id, addresses)
+    };
+    let known: Vec<(NodeId, Vec<String>)> = members.members().iter().map(addresses_of).collect();
+    let is_addition = matches!(change, Change::Add { .. });
+    let edit = move |members: &mut Membership| edit(members, id, &change, newcomer.as_ref(), &known);
+    if !is_forced {
+        check_majority(replica, &edit)?;
+    }
+    match replica.change_members(edit, deadline) {
+        Ok(members) if is_addition && members.get(id).is_none() => {
+            Err(Failure::Again("the members have changed meanwhile".to_owned()))
+        }
+        Ok(_) => Ok(()),
+        Err(
+            error @ (ChangeError::Busy
+            | ChangeError::Stopped
+            | ChangeError::OutcomeUnknown { .. }
+            | ChangeError::Refused(ChangeRefused::NotLeader { .. })),
+        ) => Err(Failure::Again(error.to_string())),
+        Err(error) => Err(Failure::Refused(error.to_string())),
+    }
+}
+
+fn edit(
+    members: &mut Membership,
+    id: NodeId,
+    change: &Change,
+    newcomer: Option<&Introduction>,
+    known: &[(NodeId, Vec<String>)],
+) {
+    // The others may have been upgraded since the new node was asked.
+    let newcomer = newcomer.filter(|node| !is_too_old(node, members)).map(|node| {
+        let mut member = Member::new(id);
+        (member.incarnation, member.application) =
+            (node.incarnation, node.application.max(FIRST_APPLICATION_VERSION));
+        member
+    });
+    let Some(mut member) = members.get(id).cloned().or(newcomer) else { return };
+    match change {
+        Change::Remove => return members.remove(id),
+        Change::Add { addresses, votes } => {
+            for (other, addresses) in known {
+                if let Some(mut other) =
+                    members.get(*other).filter(|other| other.addresses.is_empty()).cloned()
+                {
+                    other.addresses.clone_from(addresses);
+                    members.set(other);
+                }
+            }
+            member.addresses.clone_from(addresses);
+            member.promote |= *votes && !member.votes();
+        }
+        Change::Promote => member.promote = !member.votes(),
+        Change::Demote => (member.standing, member.promote) = (Standing::Learner, false),
+        Change::Prioritize(priority) => member.priority = *priority,
+    }
+    members.set(member);
+}
+
+/// Asks the node whose address is to be recorded. A wrong address would cut it off.
+fn meet<S: StateMachine>(
+    ask: &Ask<'_>,
+    name: &str,
+    replica: &Replica<S>,
+    id: NodeId,
+    place: &str,
+    deadline: Instant,
+) -> Result<Introduction, Failure> {
+    let (end, members) = (deadline.min(time::now() + ASK_TIMEOUT), replica.members());
+    let node = loop {
+        match ask(place, end) {
+            Ok(node) => break node,
+            Err(_) if time::now() + PAUSE < end => time::sleep(PAUSE),
+            Err(reason) => {
+                let how = if members.get(id).is_some() { "there first" } else { "first, with --join" };
+                return Err(Failure::Refused(format!(
+                    "node {id} does not answer at {place} ({reason}). Start it {how}"
+                )));
+            }
+        }
+    };
+    let stranger = if node.name != name {
+        format!("a node of the cluster {:?}", node.name)
+    } else if node.data().is_some_and(|data| !data.is_of(replica.cluster())) {
+        "a node with data of another cluster".to_owned()
+    } else if node.id != id {
+        format!("node {}", node.id)
+    } else if is_too_old(&node, &members) {
+        let reason = format!(
+            "node {id} runs an older release than the cluster. Start it with the release of the others"
+        );
+        return Err(Failure::Refused(reason));
+    } else {
+        return Ok(node);
+    };
+    Err(Failure::Refused(format!("{stranger} answers at {place}, not node {id}")))
+}
+
+fn is_too_old(node: &Introduction, members: &Membership) -> bool {
+    node.application.max(FIRST_APPLICATION_VERSION) < lowest_version(members)
+}
+
+/// Refuses a change after which nothing could be written.
+fn check_majority<S: StateMachine>(
+    replica: &Replica<S>,
+    edit: &dyn Fn(&mut Membership),
+) -> Result<(), Failure> {
+    let mut target = Membership::clone(&replica.members());
+    if target.is_joint() {
+        return Err(Failure::Again("an earlier change has not ended".to_owned()));
+    }
+    edit(&mut target);
+    let voters = target.conf_state().voters;
+    // Each node counts as silent at the beginning of an election timeout, until it answers.
+    let end = time::now() + replica.config().tick * replica.config().core.election_ticks;
+    let mut silent = voters.clone();
+    loop {
+        let status = replica.status();
+        silent.retain(|id| {
+            *id != replica.id() && !status.peers.iter().any(|it| it.id == *id && it.recent_active)
+        });
+        if voters.is_empty() || is_majority(&target, |id| !silent.contains(&id)) {
+            return Ok(());
+        }
+        if time::now() >= end {
+            return Err(Failure::Refused(format!(
+                "{} of {} voters would be left without an answer (node {}), and nothing could be written",
+                silent.len(),
+                voters.len(),
+                numbers(silent)
+            )));
+        }
+        time::sleep(PAUSE);
+    }
+}

@@ -1,0 +1,39 @@
+//! Which Raft messages reach the replica. Pure, and independent of the rules: whatever a node has
+//! decided about itself, the others count it only with the directory that their own list has.
+//!
+//! Raft is safe if each majority is counted by the list of the node that counts. So answers of any
+//! other directory are dropped. Its requests pass only if they show that the own list may be the
+//! older one: a node that was away must follow and elect directories that it does not know yet.
+
+use raft_core::core::{Body, EntryId, Message, Term};
+
+use super::facts::recency;
+
+/// The elections in which a node takes part.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Votes {
+    /// None. A node begins so, until it has asked the others about its directory.
+    #[default]
+    None,
+    /// Those of candidates whose log ends with this entry or a later one.
+    From(EntryId),
+}
+
+/// Whether the message is no part of an election that the node stays out of.
+pub(super) fn may_vote(votes: Votes, message: &Message) -> bool {
+    match (&message.body, votes) {
+        (Body::RequestVote(_) | Body::VoteResponse(_) | Body::TimeoutNow, Votes::None) => false,
+        (Body::RequestVote(request), Votes::From(floor)) => recency(request.last) >= recency(floor),
+        _ => true,
+    }
+}
+
+/// Whether a message passes although the list has another directory for its sender. `term` and
+/// `last` are those of the receiver.
+pub(super) fn passes_unlisted(term: Term, last: EntryId, message: &Message) -> bool {
+    match &message.body {
+        Body::AppendEntries(_) | Body::Heartbeat(_) | Body::TimeoutNow => message.term >= term,
+        Body::RequestVote(request) => recency(request.last) > recency(last),
+        Body::VoteResponse(_) | Body::AppendResponse(_) | Body::HeartbeatResponse(_) => false,
+    }
+}

@@ -1,0 +1,64 @@
+//! Who a node is, whose data it has, whether it may vote, and where the others are.
+//!
+//! One pure function answers all of that: [`rules::decide`]. The rest gathers its facts and carries
+//! out its steps. `docs/data-directories.md` has the rules as a table.
+//!
+//! ```text
+//!   directory, conf file ─┐                                ┌─► start the replica: found, enter, join
+//!                         ├─► Facts ─► decide ─► Step ─────┼─► change the list of members, as the leader
+//!   answers of the peers ─┘                                ├─► set the gate for votes
+//!        ▲                                                 └─► wait, or refuse
+//!        └────────────── the agent asks again until the step is settled
+//! ```
+//!
+//! Safety does not rest on the answers. A member is a node *with a certain directory*, and the
+//! [`gate`] counts the votes and acknowledgements of that directory only. Any other directory of the
+//! node comes in as a new member does: as a learner, by a change in the log. The one exception is
+//! a [`StandIn`].
+//!
+//! | file | job |
+//! |---|---|
+//! | [`facts`] | what a node says about itself, and what it knows when it decides |
+//! | [`rules`] | from facts to a step |
+//! | [`upkeep`] | the part of the rules by which a leader keeps the list true |
+//! | [`gate`] | which Raft messages reach the replica |
+//! | [`notes`] | the files `starts` and `refused` |
+//! | [`roster`] | the shared state: answers peers, applies the gate |
+//! | [`agent`] | the fiber that asks, decides and acts |
+//! | [`changes`] | the changes that operators ask for |
+//! | [`recover`] | makes a stopped survivor a cluster of its own |
+//!
+//! Nothing here opens a socket or knows the store. A [`Host`] supplies both, so that the simulator
+//! runs this code as it ships.
+
+mod agent;
+mod changes;
+mod facts;
+mod gate;
+mod notes;
+mod recover;
+mod roster;
+mod rules;
+mod upkeep;
+
+#[cfg(test)]
+mod sim;
+
+pub(crate) use agent::{Agent, Host, StartError};
+pub(crate) use changes::{Change, Failure, change};
+pub(crate) use facts::{Conf, Data, Holds, Introduction, Question, Reply, StandIn};
+pub(crate) use notes::Start;
+pub use recover::{RecoverError, Survivor};
+pub(crate) use recover::{Stopped, recover};
+pub(crate) use roster::Roster;
+pub use rules::VOTE_FLAG;
+pub(crate) use upkeep::lowest_version;
+
+/// Returns a number that no other start, directory or cluster has. Never 0.
+pub(crate) fn random_number() -> u64 {
+    use std::hash::{BuildHasher, Hasher, RandomState};
+
+    let is_simulated = fiber_runtime::sim::is_simulated();
+    if is_simulated { fiber_runtime::sim::random_u64() } else { RandomState::new().build_hasher().finish() }
+        .max(1)
+}

@@ -1,0 +1,181 @@
+//! Makes a stopped survivor the only voter of a new cluster, with all the data of its directory.
+//!
+//! Every entry of the log is applied, committed or not: the lost nodes may have acknowledged it.
+//! The result becomes a snapshot with the new list of members, and a new log begins there.
+//!
+//! ```text
+//!   write the snapshot ──► write wal.new ──► rename wal to wal.old ──► rename wal.new to wal
+//! ```
+//!
+//! Until the first rename the directory is as before. Between the renames it counts as damaged, and
+//! the next [`Stopped::open`] goes back to `wal.old`.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use raft_core::core::{EntryId, EntryKind, HardState, Member, Membership, PROTOCOL, SnapshotMeta, Standing};
+use raft_core::replica::{ReplicaConfig, StateMachine};
+use raft_core::snapshot::{SnapshotError, SnapshotStore};
+use raft_core::wal::{Beginning, Disk, Identity, Wal, WalConfig, WalError, Write};
+
+use super::facts::{Conf, successor};
+use super::{notes, random_number};
+
+/// Why a directory was not recovered.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RecoverError {
+    /// The directory has no log.
+    #[error("{} holds no data", .0.display())]
+    NoData(PathBuf),
+    /// The conf file does not name the node.
+    #[error("node {0} is not in the conf file")]
+    UnknownNode(u64),
+    /// The log is in use, damaged, or cannot be written.
+    #[error(transparent)]
+    Log(#[from] WalError),
+    /// A snapshot is damaged, or cannot be written.
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotError),
+    /// An entry cannot be applied, or a file cannot be moved.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// What the directory of a stopped node holds.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Survivor {
+    /// The name of its cluster; empty if version 0.1 has written it.
+    pub name: String,
+    /// The number of its cluster; 0 if that has none.
+    pub cluster: u64,
+    /// The last list in its log.
+    pub members: Membership,
+    /// The last entry. Of several survivors, the one with the highest term, and then the highest
+    /// index, has the most.
+    pub last: EntryId,
+    /// The highest index that it knows to be committed.
+    pub commit_index: u64,
+}
+
+/// The locked directory of a stopped node, with all of its entries applied.
+pub(crate) struct Stopped<S, D: Disk> {
+    pub(crate) survivor: Survivor,
+    pub(crate) machine: S,
+    term: u64,
+    config: ReplicaConfig,
+    disk: Arc<D>,
+    store: SnapshotStore<D>,
+    _log: Wal<D>,
+}
+
+impl<S: StateMachine, D: Disk> Stopped<S, D> {
+    /// Reads the directory into `machine`, which must be empty. Blocks the thread.
+    pub(crate) fn open(
+        config: ReplicaConfig,
+        mut machine: S,
+        disk: Arc<D>,
+    ) -> Result<Stopped<S, D>, RecoverError> {
+        let (wal, old) = (config.dir.join("wal"), config.dir.join("wal.old"));
+        if !has_log(&*disk, &wal) && has_log(&*disk, &old) {
+            clear(&*disk, &wal)?;
+            disk.rename(&old, &wal)?;
+        }
+        if !has_log(&*disk, &wal) {
+            return Err(RecoverError::NoData(config.dir));
+        }
+        let (log, recovered) = Wal::open(Arc::clone(&disk), wal, wal_config(&config))?;
+        let store = SnapshotStore::open(Arc::clone(&disk), config.dir.join("snapshots"), config.snapshots)?;
+        let identity = log.identity().cloned().unwrap_or_default();
+        let (mut members, mut last) = (identity.members.clone(), EntryId::default());
+        if let Some(meta) = &recovered.snapshot {
+            let mut reader = store.reader(meta.last)?;
+            members = Some(reader.members().clone()).filter(|named| !named.is_empty()).unwrap_or(members);
+            machine.restore(&mut io::BufReader::with_capacity(1 << 16, &mut reader))?;
+            last = meta.last;
+            machine.applied(last.index);
+        }
+        let commit_index = recovered.hard_state.commit_index.max(last.index);
+        for entry in recovered.entries {
+            match entry.kind {
+                EntryKind::Command => drop(machine.try_apply(entry.id, entry.data)?),
+                EntryKind::ConfChange => {
+                    members = Membership::decode(&entry.data).map_err(io::Error::other)?
+                }
+                EntryKind::Noop => {}
+            }
+            last = entry.id;
+            machine.applied(last.index);
+        }
+        let cluster = if members.cluster() == 0 { identity.members.cluster() } else { members.cluster() };
+        let survivor = Survivor { name: identity.cluster, cluster, members, last, commit_index };
+        Ok(Stopped { survivor, machine, term: recovered.hard_state.term, config, disk, store, _log: log })
+    }
+}
+
+/// Makes the node of `conf` the only member of a new cluster, at the addresses in `conf`. Returns
+/// the number of that cluster. Blocks the thread.
+pub(crate) fn recover<S: StateMachine, D: Disk>(
+    stopped: Stopped<S, D>,
+    conf: &Conf,
+) -> Result<u64, RecoverError> {
+    let Stopped { survivor, mut machine, term, config, disk, store, _log } = stopped;
+    let (cluster, wal_config) = (successor(survivor.cluster, random_number()), wal_config(&config));
+    let members = Membership::new(cluster, [only_member(conf, wal_config.new_store_id)]);
+    let last = EntryId { term: term.max(survivor.last.term) + 1, index: survivor.last.index + 1 };
+    let meta = SnapshotMeta { last, conf: members.conf_state() };
+    machine.applied(last.index);
+    let mut snapshot = store.create_with(&meta, &members)?;
+    machine.freeze().write_to(&mut snapshot)?;
+    snapshot.finish()?;
+
+    let [wal, new, old] = ["wal", "wal.new", "wal.old"].map(|name| config.dir.join(name));
+    clear(&*disk, &new)?;
+    clear(&*disk, &old)?;
+    let mut identity = Identity::default();
+    (identity.cluster, identity.members) = (conf.name.clone(), Membership::new(cluster, []));
+    let hard_state = HardState { term: last.term, ..HardState::default() };
+    let mut beginning = Beginning::default();
+    (beginning.identity, beginning.hard_state) = (Some(identity), hard_state);
+    let (mut log, _) = Wal::open_or_begin(Arc::clone(&disk), &new, wal_config, beginning)?;
+    let hard_state = Some(HardState { commit_index: last.index, ..hard_state });
+    log.append(&[Write { hard_state, snapshot: Some(meta), entries: Vec::new() }])?;
+    drop(log);
+
+    disk.rename(&wal, &old)?;
+    disk.sync_dir(&config.dir)?;
+    disk.rename(&new, &wal)?;
+    [notes::STARTS, notes::REFUSED]
+        .iter()
+        .try_for_each(|name| notes::remove(&*disk, &config.dir.join(name)))?;
+    disk.sync_dir(&config.dir)?;
+    clear(&*disk, &old)?;
+    Ok(cluster)
+}
+
+fn only_member(conf: &Conf, incarnation: u64) -> Member {
+    let mut member = Member::new(conf.id).with(Standing::Voter);
+    (member.incarnation, member.protocol, member.application) = (incarnation, PROTOCOL, conf.application);
+    member.addresses = conf.nodes.get(&conf.id).cloned().unwrap_or_default();
+    member
+}
+
+fn wal_config(config: &ReplicaConfig) -> WalConfig {
+    let ReplicaConfig { segment_bytes, fill_bytes, block_bytes, .. } = *config;
+    WalConfig { node: config.core.id, segment_bytes, fill_bytes, block_bytes, new_store_id: random_number() }
+}
+
+/// Whether a directory has a segment of a log.
+pub(super) fn has_log<D: Disk>(disk: &D, dir: &Path) -> bool {
+    disk.list(dir).is_ok_and(|names| names.iter().any(|name| name.ends_with(".wal")))
+}
+
+/// Removes the files of a directory, if there is one.
+fn clear<D: Disk>(disk: &D, dir: &Path) -> io::Result<()> {
+    match disk.list(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        names => names?.iter().try_for_each(|name| disk.remove(&dir.join(name))),
+    }
+}

@@ -1,0 +1,496 @@
+//! The rules: from what the directory holds, what the conf file says and what the peers have
+//! answered, to one step. No I/O, clock or thread is in them.
+//!
+//! Once a cluster exists, the members are those of the *newest list*: the last one in the most
+//! recent log among this node and all that answer. The conf file never counts then.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use raft_core::core::{EntryId, Member, Membership, NodeId, PROTOCOL, Standing, Term};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::facts::{
+    Data, Facts, Holds, Introduction, Peer, StandIn, ids, is_majority, numbers, recency, recorded_place,
+    succeeds,
+};
+use super::gate::Votes;
+use super::upkeep::{Upkeep, upkeep};
+
+/// The flag that lets a node without data vote at once.
+pub const VOTE_FLAG: &str = "--vote-without-data";
+
+/// How long silent nodes are waited for before a node goes on without them.
+pub(super) const PATIENCE: Duration = Duration::from_secs(3);
+
+/// How long a node listens before it founds a cluster. A running cluster that has it as a member
+/// reconnects within 200 ms.
+pub(super) const LISTENING: Duration = Duration::from_millis(300);
+
+/// Added to the highest known term if a voter has not reported its own. Each further term needs the
+/// PreVote of a majority, so a silent voter cannot be far ahead of a majority that answers.
+const UNKNOWN_TERMS: Term = 1 << 16;
+
+/// What to do with a directory that must not be used.
+const START_EMPTY: &str = "move this directory away, keep it, and start the node without data";
+
+/// What a node does next. Texts are for operators.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// Ask again. The reason is empty if the wait is short.
+    Wait(String),
+    /// End the process.
+    Refuse {
+        reason: String,
+        /// Whether the directory could serve clients if it were started again unnoticed.
+        is_final: bool,
+    },
+    /// Make the directory of a founder of a new cluster.
+    Found(Membership),
+    /// Make the directory of a node that this cluster has never had.
+    Enter { cluster: u64 },
+    /// Make a new directory for a member that has lost its own.
+    Join(Loss),
+    /// Go on with a directory that the list does not have: give no vote, and ask the leader to
+    /// record it.
+    Replace { leader: Option<NodeId>, reason: String },
+    /// Let this directory vote in the place of the listed one.
+    StandIn(StandIn),
+    /// Take part.
+    Serve(Service),
+}
+
+/// What a member has lost with its directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Loss {
+    /// It has not voted in a later term.
+    pub(super) term: Term,
+    /// The members with which the log begins, if a peer knows them, and the number of the cluster.
+    pub(super) founders: Membership,
+    pub(super) stand_in: Option<StandIn>,
+}
+
+/// How a node takes part.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Service {
+    pub(super) votes: Votes,
+    /// What an operator should know; mostly empty.
+    pub(super) note: String,
+    /// What the node does as the leader.
+    pub(super) upkeep: Upkeep,
+    /// Whether there is no reason to ask again before something changes.
+    pub(super) is_settled: bool,
+}
+
+/// Decides the next step of a node.
+pub(super) fn decide(facts: Facts<'_>) -> Step {
+    match &facts.own.holds {
+        Holds::Nothing => without_data(facts),
+        Holds::Damage => with_damage(facts),
+        Holds::Data(data) => refusal(facts, data).unwrap_or_else(|| with_data(facts, data)),
+    }
+}
+
+fn without_data(facts: Facts<'_>) -> Step {
+    let own = facts.own;
+    let lists_own = |peer: &Peer<'_>| peer.data.members.get(own.id).is_some();
+    let is_former =
+        |peer: &Peer<'_>| facts.peers().any(|other| succeeds(other.data.cluster, peer.data.cluster));
+    let mut peers: Vec<Peer<'_>> = facts
+        .peers()
+        .filter(|peer| (peer.answer.is_expected || lists_own(peer)) && !is_former(peer))
+        .collect();
+    if peers.is_empty() {
+        return found(facts);
+    }
+    let is_founder =
+        |founders: &&Membership| founders.get(own.id).is_some_and(|it| it.incarnation == own.incarnation);
+    if let Some(founders) = peers.iter().map(|peer| &peer.data.founders).find(is_founder) {
+        return Step::Found(founders.clone());
+    }
+    let mut clusters = clusters_of(peers.iter().filter(|peer| lists_own(peer)));
+    if clusters.is_empty() {
+        clusters = clusters_of(peers.iter());
+    }
+    if clusters.len() > 1 {
+        let of = |peer: &Peer<'_>| format!("{} has {:016x}", peer.answer.place, peer.data.cluster);
+        return Step::Wait(format!(
+            "this node has no data, and nodes of several clusters with the same name answer: {}. Correct the addresses in the \
+             conf file, or stop the nodes of the wrong cluster",
+            peers.iter().map(of).collect::<Vec<_>>().join(", ")
+        ));
+    }
+    let cluster = clusters.first().copied().unwrap_or(0);
+    peers.retain(|peer| peer.data.is_of(cluster));
+    let Some(newest) = newest(peers.iter().map(|peer| peer.data)) else {
+        return Step::Wait("this node has no data, and waits for a node that knows the members".to_owned());
+    };
+    match newest.members.get(own.id) {
+        Some(listed) if listed.incarnation == own.incarnation => Step::Enter { cluster },
+        Some(_) => rejoin(facts, &peers, newest, cluster),
+        // Without a leader the list may be an old one.
+        None if newest.leader.is_none() => Step::Wait(format!(
+            "this node has no data and is not among the members {}. It waits until they have a leader",
+            numbers(ids(&newest.members))
+        )),
+        None if facts.conf.joins => Step::Enter { cluster },
+        None => Step::Refuse {
+            reason: format!(
+                "the cluster's members are the nodes {}, but the conf file names {}. Members do not change by an edited conf \
+                 file. To add node {} start it with --join, and use `kvctl member add`",
+                numbers(ids(&newest.members)),
+                numbers(own.configured.iter().copied()),
+                own.id
+            ),
+            is_final: false,
+        },
+    }
+}
+
+/// No node with data answers. One node alone makes the list, so that there is one cluster.
+fn found(facts: Facts<'_>) -> Step {
+    let Facts { conf, own, .. } = facts;
+    if conf.joins {
+        return Step::Wait("this node waits for a cluster that it can join".to_owned());
+    }
+    if facts.is_called {
+        return Step::Wait(
+            "this node has no data, and a running cluster sends it messages. Name the nodes of that cluster in the conf file"
+                .to_owned(),
+        );
+    }
+    let is_configured = |id, place| id != own.id && conf.place(id) == Some(place);
+    let empty = facts
+        .others()
+        .filter(|(answer, node)| is_configured(node.id, &answer.place) && node.holds == Holds::Nothing);
+    let empty: Vec<&Introduction> = empty.map(|(_, node)| node).collect();
+    if let Some(other) =
+        empty.iter().find(|node| !node.configured.is_empty() && node.configured != own.configured)
+    {
+        return Step::Wait(format!(
+            "this node has no data. Its conf file names the nodes {}, and that of node {} names {}. A new cluster begins when \
+             all conf files name the same nodes",
+            numbers(own.configured.iter().copied()),
+            other.id,
+            numbers(other.configured.iter().copied())
+        ));
+    }
+    let is_missing = |id: &NodeId| *id != own.id && !empty.iter().any(|node| node.id == *id);
+    let missing: Vec<NodeId> = conf.nodes.keys().copied().filter(is_missing).collect();
+    let is_first =
+        |rival: fn(&Introduction) -> bool| !empty.iter().any(|node| node.id < own.id && rival(node));
+    let may_force = own.is_forced && is_first(|node| node.is_forced) && 2 * missing.len() < conf.nodes.len();
+    match missing.is_empty() {
+        true if is_first(|_| true) && facts.uptime >= LISTENING => Step::Found(founders(facts, &empty)),
+        true => Step::Wait(String::new()),
+        false if may_force && facts.uptime >= PATIENCE => Step::Found(founders(facts, &empty)),
+        false => Step::Wait(format!(
+            "this node has no data, and waits for {}. A new cluster begins when all its nodes can be reached. Only if none of \
+             them has ever had data, and these are to join later: start one of the others with {VOTE_FLAG}",
+            silence(facts, &missing)
+        )),
+    }
+}
+
+/// The members of a new cluster, and its number.
+fn founders(facts: Facts<'_>, empty: &[&Introduction]) -> Membership {
+    let founder = |id: &NodeId| {
+        let mut member = Member::new(*id).with(Standing::Voter);
+        if let Some(node) = empty.iter().chain([&facts.own]).find(|node| node.id == *id) {
+            (member.incarnation, member.protocol, member.application) =
+                (node.incarnation, PROTOCOL, node.application);
+        }
+        member
+    };
+    let mut members = Membership::new(0, facts.conf.nodes.keys().map(founder));
+    members.set_cluster(xxh3_64(&members.encode()).max(1));
+    members
+}
+
+/// The node is a member and has lost its directory.
+fn rejoin(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, cluster: u64) -> Step {
+    let own = facts.own;
+    if let Some(reason) = twin(facts, peers, newest) {
+        return Step::Wait(reason);
+    }
+    let silent = silent_voters(facts, newest);
+    if !silent.is_empty() && facts.uptime < PATIENCE {
+        return Step::Wait(format!(
+            "this node has lost its data. Before it joins again it asks the others for their terms, and waits for {}",
+            silence(facts, &silent)
+        ));
+    }
+    let stand_in = match is_majority(&newest.members, |id| holder(peers, newest, id).is_some()) {
+        true => None,
+        false => match stand_in(facts, peers, newest, own.is_forced && own.holds == Holds::Nothing) {
+            Some(stand_in) => Some(stand_in),
+            None => {
+                return Step::Wait(format!(
+                    "this node has lost its data, and {}",
+                    lost_majority(facts, peers, newest)
+                ));
+            }
+        },
+    };
+    let highest = peers.iter().map(|peer| peer.data.term).max().unwrap_or(0).max(1);
+    let term = if silent.is_empty() { highest } else { highest + UNKNOWN_TERMS };
+    let known = peers.iter().map(|peer| &peer.data.founders).find(|founders| !founders.is_empty());
+    let founders = known.cloned().unwrap_or_else(|| Membership::new(cluster, []));
+    Step::Join(Loss { term, founders, stand_in })
+}
+
+/// The claim of a voter whose cluster has lost its majority, if it may make one.
+fn stand_in(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, is_forced: bool) -> Option<StandIn> {
+    let (own, members) = (facts.own, &newest.members);
+    let survivor = survivor(peers, newest)?;
+    // The log of a leader still grows.
+    if !members.quorum().contains(own.id) || peers.iter().any(|peer| peer.data.leader.is_some()) {
+        return None;
+    }
+    // A learner may have become a voter without the survivor. Then it has the newest list.
+    let is_known = |id: NodeId| id == own.id || holder(peers, newest, id).is_some();
+    let is_one_of_two = !members.is_joint()
+        && members.quorum().voters().count() == 2
+        && ids(members).into_iter().all(is_known);
+    let is_forced = is_forced && recency(survivor.data.last) >= recency(newest.last);
+    (is_one_of_two || is_forced).then(|| StandIn {
+        node: own.id,
+        former: newest.voting_directory(own.id),
+        incarnation: own.incarnation,
+        survivor: survivor.node.id,
+        last: survivor.data.last,
+    })
+}
+
+/// Says that too few voters have their data, and what to do.
+fn lost_majority(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> String {
+    let own = facts.own;
+    let is_holder = |id: NodeId| match own.data() {
+        Some(data) if id == own.id => data.remembers && newest.counts(own),
+        _ => holder(peers, newest, id).is_some(),
+    };
+    let voters: Vec<NodeId> = newest.members.quorum().voters().collect();
+    let missing: Vec<NodeId> = voters.iter().copied().filter(|id| *id != own.id && !is_holder(*id)).collect();
+    let mut text = format!(
+        "only {} of {} voting nodes have theirs",
+        voters.iter().filter(|id| is_holder(**id)).count(),
+        voters.len()
+    );
+    if !missing.is_empty() {
+        text += &format!(". It waits for {}", silence(facts, &missing));
+    }
+    let logs =
+        peers.iter().map(|peer| (peer.node.id, peer.data)).chain(own.data().map(|data| (own.id, data)));
+    let best = logs.max_by_key(|(id, data)| (recency(data.last), *id)).map_or(own.id, |(id, _)| id);
+    text += &format!(
+        ". Bring back the directories that are missing. If they are lost for good, acknowledged writes may be lost: to go on \
+         with what is left, stop node {best} and run `kvserver recover` there"
+    );
+    let may_force =
+        own.holds == Holds::Nothing && !own.is_forced && stand_in(facts, peers, newest, true).is_some();
+    if may_force {
+        text += &format!(", or start this node with {VOTE_FLAG}");
+    }
+    text
+}
+
+/// Damaged files may be the last copy, so they give way only to data of the others.
+fn with_damage(facts: Facts<'_>) -> Step {
+    let is_alone = facts.conf.nodes.len() == 1 && !facts.is_called && facts.peers().next().is_none();
+    let reason = match without_data(facts) {
+        Step::Found(_) if is_alone => return Step::Refuse { reason: String::new(), is_final: false },
+        Step::Found(_) => "no other node has data".to_owned(),
+        Step::Enter { .. } | Step::Refuse { .. } => "it is no member of the cluster any more".to_owned(),
+        Step::Wait(reason) if reason.is_empty() => return Step::Wait(reason),
+        Step::Wait(reason) => return Step::Wait(format!("the data of this node is damaged; {reason}")),
+        step => return step,
+    };
+    Step::Wait(format!("the data of this node is damaged, and {reason}. Restore the damaged file"))
+}
+
+/// Why a directory with data must not be used. One stranger never stops a cluster that has others.
+fn refusal(facts: Facts<'_>, data: &Data) -> Option<Step> {
+    let refuse = |reason, is_final| Some(Step::Refuse { reason, is_final });
+    let (own, cluster) = (facts.own, data.cluster);
+    let says_outdated = |peer: &&Peer<'_>| peer.answer.reply.as_ref().is_ok_and(|reply| reply.is_outdated);
+    if let Some(peer) = facts.peers_of(cluster).iter().find(says_outdated) {
+        let reason = format!(
+            "its directory is an older copy: node {} knows a later start of it. Since then the node may have promised what is \
+             missing here. Restore the newest directory, or {START_EMPTY}",
+            peer.node.id
+        );
+        return refuse(reason, true);
+    }
+    let strangers: Vec<Peer<'_>> = facts.peers().filter(|peer| !peer.data.is_of(cluster)).collect();
+    let is_member = |peer: &&Peer<'_>| {
+        peer.answer.is_expected && (data.members.is_empty() || data.members.get(peer.node.id).is_some())
+    };
+    for stranger in &strangers {
+        let (id, other) = (stranger.node.id, stranger.data.cluster);
+        if succeeds(other, cluster) && is_member(&stranger) {
+            let reason = format!(
+                "`kvserver recover` has made node {id} the cluster {other:016x}, and this directory is from before that. To add \
+                 this node to it, {START_EMPTY}, with --join"
+            );
+            return refuse(reason, true);
+        }
+        let is_of_other =
+            |id| strangers.iter().filter(is_member).any(|it| it.node.id == id && it.data.cluster == other);
+        if !succeeds(cluster, other) && is_majority(&data.members, is_of_other) {
+            let reason = format!(
+                "its directory holds data of another cluster with the same name: number {cluster:016x}, and most of its members \
+                 have {other:016x}. If they have begun anew by mistake, this may be the last copy: stop them and run `kvserver \
+                 recover` here. If the conf file and their data are right, {START_EMPTY}"
+            );
+            return refuse(reason, false);
+        }
+        // Only a cluster that has had a `member add` records addresses.
+        let has_grown = data.members.members().iter().any(|member| recorded_place(member).is_some());
+        let is_claimed = stranger
+            .data
+            .members
+            .get(own.id)
+            .and_then(recorded_place)
+            .is_some_and(|place| own.addresses.first() == Some(place));
+        let is_alone = data.members.members().len() == 1;
+        if is_claimed
+            && !has_grown
+            && !data.members.is_empty()
+            && (is_alone || stranger.data.leader.is_some())
+        {
+            let reason = format!(
+                "it is a member of the cluster {other:016x} of node {id} at {}, but has begun a second cluster, {cluster:016x}, \
+                 without data. Save what was written here with `kvserver backup`; then {START_EMPTY}, with --join",
+                stranger.answer.place
+            );
+            return refuse(reason, true);
+        }
+    }
+    None
+}
+
+fn with_data(facts: Facts<'_>, data: &Data) -> Step {
+    let own = facts.own;
+    let peers = facts.peers_of(data.cluster);
+    let newest = newest(peers.iter().map(|peer| peer.data).chain([data])).unwrap_or(data);
+    let is_holder = |id| {
+        if id == own.id { data.remembers && newest.counts(own) } else { holder(&peers, newest, id).is_some() }
+    };
+    let has_leader = data.leader.is_some() || peers.iter().any(|peer| peer.data.leader.is_some());
+    let is_stuck = !has_leader && !newest.members.is_empty() && !is_majority(&newest.members, is_holder);
+    let trouble = (is_stuck && facts.waited >= PATIENCE).then(|| lost_majority(facts, &peers, newest));
+
+    if newest.members.get(own.id).is_some() && !newest.counts(own) {
+        if newest.members.get(own.id).is_some_and(|listed| listed.incarnation == own.incarnation) {
+            let reason = format!(
+                "another directory has voted in the place of this one since it ran last. To go on, {START_EMPTY}"
+            );
+            return Step::Refuse { reason, is_final: true };
+        }
+        let twin = twin(facts, &peers, newest);
+        if let Some(claim) =
+            stand_in(facts, &peers, newest, false).filter(|_| twin.is_none() && data.remembers)
+        {
+            return Step::StandIn(claim);
+        }
+        let reason = twin.unwrap_or_else(|| match trouble {
+            Some(trouble) => format!("the members know this node with other data, and {trouble}"),
+            None => {
+                "its earlier data is lost; it gets it back from the others, and votes after that".to_owned()
+            }
+        });
+        return Step::Replace { leader: newest.leader.or(data.leader), reason };
+    }
+
+    let claim = data.stand_ins.iter().rfind(|it| (it.node, it.incarnation) == (own.id, own.incarnation));
+    let is_recorded = data.members.get(own.id).is_some_and(|listed| listed.incarnation == own.incarnation);
+    let claim = claim.filter(|_| !is_recorded);
+    let votes = match claim {
+        // It has no log by which to judge a candidate, so it takes that of the best survivor.
+        Some(claim) if !data.remembers => {
+            match holder(&peers, newest, claim.survivor).and(survivor(&peers, newest)) {
+                Some(best) => Votes::From(best.data.last),
+                None => Votes::None,
+            }
+        }
+        _ => Votes::From(EntryId::default()),
+    };
+    let is_there = |id: &NodeId| {
+        *id == own.id || peers.iter().any(|peer| peer.node.id == *id && newest.counts(peer.node))
+    };
+    let absent: Vec<NodeId> = ids(&newest.members).into_iter().filter(|id| !is_there(id)).collect();
+    let note = match trouble {
+        Some(trouble) => format!("no leader can be elected without more data: {trouble}"),
+        None if claim.is_some() && has_leader && !absent.is_empty() => format!(
+            "it votes in the place of its lost directory, and waits for node {}. Start that node, or use `kvctl member remove`",
+            numbers(absent.iter().copied())
+        ),
+        None => String::new(),
+    };
+    let upkeep = if data.leader == Some(own.id) { upkeep(facts, data, &peers) } else { Upkeep::Done };
+    let is_settled = data.leader.is_some()
+        && data.remembers
+        && absent.is_empty()
+        && claim.is_none()
+        && upkeep == Upkeep::Done;
+    Step::Serve(Service { votes, note, upkeep, is_settled })
+}
+
+/// The node with the most recent log among those that know members. Of equal ones, one with a
+/// leader, and then the last.
+fn newest<'a>(nodes: impl Iterator<Item = &'a Data>) -> Option<&'a Data> {
+    nodes
+        .filter(|data| !data.members.is_empty())
+        .max_by_key(|data| (recency(data.last), data.leader.is_some()))
+}
+
+/// Member `id`, if it answers with the directory that counts and has forgotten nothing.
+fn holder<'a>(peers: &[Peer<'a>], newest: &Data, id: NodeId) -> Option<Peer<'a>> {
+    peers.iter().copied().find(|peer| peer.node.id == id && peer.data.remembers && newest.counts(peer.node))
+}
+
+/// The voter with the most recent log among the holders.
+fn survivor<'a>(peers: &[Peer<'a>], newest: &Data) -> Option<Peer<'a>> {
+    let holders = newest.members.quorum().voters().filter_map(|id| holder(peers, newest, id));
+    holders.max_by_key(|peer| recency(peer.data.last))
+}
+
+/// Says so if another process runs as this node, with the directory that counts.
+fn twin(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> Option<String> {
+    let twin = peers.iter().find(|peer| peer.node.id == facts.own.id && newest.counts(peer.node))?;
+    Some(format!(
+        "node {} of this cluster runs at {}. Stop one of the two, or give this one another id",
+        twin.node.id, twin.answer.place
+    ))
+}
+
+/// The other voters that have not answered.
+fn silent_voters(facts: Facts<'_>, newest: &Data) -> Vec<NodeId> {
+    let is_silent = |id: &NodeId| *id != facts.own.id && !facts.others().any(|(_, node)| node.id == *id);
+    newest.members.quorum().voters().filter(is_silent).collect()
+}
+
+fn clusters_of<'a>(peers: impl Iterator<Item = &'a Peer<'a>>) -> BTreeSet<u64> {
+    peers.map(|peer| peer.data.cluster).filter(|cluster| *cluster != 0).collect()
+}
+
+/// Names nodes, each with the reason why it is of no help.
+fn silence(facts: Facts<'_>, nodes: &[NodeId]) -> String {
+    let describe = |id: &NodeId| {
+        let answers = facts.answers.iter().filter(|answer| answer.id == *id);
+        let reason = match answers
+            .min_by_key(|answer| (answer.reply.is_err(), !answer.is_expected))
+            .map(|answer| &answer.reply)
+        {
+            None => "its address is not known",
+            Some(Err(reason)) => reason,
+            Some(Ok(reply)) => match (reply.node.data(), facts.own.data()) {
+                (Some(theirs), Some(own)) if !theirs.is_of(own.cluster) => "it has data of another cluster",
+                (Some(_), _) => "it has another directory than the members know",
+                (None, _) => "it has no data",
+            },
+        };
+        format!("node {id} ({reason})")
+    };
+    nodes.iter().map(describe).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,302 @@
+//! Machines with addresses and disks, the network between them, and the processes of nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use fiber_runtime::sim::Group;
+use fiber_runtime::time;
+use raft_core::core::{EntryId, Member, Membership, Message, NodeId, PROTOCOL, Role, Term};
+use raft_core::replica::{
+    Dropped, FrozenState, Origin, Prepared, Replica, ReplicaConfig, ReplicaError, StateMachine, Transport,
+    TransportError,
+};
+use raft_core::sim::SimDisk;
+use raft_core::sim::rng::Rng;
+use raft_core::snapshot::{SnapshotAck, SnapshotChunk};
+use raft_core::wal::Disk;
+
+use crate::members::facts::recorded_place;
+use crate::members::recover::has_log;
+use crate::members::{Agent, Conf, Host, Question, Reply, Roster, Start, random_number};
+
+const DIRECTORY: &str = "node";
+
+/// The state of a node: the numbers that clients have written, in order.
+#[derive(Clone, Default)]
+pub(super) struct Journal(Arc<Mutex<Vec<u64>>>);
+
+/// See the module's documentation.
+pub(super) struct World {
+    pub(super) rng: Mutex<Rng>,
+    snapshot_entries: u64,
+    /// The running processes, by their address.
+    processes: Mutex<BTreeMap<String, Arc<Process>>>,
+    pub(super) cuts: Mutex<BTreeSet<(NodeId, NodeId)>>,
+}
+
+/// One run of `kvserver`.
+pub(super) struct Process {
+    me: Weak<Process>,
+    world: Weak<World>,
+    group: Group,
+    pub(super) roster: Roster<Journal>,
+    pub(super) journal: Journal,
+    disk: SimDisk,
+    start: OnceLock<Start>,
+    /// Where its transport reaches each node.
+    routes: Mutex<BTreeMap<NodeId, String>>,
+    /// Why it has ended by itself.
+    end: OnceLock<String>,
+}
+
+/// The transport of a process.
+struct Wire(Weak<Process>);
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap()
+}
+
+impl Journal {
+    pub(super) fn numbers(&self) -> Vec<u64> {
+        lock(&self.0).clone()
+    }
+}
+
+impl StateMachine for Journal {
+    /// The place of the number.
+    type Output = usize;
+
+    fn apply(&mut self, _: EntryId, command: Bytes) -> usize {
+        let mut numbers = lock(&self.0);
+        numbers.push(u64::from_le_bytes(command[..].try_into().unwrap()));
+        numbers.len() - 1
+    }
+
+    fn freeze(&mut self) -> Box<dyn FrozenState> {
+        let bytes: Vec<u8> = self.numbers().into_iter().flat_map(u64::to_le_bytes).collect();
+        Box::new(move |sink: &mut dyn io::Write| sink.write_all(&bytes))
+    }
+
+    fn restore(&mut self, source: &mut dyn io::Read) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        source.read_to_end(&mut bytes)?;
+        *lock(&self.0) = bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
+        Ok(())
+    }
+}
+
+impl World {
+    pub(super) fn new(seed: u64) -> Arc<World> {
+        let mut rng = Rng::new(seed, "world");
+        let snapshot_entries = *rng.pick(&[8, 1_000_000]);
+        Arc::new(World {
+            rng: Mutex::new(rng),
+            snapshot_entries,
+            processes: Mutex::default(),
+            cuts: Mutex::default(),
+        })
+    }
+
+    pub(super) fn replica_config(&self, id: NodeId) -> ReplicaConfig {
+        let mut config = ReplicaConfig::new(id, vec![id], DIRECTORY);
+        (config.tick, config.chunk_timeout) = (Duration::from_millis(100), Duration::from_millis(500));
+        (config.core.heartbeat_ticks, config.core.election_ticks) = (2, 6);
+        (config.core.seed, config.core.trailing_entries) = (random_number(), 2);
+        (config.segment_bytes, config.fill_bytes, config.block_bytes) = (16 << 10, 4 << 10, 512);
+        config.snapshot_entries = self.snapshot_entries;
+        config
+    }
+
+    pub(super) fn processes(&self) -> Vec<Arc<Process>> {
+        lock(&self.processes).values().filter(|process| process.ended().is_none()).cloned().collect()
+    }
+
+    /// Starts a node at the address that its conf file has for it.
+    pub(super) fn start(self: &Arc<World>, conf: Conf, disk: SimDisk) -> Arc<Process> {
+        let place = conf.nodes[&conf.id][0].clone();
+        let routes = conf.nodes.iter().map(|(id, addresses)| (*id, addresses[0].clone())).collect();
+        let process = Arc::new_cyclic(|me| Process {
+            me: me.clone(),
+            world: Arc::downgrade(self),
+            group: Group::new(format!("node {}", conf.id)),
+            roster: Roster::new(conf, DIRECTORY.into(), Arc::new(disk.clone())),
+            journal: Journal::default(),
+            disk,
+            start: OnceLock::new(),
+            routes: Mutex::new(routes),
+            end: OnceLock::new(),
+        });
+        assert!(lock(&self.processes).insert(place, Arc::clone(&process)).is_none(), "the address is in use");
+        let host = Arc::clone(&process);
+        let run = move || {
+            let (disk, dir) = (&host.disk, Path::new(DIRECTORY));
+            disk.create_dir(dir).unwrap();
+            let has_data = has_log(disk, &dir.join("wal")) || disk.list(&dir.join("snapshots")).is_ok();
+            let result = Agent::open(Arc::clone(&host), has_data)
+                .and_then(|mut agent| agent.begin().and_then(|()| agent.run()));
+            if let Err(error) = result {
+                host.end.set(error.to_string()).unwrap();
+                host.replica().into_iter().for_each(|replica| replica.clone().stop());
+            }
+        };
+        process.group.spawn(run).detach();
+        process
+    }
+
+    /// Cuts the power of a process. Returns its disk as the next start finds it.
+    pub(super) fn crash(&self, process: &Arc<Process>) -> SimDisk {
+        lock(&self.processes).retain(|_, other| !Arc::ptr_eq(other, process));
+        process.group.cancel();
+        process.disk.crash()
+    }
+}
+
+impl Process {
+    pub(super) fn id(&self) -> NodeId {
+        self.roster.conf.id
+    }
+
+    pub(super) fn replica(&self) -> Option<&Replica<Journal>> {
+        self.roster.replica.get()
+    }
+
+    pub(super) fn leads(&self) -> bool {
+        self.ended().is_none() && self.replica().is_some_and(|replica| replica.standing().0 == Role::Leader)
+    }
+
+    /// What `/readyz` would say.
+    pub(super) fn is_ready(&self) -> bool {
+        let serves =
+            |replica: &Replica<Journal>| replica.caught_up() && replica.members().get(self.id()).is_some();
+        self.ended().is_none() && self.replica().is_some_and(serves) && !self.roster.is_replacing()
+    }
+
+    /// The message with which the process has ended.
+    pub(super) fn ended(&self) -> Option<String> {
+        self.end.get().cloned().or_else(|| self.replica()?.status().stopped)
+    }
+
+    /// Runs `work` in this process. `None` if the process crashes meanwhile.
+    pub(super) fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Process) -> T + Send + 'static,
+    ) -> Option<T> {
+        let me = self.me.upgrade()?;
+        self.group.spawn(move || work(&me)).join().ok()
+    }
+
+    /// The process at an address, if both run and the link is whole.
+    fn peer_at(&self, place: &str) -> Option<Arc<Process>> {
+        let world = self.world.upgrade()?;
+        let peer = lock(&world.processes).get(place).cloned().filter(|peer| peer.end.get().is_none())?;
+        let is_cut = lock(&world.cuts).contains(&(self.id().min(peer.id()), self.id().max(peer.id())));
+        (!is_cut && self.end.get().is_none()).then_some(peer)
+    }
+
+    /// The process that takes Raft frames for node `id`, with the checks of the RPC service.
+    fn receiver(&self, id: NodeId) -> Option<Arc<Process>> {
+        let place = lock(&self.routes).get(&id).cloned()?;
+        let peer = self
+            .peer_at(&place)
+            .filter(|peer| peer.id() == id && peer.roster.accepts(self.start.get().copied()))?;
+        (peer.replica()?.cluster() == self.replica()?.cluster()).then_some(peer)
+    }
+
+    fn delay(&self) -> Duration {
+        let Some(world) = self.world.upgrade() else { return Duration::ZERO };
+        lock(&world.rng).duration(&(Duration::from_micros(100)..Duration::from_millis(8)))
+    }
+}
+
+impl Host for Process {
+    type Machine = Journal;
+    type Disk = SimDisk;
+
+    fn roster(&self) -> &Roster<Journal> {
+        &self.roster
+    }
+
+    fn disk(&self) -> Arc<SimDisk> {
+        Arc::new(self.disk.clone())
+    }
+
+    fn prepare(&self, origin: Origin) -> Result<Prepared<Journal, SimDisk>, ReplicaError> {
+        lock(&self.journal.0).clear();
+        let config = self.world.upgrade().unwrap().replica_config(self.id());
+        Replica::prepare(origin, config, self.journal.clone(), self.disk())
+    }
+
+    fn start(
+        &self,
+        prepared: Prepared<Journal, SimDisk>,
+        start: Start,
+    ) -> Result<Replica<Journal>, ReplicaError> {
+        self.start.set(start).unwrap();
+        prepared.start(Arc::new(Wire(self.me.clone())))
+    }
+
+    fn ask(&self, _: NodeId, place: &str, question: &Question, _: Instant) -> Result<Reply, String> {
+        time::sleep(self.delay());
+        let question = question.clone();
+        let reply =
+            self.peer_at(place).and_then(|peer| peer.run(|peer| peer.roster.answer(question).ok())?);
+        time::sleep(self.delay());
+        reply.filter(|_| self.peer_at(place).is_some()).ok_or_else(|| "connection refused".to_owned())
+    }
+
+    fn reach(&self, id: NodeId, place: &str) {
+        lock(&self.routes).insert(id, place.to_owned());
+    }
+
+    /// It only saves time, so the simulation does without.
+    fn end_term(&self, _: NodeId, _: Term, _: Instant) {}
+
+    /// No leader of version 0.2 is simulated.
+    fn ask_to_replace(&self, _: NodeId, _: Instant) {}
+
+    /// Each frame has the present number.
+    fn numbered(&self) {}
+}
+
+impl Transport for Wire {
+    fn send(&self, message: Message) -> Result<(), Dropped> {
+        let sender = self.0.upgrade().ok_or(Dropped)?;
+        let peer = sender.receiver(message.to).ok_or(Dropped)?;
+        let (delay, incarnation) = (sender.delay(), sender.replica().ok_or(Dropped)?.incarnation());
+        let deliver = move |peer: Arc<Process>| {
+            time::sleep(delay);
+            if peer.roster.admits(incarnation, &message) {
+                peer.replica().unwrap().deliver(message);
+            }
+        };
+        peer.group.clone().spawn(move || deliver(peer)).detach();
+        Ok(())
+    }
+
+    fn snapshot_chunk(&self, chunk: SnapshotChunk, _: Instant) -> Result<SnapshotAck, TransportError> {
+        let to = chunk.to;
+        let deliver = |sender: Arc<Process>| {
+            time::sleep(sender.delay());
+            sender.receiver(to)?.run(|peer| peer.replica().unwrap().deliver_chunk(chunk))
+        };
+        self.0
+            .upgrade()
+            .and_then(deliver)
+            .ok_or_else(|| TransportError { to, reason: "no answer".to_owned() })
+    }
+
+    fn add_peers(&self, members: &Membership) {
+        let Some(process) = self.0.upgrade() else { return };
+        let recorded =
+            members.members().iter().filter_map(|member| Some((member.id, recorded_place(member)?.clone())));
+        lock(&process.routes).extend(recorded);
+    }
+
+    fn protocol(&self, _: NodeId, _: &Member, _: Instant) -> Result<u16, TransportError> {
+        Ok(PROTOCOL)
+    }
+}

@@ -1,0 +1,165 @@
+//! The rules by which a leader keeps the list of members true to what the nodes answer: their
+//! directories, addresses and versions, and the number of the cluster. Pure, as all rules.
+//!
+//! The lowest version among the members decides which commands the log may have. It never falls:
+//! versions are recorded when all have risen, and an older node is neither added nor replaced. So
+//! every later member understands each command that was written.
+
+use std::time::Duration;
+
+use raft_core::core::{Member, Membership, NodeId, Standing};
+
+use super::facts::{Data, Facts, Introduction, Peer, is_majority, recorded_place};
+use crate::command::FIRST_APPLICATION_VERSION;
+
+/// What an upgraded cluster records about itself waits so long after a start. Until then, nodes that
+/// are compared have equal logs.
+const SETTLING: Duration = if cfg!(test) { Duration::ZERO } else { Duration::from_secs(2) };
+
+/// What a leader does about the list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Upkeep {
+    /// The list is true.
+    Done,
+    /// It is not, and cannot be changed yet.
+    Later,
+    /// Change the list to this one. The text is for the log.
+    Record(Membership, String),
+    /// The leader is a stand-in. Another voter must lead to record its directory.
+    HandOver(NodeId),
+}
+
+/// The version of the application that all members understand.
+pub(crate) fn lowest_version(members: &Membership) -> u16 {
+    members.application().max(FIRST_APPLICATION_VERSION)
+}
+
+/// Decides for a leader. `peers` are those of its cluster.
+pub(super) fn upkeep(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
+    if data.members.is_joint() {
+        return Upkeep::Later;
+    }
+    let steps = [directories(facts, data, peers), addresses(facts, data, peers), upgrade(facts, data, peers)];
+    let rank = |step: &Upkeep| match step {
+        Upkeep::Record(..) | Upkeep::HandOver(_) => 0,
+        Upkeep::Later => 1,
+        Upkeep::Done => 2,
+    };
+    steps.into_iter().min_by_key(rank).unwrap_or(Upkeep::Done)
+}
+
+/// The process that is member `id`: one with the directory that counts before any other, and then
+/// one at the recorded address.
+pub(super) fn process<'a>(data: &Data, peers: &[Peer<'a>], id: NodeId) -> Option<Peer<'a>> {
+    let recorded = data.members.get(id).and_then(recorded_place);
+    let rank = |peer: &Peer<'_>| {
+        (!data.counts(peer.node), Some(&peer.answer.place) != recorded, !peer.answer.is_expected)
+    };
+    peers.iter().copied().filter(|peer| peer.node.id == id).min_by_key(rank)
+}
+
+/// Records a member that answers with another directory as a learner. It gets its vote back, if it
+/// had one, when it has caught up. One voter at a time, and only if the others have a majority.
+fn directories(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
+    let (own, members) = (facts.own, &data.members);
+    let node = |id| if id == own.id { Some(own) } else { process(data, peers, id).map(|peer| peer.node) };
+    let is_listed =
+        |member: &Member| node(member.id).is_some_and(|it| [0, it.incarnation].contains(&member.incarnation));
+    let is_promoting =
+        members.members().iter().any(|member| member.promote && !member.votes() && is_listed(member));
+    let mut step = Upkeep::Done;
+    for member in members.members().iter().filter(|member| !is_listed(member)) {
+        let Some(new) = node(member.id) else { continue };
+        step = Upkeep::Later;
+        let mut learner = member.clone().with(Standing::Learner);
+        (learner.incarnation, learner.application) = (new.incarnation, new.application);
+        learner.promote |= member.votes();
+        let mut next = members.clone();
+        next.set(learner);
+        let keeps_majority = is_majority(&next, |id| node(id).is_some_and(|it| data.counts(it)));
+        let is_too_old = new.application.max(FIRST_APPLICATION_VERSION) < lowest_version(members);
+        if is_too_old || !keeps_majority || member.votes() && is_promoting {
+            continue;
+        }
+        if member.id != own.id {
+            return Upkeep::Record(next, format!("node {} has another data directory", member.id));
+        }
+        if let Some(heir) = next.members().iter().find(|member| member.votes() && is_listed(member)) {
+            return Upkeep::HandOver(heir.id);
+        }
+    }
+    step
+}
+
+/// Records the address that a member names as its own, once it was reached there and not at the
+/// recorded one.
+fn addresses(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
+    let own = facts.own;
+    let moved = |member: &Member| {
+        let recorded = recorded_place(member)?;
+        let (node, is_reached) = if member.id == own.id {
+            let reaches = |peer: &Peer<'_>| {
+                peer.data
+                    .places
+                    .iter()
+                    .any(|(id, place)| *id == own.id && own.addresses.first() == Some(place))
+            };
+            (own, peers.iter().any(reaches))
+        } else {
+            let peer = process(data, peers, member.id).filter(|peer| data.counts(peer.node))?;
+            (peer.node, peer.node.addresses.first() == Some(&peer.answer.place))
+        };
+        let place = node.addresses.first().filter(|place| is_reached && *place != recorded)?;
+        let mut moved = member.clone();
+        // Before version 0.3 a node names its peer port only.
+        moved
+            .addresses
+            .splice(..node.addresses.len().min(moved.addresses.len()), node.addresses.iter().cloned());
+        let mut next = data.members.clone();
+        next.set(moved);
+        Some(Upkeep::Record(next, format!("node {} has moved from {recorded} to {place}", member.id)))
+    };
+    data.members.members().iter().find_map(moved).unwrap_or(Upkeep::Done)
+}
+
+/// Records what an earlier release has left out: the number of the cluster, incarnations, and
+/// versions that have risen.
+fn upgrade(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
+    let (own, members) = (facts.own, &data.members);
+    let node = |id| if id == own.id { Some(own) } else { process(data, peers, id).map(|peer| peer.node) };
+    let whole = |id| node(id).filter(|it| data.counts(it) && it.data().is_some_and(|data| data.remembers));
+    let lowest = lowest_version(members);
+    let version =
+        |member: &Member| whole(member.id).map_or(member.application, |it: &Introduction| it.application);
+    let have_risen = members.members().iter().all(|member| version(member) > lowest);
+    let complete = |member: &Member| {
+        let mut member = member.clone();
+        if have_risen {
+            member.application = version(&member);
+        }
+        if member.incarnation == 0 {
+            member.incarnation = whole(member.id).map_or(0, |it| it.incarnation);
+        }
+        member
+    };
+    let cluster = if members.cluster() == 0 { facts.random } else { members.cluster() };
+    let next = Membership::new(cluster, members.members().iter().map(complete));
+    let is_incomplete =
+        lowest < own.application || members.members().iter().any(|member| member.incarnation == 0);
+    // Version 0.1 names no incarnation, and cannot change members.
+    let can_change = members
+        .members()
+        .iter()
+        .all(|member| member.protocol > 0 || node(member.id).is_some_and(|it| it.incarnation != 0));
+    match next == *members {
+        true if !is_incomplete => Upkeep::Done,
+        false if can_change && facts.uptime >= SETTLING => {
+            let text = format!(
+                "the cluster {cluster:016x} understands the commands of version {}",
+                lowest_version(&next)
+            );
+            Upkeep::Record(next, text)
+        }
+        _ => Upkeep::Later,
+    }
+}

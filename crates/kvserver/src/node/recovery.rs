@@ -1,0 +1,52 @@
+//! `kvserver recover`: makes a stopped node the only voter of a new cluster.
+
+use std::sync::Arc;
+
+use raft_core::core::NodeId;
+use raft_core::wal::RealDisk;
+
+use super::process::Options;
+use super::startup::replica_config;
+use super::{directory, host};
+use crate::config::Config;
+use crate::members::{self, Conf, RecoverError, Stopped, Survivor};
+use crate::store::KvMachine;
+
+/// The directory of a stopped node, read and locked. Dropping it changes nothing.
+pub struct Recovery {
+    stopped: Stopped<KvMachine, RealDisk>,
+    conf: Conf,
+}
+
+impl Recovery {
+    /// Reads the directory of node `id`, and applies all entries of its log in memory.
+    ///
+    /// # Errors
+    /// If the node runs, or its directory is empty or damaged.
+    pub fn open(config: &Config, id: u64) -> Result<Recovery, RecoverError> {
+        config.nodes.get(&id).ok_or(RecoverError::UnknownNode(id))?;
+        let path = directory::path(&config.settings.data, NodeId(id));
+        let replica = replica_config(&config.settings, NodeId(id), config, path);
+        let stopped = Stopped::open(replica, KvMachine::new(), Arc::new(RealDisk))?;
+        Ok(Recovery { stopped, conf: host::conf(config, NodeId(id), Options::default()) })
+    }
+
+    /// What the directory holds.
+    pub fn survivor(&self) -> &Survivor {
+        &self.stopped.survivor
+    }
+
+    /// The number of keys in all databases.
+    pub fn keys(&self) -> u64 {
+        self.stopped.machine.store().summary().keys
+    }
+
+    /// Makes the node the only member of a new cluster, at its addresses in the conf file. Returns
+    /// the number of that cluster.
+    ///
+    /// # Errors
+    /// If the directory cannot be written. It may be opened and recovered again.
+    pub fn run(self) -> Result<u64, RecoverError> {
+        members::recover(self.stopped, &self.conf)
+    }
+}
