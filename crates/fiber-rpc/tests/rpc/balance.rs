@@ -137,8 +137,8 @@ fn peer_that_becomes_slow_loses_its_calls_and_gets_them_back() {
         let callers = load(balanced, &stop);
         eventually("it gets its part", || share(&nodes, 2, millis(500)) > 5.0);
         nodes[2].takes(50);
-        let slow = share(&nodes, 2, millis(1500));
-        assert!(slow < 5.0, "{slow} % of the calls go to the slow one");
+        // While the machine stalls, the others are as slow.
+        eventually("it loses its calls", || share(&nodes, 2, millis(1500)) < 5.0);
         nodes[2].takes(0);
         eventually("it gets its part again", || share(&nodes, 2, millis(300)) > 10.0);
         end(callers, &stop);

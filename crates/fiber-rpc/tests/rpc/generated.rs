@@ -131,7 +131,7 @@ fn calls_that_were_started_together_take_as_long_as_one() {
         let server = Server::builder().service(EchoServer::new(Echo)).bind(any_address()).unwrap().spawn();
         let client = EchoClient::new(channel(&server));
         let begin = fiber_runtime::time::now();
-        let pending: Vec<_> = (0..20u8)
+        let pending: Vec<_> = (0..200u8)
             .map(|n| {
                 let request = DelayRequest { payload: Bytes::from(vec![n]), pause_us: 100_000 };
                 client.delay_async(&request, soon())
@@ -141,7 +141,7 @@ fn calls_that_were_started_together_take_as_long_as_one() {
             assert_eq!(call.wait().unwrap().payload[..], [n as u8], "each reply is that of its call");
         }
         let took = begin.elapsed();
-        assert!(took < millis(1500), "one after the other would have taken 2 s: {took:?}");
+        assert!(took < millis(15_000), "one after the other would have taken 20 s: {took:?}");
         client.channel().close();
         server.shutdown(soon());
     });

@@ -253,9 +253,8 @@ fn peer_is_not_blamed_for_the_time_in_which_it_is_not_read() {
         }
         let long = request(31, "echo", &pattern(100_000));
         peer.send(&long[..1000]);
-        time::sleep(millis(200));
-        // Its replies wait by now, so the server reads these bytes, and then nothing until the
-        // replies are read.
+        eventually("its replies wait", || server.stats().call_bytes >= 1_000_000);
+        // The server reads these bytes, and then nothing until the replies are read.
         peer.send(&long[1000..2000]);
         time::sleep(millis(5500));
         for _ in 1..=30 {

@@ -374,7 +374,9 @@ fn large_messages_pass_in_both_directions_at_the_same_time() {
                 let channel = channel.clone();
                 spawn(move || {
                     let sent = Bytes::from(pattern(size));
-                    let reply = channel.call(ANY, "echo", sent.clone(), soon()).unwrap();
+                    // Unoptimised, these bytes take more CPU time than a busy machine has `soon`.
+                    let deadline = time::now() + millis(120_000);
+                    let reply = channel.call(ANY, "echo", sent.clone(), deadline).unwrap();
                     assert!(reply == sent, "{size} bytes did not come back whole");
                 })
             })

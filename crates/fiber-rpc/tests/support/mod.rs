@@ -6,7 +6,7 @@
 use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
@@ -126,14 +126,16 @@ impl Service for Any {
 
 pub const ANY: &str = "test.Any";
 
-/// Bytes that show when a part is missing or moved. Unoptimised code takes long to compute them, so
-/// the longest pattern is kept: all others are its beginning.
+/// Bytes that show when a part is missing or moved. Unoptimised code takes seconds to compute
+/// megabytes, so one block is repeated. Its length is a prime, which no size of a part matches.
 pub fn pattern(len: usize) -> Vec<u8> {
-    static LONGEST: Mutex<Vec<u8>> = Mutex::new(Vec::new());
-    let mut longest = LONGEST.lock().unwrap_or_else(PoisonError::into_inner);
-    let known = longest.len() as u32;
-    longest.extend((known..len as u32).map(|i| (i.wrapping_mul(2_654_435_761) >> 24) as u8));
-    longest[..len].to_vec()
+    static BLOCK: LazyLock<Vec<u8>> =
+        LazyLock::new(|| (0..100_003_u32).map(|i| (i.wrapping_mul(2_654_435_761) >> 24) as u8).collect());
+    let mut bytes = Vec::with_capacity(len);
+    while bytes.len() < len {
+        bytes.extend_from_slice(&BLOCK[..BLOCK.len().min(len - bytes.len())]);
+    }
+    bytes
 }
 
 pub fn any_address() -> SocketAddr {

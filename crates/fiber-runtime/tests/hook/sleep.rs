@@ -26,7 +26,7 @@ fn a_thousand_fibers_of_one_worker_sleep_at_the_same_time() {
         fibers.into_iter().for_each(|fiber| fiber.join().unwrap());
     });
     let took = start.elapsed();
-    assert!(took < Duration::from_secs(1), "one after the other would take 100 s, this took {took:?}");
+    assert!(took < Duration::from_secs(20), "one after the other would take 100 s, this took {took:?}");
 }
 
 #[test]

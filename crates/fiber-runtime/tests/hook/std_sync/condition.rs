@@ -62,7 +62,7 @@ fn a_notification_reaches_a_fiber_from_a_thread_and_a_thread_from_a_fiber() {
 fn timed_waits_end_when_they_should_and_let_others_run() {
     on_fibers(1, || {
         let start = Instant::now();
-        let fibers: Vec<_> = (0..100)
+        let fibers: Vec<_> = (0..1000)
             .map(|_| {
                 spawn(|| {
                     let shared = (Mutex::new(()), Condvar::new());
@@ -77,7 +77,7 @@ fn timed_waits_end_when_they_should_and_let_others_run() {
         for took in join(fibers) {
             assert!(took >= 20 * MILLI, "not before its time: {took:?}");
         }
-        assert!(start.elapsed() < Duration::from_secs(1), "they wait together");
+        assert!(start.elapsed() < Duration::from_secs(10), "one after the other would take 20 s");
     });
 }
 
