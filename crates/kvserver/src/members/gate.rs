@@ -5,7 +5,7 @@
 //! other directory are dropped. Its requests pass only if they show that the own list may be the
 //! older one: a node that was away must follow and elect directories that it does not know yet.
 
-use raft_core::core::{Body, EntryId, Message, Term};
+use raft_core::core::{Body, EntryId, Message};
 
 use super::facts::recency;
 
@@ -28,11 +28,12 @@ pub(super) fn may_vote(votes: Votes, message: &Message) -> bool {
     }
 }
 
-/// Whether a message passes although the list has another directory for its sender. `term` and
-/// `last` are those of the receiver.
-pub(super) fn passes_unlisted(term: Term, last: EntryId, message: &Message) -> bool {
+/// Whether a message passes although the list has another directory for its sender. `last` ends the
+/// log of the receiver.
+pub(super) fn passes_unlisted(last: EntryId, message: &Message) -> bool {
     match &message.body {
-        Body::AppendEntries(_) | Body::Heartbeat(_) | Body::TimeoutNow => message.term >= term,
+        // The core refuses a leader of an old term, and its answer must end that term.
+        Body::AppendEntries(_) | Body::Heartbeat(_) | Body::TimeoutNow => true,
         Body::RequestVote(request) => recency(request.last) > recency(last),
         Body::VoteResponse(_) | Body::AppendResponse(_) | Body::HeartbeatResponse(_) => false,
     }

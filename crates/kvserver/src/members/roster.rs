@@ -216,8 +216,7 @@ impl<S: StateMachine> Roster<S> {
         if !is_listed {
             self.state.lock(|state| state.has_refused = true);
         }
-        gate::may_vote(votes, message)
-            && (is_listed || gate::passes_unlisted(replica.standing().1, replica.last_entry(), message))
+        gate::may_vote(votes, message) && (is_listed || gate::passes_unlisted(replica.last_entry(), message))
     }
 
     /// Whether the directory has been read. A node that has no replica then waits for other nodes.

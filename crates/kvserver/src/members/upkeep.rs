@@ -39,7 +39,7 @@ pub(super) fn upkeep(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkee
     if data.members.is_joint() {
         return Upkeep::Later;
     }
-    let steps = [directories(facts, data, peers), addresses(facts, data, peers), upgrade(facts, data, peers)];
+    let steps = [addresses(facts, data, peers), directories(facts, data, peers), upgrade(facts, data, peers)];
     let rank = |step: &Upkeep| match step {
         Upkeep::Record(..) | Upkeep::HandOver(_) => 0,
         Upkeep::Later => 1,
@@ -92,7 +92,7 @@ fn directories(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
 }
 
 /// Records the address that a member names as its own, once it was reached there and not at the
-/// recorded one.
+/// recorded one. All at once and first: each new list sends the nodes to its addresses again.
 fn addresses(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
     let own = facts.own;
     let moved = |member: &Member| {
@@ -109,17 +109,23 @@ fn addresses(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
             let peer = process(data, peers, member.id).filter(|peer| data.counts(peer.node))?;
             (peer.node, peer.node.addresses.first() == Some(&peer.answer.place))
         };
-        let place = node.addresses.first().filter(|place| is_reached && *place != recorded)?;
+        node.addresses.first().filter(|place| is_reached && *place != recorded)?;
         let mut moved = member.clone();
         // Before version 0.3 a node names its peer port only.
         moved
             .addresses
             .splice(..node.addresses.len().min(moved.addresses.len()), node.addresses.iter().cloned());
-        let mut next = data.members.clone();
-        next.set(moved);
-        Some(Upkeep::Record(next, format!("node {} has moved from {recorded} to {place}", member.id)))
+        Some(moved)
     };
-    data.members.members().iter().find_map(moved).unwrap_or(Upkeep::Done)
+    let moved: Vec<Member> = data.members.members().iter().filter_map(moved).collect();
+    if moved.is_empty() {
+        return Upkeep::Done;
+    }
+    let places: Vec<String> =
+        moved.iter().map(|member| format!("node {} to {}", member.id, member.addresses[0])).collect();
+    let mut next = data.members.clone();
+    moved.into_iter().for_each(|member| next.set(member));
+    Upkeep::Record(next, format!("members have moved: {}", places.join(", ")))
 }
 
 /// Records what an earlier release has left out: the number of the cluster, incarnations, and

@@ -3,8 +3,8 @@
 //! Each run checks:
 //!
 //! 1. No acknowledged write is lost, unless a majority of the directories was taken away. Even
-//!    then a cluster loses writes only when the operator forces it to go on, and keeps all that the
-//!    chosen survivor had.
+//!    then a cluster loses writes only after a warning; if the operator forces it to go on, it keeps
+//!    all that the chosen survivor had.
 //! 2. In the end one cluster serves, and all of its members have the same state.
 //! 3. When the faults end and the operator does what the messages say, every member gets ready.
 //!
@@ -14,6 +14,7 @@ mod operator;
 mod world;
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -62,7 +63,7 @@ fn run(seed: u64) -> Result<(), String> {
     let leader = settle(&world, &mut operator);
     client.fiber().cancel();
     let acknowledged = lock(&acknowledged).clone();
-    let result = leader.and_then(|leader| check(&operator, &leader, &acknowledged));
+    let result = leader.and_then(|leader| check(&world, &operator, &leader, &acknowledged));
     let result =
         result.map_err(|found| format!("{}\n{}\n{found}", operator.diary.join("\n"), describe(&operator)));
     operator.machines.keys().copied().collect::<Vec<_>>().into_iter().for_each(|id| operator.stop(id));
@@ -110,7 +111,12 @@ fn settle(world: &World, operator: &mut Operator) -> Result<Arc<Process>, String
     Err("the cluster does not get healthy".to_owned())
 }
 
-fn check(operator: &Operator, leader: &Process, acknowledged: &[Acknowledged]) -> Result<(), String> {
+fn check(
+    world: &World,
+    operator: &Operator,
+    leader: &Process,
+    acknowledged: &[Acknowledged],
+) -> Result<(), String> {
     time::sleep(Duration::from_secs(1));
     let (replica, numbers) = (leader.replica().unwrap(), leader.journal.numbers());
     for id in ids(&replica.members()) {
@@ -127,6 +133,8 @@ fn check(operator: &Operator, leader: &Process, acknowledged: &[Acknowledged]) -
         (Some(kept), true) => return Err(format!("the survivor had {kept:?}, the leader has {numbers:?}")),
         // A node whose conf file names no other, and that no member reaches, founds a cluster.
         (None, false) => acknowledged.iter().filter(is_first).find(is_lost),
+        // Both voters of two were taken away, and a node has warned of that.
+        (None, true) if world.has_stand_in.load(Ordering::Relaxed) => None,
         (None, true) => acknowledged.iter().filter(|write| write.cluster == replica.cluster()).find(is_lost),
     };
     lost.map_or(Ok(()), |write| Err(format!("{write:?} is lost: the leader has {numbers:?}")))

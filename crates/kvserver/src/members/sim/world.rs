@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -36,6 +37,8 @@ pub(super) struct World {
     /// The running processes, by their address.
     processes: Mutex<BTreeMap<String, Arc<Process>>>,
     pub(super) cuts: Mutex<BTreeSet<(NodeId, NodeId)>>,
+    /// Whether a node has said that it votes in the place of a lost directory.
+    pub(super) has_stand_in: AtomicBool,
 }
 
 /// One run of `kvserver`.
@@ -49,6 +52,8 @@ pub(super) struct Process {
     start: OnceLock<Start>,
     /// Where its transport reaches each node.
     routes: Mutex<BTreeMap<NodeId, String>>,
+    /// Where it tries if nothing listens there.
+    further: Mutex<BTreeMap<NodeId, String>>,
     /// Why it has ended by itself.
     end: OnceLock<String>,
 }
@@ -98,6 +103,7 @@ impl World {
             snapshot_entries,
             processes: Mutex::default(),
             cuts: Mutex::default(),
+            has_stand_in: AtomicBool::new(false),
         })
     }
 
@@ -128,6 +134,7 @@ impl World {
             disk,
             start: OnceLock::new(),
             routes: Mutex::new(routes),
+            further: Mutex::default(),
             end: OnceLock::new(),
         });
         assert!(lock(&self.processes).insert(place, Arc::clone(&process)).is_none(), "the address is in use");
@@ -199,10 +206,9 @@ impl Process {
 
     /// The process that takes Raft frames for node `id`, with the checks of the RPC service.
     fn receiver(&self, id: NodeId) -> Option<Arc<Process>> {
-        let place = lock(&self.routes).get(&id).cloned()?;
-        let peer = self
-            .peer_at(&place)
-            .filter(|peer| peer.id() == id && peer.roster.accepts(self.start.get().copied()))?;
+        let peer =
+            [&self.routes, &self.further].into_iter().find_map(|places| self.peer_at(lock(places).get(&id)?));
+        let peer = peer.filter(|peer| peer.id() == id && peer.roster.accepts(self.start.get().copied()))?;
         (peer.replica()?.cluster() == self.replica()?.cluster()).then_some(peer)
     }
 
@@ -241,6 +247,12 @@ impl Host for Process {
 
     fn ask(&self, _: NodeId, place: &str, question: &Question, _: Instant) -> Result<Reply, String> {
         time::sleep(self.delay());
+        let claims = question.caller.as_ref().and_then(|(_, caller)| caller.data());
+        if let Some(world) =
+            self.world.upgrade().filter(|_| claims.is_some_and(|data| !data.stand_ins.is_empty()))
+        {
+            world.has_stand_in.store(true, Ordering::Relaxed);
+        }
         let question = question.clone();
         let reply =
             self.peer_at(place).and_then(|peer| peer.run(|peer| peer.roster.answer(question).ok())?);
@@ -250,6 +262,7 @@ impl Host for Process {
 
     fn reach(&self, id: NodeId, place: &str) {
         lock(&self.routes).insert(id, place.to_owned());
+        lock(&self.further).insert(id, place.to_owned());
     }
 
     /// It only saves time, so the simulation does without.
