@@ -182,8 +182,8 @@ impl<H: Host> Agent<H> {
             let has_leader = self.seen.as_ref().is_some_and(|(_, leader, _)| leader.is_some());
             let longest = if has_leader { LONGEST_PAUSE } else { PAUSE_WITHOUT_LEADER };
             pause = if has_news { FIRST_PAUSE } else { (2 * pause).min(longest) };
-            // A call that brings no news does not shorten the pause: two nodes would call each other
-            // without one.
+            // A call that brings no news does not shorten the pause: two nodes would call each
+            // other without one.
             let end = time::now() + if self.is_settled { longest } else { pause };
             while time::now() < end && !self.roster().is_stopping() && !self.has_new_caller() {
                 self.roster().pause(end.saturating_duration_since(time::now()));
@@ -420,7 +420,8 @@ impl<H: Host> Agent<H> {
             Upkeep::Done | Upkeep::Later => {}
             Upkeep::HandOver(heir) => replica.transfer_leadership(heir),
             Upkeep::Record(next, text) => {
-                // The list may have changed since the round began. Then the next round decides anew.
+                // The list may have changed since the round began. Then the next round decides
+                // anew.
                 let Some((_, _, before)) = self.seen.clone() else { return };
                 let edit = move |members: &mut Membership| {
                     if *members == *before {

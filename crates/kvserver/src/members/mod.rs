@@ -12,9 +12,9 @@
 //! ```
 //!
 //! Safety does not rest on the answers. A member is a node *with a certain directory*, and the
-//! [`gate`] counts the votes and acknowledgements of that directory only. Any other directory of the
-//! node comes in as a new member does: as a learner, by a change in the log. The one exception is
-//! a [`StandIn`].
+//! [`gate`] counts the votes and acknowledgements of that directory only. Any other directory of
+//! the node comes in as a new member does: as a learner, by a change in the log. The one exception
+//! is a [`StandIn`].
 //!
 //! | file | job |
 //! |---|---|

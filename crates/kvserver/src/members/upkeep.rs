@@ -12,8 +12,8 @@ use raft_core::core::{Member, Membership, NodeId, Standing};
 use super::facts::{Data, Facts, Introduction, Peer, is_majority, recorded_place};
 use crate::command::FIRST_APPLICATION_VERSION;
 
-/// What an upgraded cluster records about itself waits so long after a start. Until then, nodes that
-/// are compared have equal logs.
+/// What an upgraded cluster records about itself waits so long after a start. Until then, nodes
+/// that are compared have equal logs.
 const SETTLING: Duration = if cfg!(test) { Duration::ZERO } else { Duration::from_secs(2) };
 
 /// What a leader does about the list.

@@ -1,4 +1,5 @@
-//! What a node says about itself, in the messages of `kv.proto`, of this release and of version 0.2.
+//! What a node says about itself, in the messages of `kv.proto`, of this release and of version
+//! 0.2.
 
 use raft_core::core::{EntryId, Member, Membership, NodeId, Standing};
 

@@ -3,8 +3,8 @@
 //! Each run checks:
 //!
 //! 1. No acknowledged write is lost, unless a majority of the directories was taken away. Even
-//!    then a cluster loses writes only after a warning; if the operator forces it to go on, it keeps
-//!    all that the chosen survivor had.
+//!    then a cluster loses writes only after a warning; if the operator forces it to go on, it
+//!    keeps all that the chosen survivor had.
 //! 2. In the end one cluster serves, and all of its members have the same state.
 //! 3. When the faults end and the operator does what the messages say, every member gets ready.
 //!

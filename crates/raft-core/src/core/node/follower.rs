@@ -141,8 +141,8 @@ impl Core {
         self.commit_to(commit_index.min(verified));
     }
 
-    /// Ends the node if a leader has another entry in the place of a committed one. Terms never fall
-    /// along a log, so this also shows for entries that the snapshot has replaced.
+    /// Ends the node if a leader has another entry in the place of a committed one. Terms never
+    /// fall along a log, so this also shows for entries that the snapshot has replaced.
     fn fail_if_contradicted(&mut self, id: EntryId) -> bool {
         let commit = self.log.commit();
         let differs =
