@@ -58,6 +58,7 @@ voters when it is elected, every two seconds, and when its date jumps:
 - The reply of a script, and the result of one of its functions such as `string.rep` or `cjson.encode`, has at most 64 MiB. A pattern
   has at most 200 parts that depend on each other; beyond it the error is `pattern too complex`.
 - `cjson` takes 128 levels of nesting, and a reply has at most 24. Settings of `cjson` hold for one script, also those of `cjson.new()`.
+- `server` is another name of `redis`, as in Valkey.
 - `redis.call` takes the commands on keys, and `TIME`, `PING`, `ECHO` and `SELECT`.
 - `KEYS`, `SCAN`, `DBSIZE` and `RANDOMKEY` in a script that also changes keys may miss keys that others add or remove while it runs.
 - `SCRIPT LOAD` and `FUNCTION LOAD` keep scripts and functions with the data: every node has them, also after a failover or a restart. The
