@@ -40,6 +40,11 @@ spec:
           image: kvserver
           args: [--id, $(NODE), -f, /etc/kvserver/kv.conf]
           env:
+            # The second one is for kvctl in this container.
+            - name: KVSERVER_CLUSTER_SECRET_FILE
+              value: /cluster/secret
+            - name: KVCTL_SECRET_FILE
+              value: /cluster/secret
             # Kubernetes sets this label from version 1.28 on.
             - name: NODE
               valueFrom:
@@ -89,6 +94,9 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /data
+            - name: cluster
+              mountPath: /cluster
+              readOnly: true
             - name: conf
               mountPath: /etc/kvserver
               readOnly: true
@@ -106,6 +114,10 @@ spec:
         - name: conf
           configMap:
             name: kvserver
+        - name: cluster
+          secret:
+            secretName: kvserver-cluster
+            defaultMode: 0440
   volumeClaimTemplates:
     - metadata:
         name: data

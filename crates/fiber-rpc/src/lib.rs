@@ -107,8 +107,8 @@ pub use bytes::Bytes;
 pub use balance::{BalanceConfig, Balanced, OutlierConfig, PeerStats, Policy};
 pub use call::{CallOptions, Caller, Readiness, Reply, Request};
 pub use channel::{
-    Channel, ChannelConfig, ChannelStats, ClientStream, StateChange, StateChanges, StreamEnd, StreamReceiver,
-    StreamSender,
+    Channel, ChannelConfig, ChannelStats, ClientStream, Login, LoginCalls, StateChange, StateChanges,
+    StreamEnd, StreamReceiver, StreamSender,
 };
 pub use client::{
     Batch, BatchError, BudgetConfig, Hedge, HedgeConfig, HedgeDelay, HedgeStats, PendingCall, PendingMessage,

@@ -1,7 +1,8 @@
 //! Services: named sets of methods that a server offers.
 
+use std::any::Any;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -121,12 +122,16 @@ pub trait Service: Send + Sync + 'static {
     }
 }
 
+/// See [`CallContext::connection_state`].
+pub(crate) type ConnectionState = Arc<OnceLock<Box<dyn Any + Send + Sync>>>;
+
 /// The properties of a call that its service can see.
 #[derive(Debug)]
 pub struct CallContext {
     pub(crate) peer: SocketAddr,
     pub(crate) deadline: Option<Instant>,
     pub(crate) one_way: bool,
+    pub(crate) connection_state: ConnectionState,
     pub(crate) trace_context: Bytes,
     pub(crate) metadata: Metadata,
     pub(crate) peer_identity: Option<Arc<PeerIdentity>>,
@@ -142,6 +147,7 @@ impl CallContext {
             peer,
             deadline,
             one_way: false,
+            connection_state: ConnectionState::default(),
             trace_context: Bytes::new(),
             metadata: Metadata::new(),
             peer_identity: None,
@@ -159,6 +165,20 @@ impl CallContext {
     /// without a certificate.
     pub fn peer_identity(&self) -> Option<&PeerIdentity> {
         self.peer_identity.as_deref()
+    }
+
+    /// Returns a value that all calls of this connection share, such as the result of a
+    /// [`Login`](crate::Login). It begins as the default, and is dropped with the connection.
+    ///
+    /// # Panics
+    /// If another type was asked for on this connection: a server has one.
+    pub fn connection_state<T: Any + Default + Send + Sync>(&self) -> &T {
+        let state = self.connection_state.get().unwrap_or_else(|| {
+            // Made before, so that no fiber waits inside the lock.
+            let new = Box::<T>::default();
+            self.connection_state.get_or_init(|| new)
+        });
+        state.downcast_ref().expect("the connections of a server have one type of state")
     }
 
     /// When the caller stops waiting, by this machine's clock; `None` if it waits for ever.

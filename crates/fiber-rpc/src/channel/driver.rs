@@ -91,6 +91,7 @@ fn connect(shared: &Shared, place: &Place, addresses: &[SocketAddr]) -> io::Resu
     let mut reader = FrameReader::new(config.frame, pace);
     let server =
         greet(shared, &stream, &mut reader, deadline).map_err(|cause| handshake::no_answer(&cause))?;
+    super::login::run(shared, &stream, &mut reader)?;
     Counters::add(&shared.counters.connects);
     Ok(Box::new(Greeted { stream, place: place.clone(), peer, server, reader }))
 }

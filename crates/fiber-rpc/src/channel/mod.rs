@@ -16,6 +16,7 @@ mod changes;
 mod client_stream;
 mod config;
 mod driver;
+mod login;
 mod names;
 mod ping;
 mod queued;
@@ -27,8 +28,8 @@ use std::borrow::Cow;
 use std::fmt;
 use std::net::SocketAddr;
 use std::ops::Deref;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -39,6 +40,7 @@ pub(crate) use self::call_table::{Arrived, Outcome};
 pub use self::changes::{StateChange, StateChanges};
 pub use self::client_stream::{ClientStream, StreamEnd, StreamReceiver, StreamSender};
 pub use self::config::ChannelConfig;
+pub use self::login::{Login, LoginCalls};
 pub(crate) use self::queued::QueuedCall;
 pub use self::stats::ChannelStats;
 
@@ -90,6 +92,7 @@ pub(crate) struct Shared {
     /// Callers inside [`Channel::call`], those that wait for a connection included.
     in_call: AtomicUsize,
     counters: Counters,
+    login: OnceLock<Arc<dyn Login>>,
 }
 
 impl Channel {
@@ -141,6 +144,7 @@ impl Channel {
             state: Signalled::new(state),
             in_call: AtomicUsize::new(0),
             counters: Counters::default(),
+            login: OnceLock::new(),
         };
         Channel { handle: Arc::new(Owner { shared: Arc::new(shared) }) }
     }

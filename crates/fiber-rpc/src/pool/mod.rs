@@ -20,7 +20,7 @@ mod peer;
 use std::fmt;
 use std::net::SocketAddr;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::oneshot;
@@ -31,7 +31,7 @@ pub use self::config::{PoolConfig, PoolStats};
 
 use self::peer::{Ask, Choice, Entry, Peer, Waiter};
 use crate::call::{Caller, Readiness, Reply, Request};
-use crate::channel::{Channel, ClientStream};
+use crate::channel::{Channel, ClientStream, Login};
 use crate::error::{CallError, NotSent};
 use crate::signalled::Signalled;
 use crate::target::Target;
@@ -62,6 +62,7 @@ struct Shared {
     config: PoolConfig,
     runtime: Handle,
     state: Signalled<State>,
+    login: OnceLock<Arc<dyn Login>>,
 }
 
 #[derive(Default)]
@@ -96,8 +97,22 @@ impl Pool {
         assert!(min <= max, "a peer cannot keep {min} connections and have {max} at most");
         assert!(config.max_calls_per_connection > 0, "a connection carries at least one call");
         let runtime = Handle::try_current().expect("Pool::new is called in a fiber of a runtime");
-        let shared = Shared { config, runtime, state: Signalled::new(State::default()) };
+        let shared =
+            Shared { config, runtime, state: Signalled::new(State::default()), login: OnceLock::new() };
         Pool { owner: Arc::new(Owner { shared: Arc::new(shared) }) }
+    }
+
+    /// Gives each channel of this pool a login, see [`Channel::with_login`]. Call it before the
+    /// pool is used.
+    ///
+    /// # Panics
+    /// If the pool has a login already.
+    #[must_use]
+    pub fn with_login(self, login: Option<Arc<dyn Login>>) -> Pool {
+        if let Some(login) = login {
+            assert!(self.owner.shared.login.set(login).is_ok(), "a pool has one login");
+        }
+        self
     }
 
     /// Returns the channel to `peer` with the fewest calls in flight. Makes a new one if there is
@@ -398,6 +413,7 @@ impl Shared {
 
     fn add(&self, peer: &mut Peer, target: &Target, now: Instant) -> Channel {
         let channel = Channel::to_on(self.runtime.clone(), target.clone(), self.config.channel.clone());
+        let channel = channel.with_login(self.login.get().cloned());
         let number = peer.number();
         peer.entries.push(Entry { number, channel: channel.clone(), leases: 0, last_used: now });
         channel

@@ -138,6 +138,7 @@ impl Call {
         let mut cx = CallContext {
             peer: connection.peer,
             peer_identity: connection.peer_identity(),
+            connection_state: Arc::clone(&connection.state),
             deadline: deadline::from_wire(header.deadline_us, since),
             one_way,
             trace_context: take(&mut header.trace_context),

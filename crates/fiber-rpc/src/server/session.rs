@@ -24,6 +24,7 @@ use crate::frame::{FrameLimits, LONG};
 use crate::frame_io::Sending;
 use crate::handshake::{Peer, Windows};
 use crate::outbox::Outbox;
+use crate::service::ConnectionState;
 use crate::signalled::Signalled;
 use crate::status::{Code, Status};
 use crate::stream::core::ConnectionFlow;
@@ -44,6 +45,7 @@ pub(super) struct Connection {
     stream: Transport,
     /// The peer's identity, known after the TLS handshake.
     identity: OnceCell<Arc<PeerIdentity>>,
+    pub(super) state: ConnectionState,
     frame_limits: FrameLimits,
     pub(super) windows: Windows,
     /// The content of the client's greeting, after it has arrived.
@@ -102,6 +104,7 @@ pub(super) fn admit(
             share: state.peers.enter(key),
             stream,
             identity: OnceCell::new(),
+            state: ConnectionState::default(),
             frame_limits: limits.frame,
             windows: limits.windows,
             client: OnceLock::new(),

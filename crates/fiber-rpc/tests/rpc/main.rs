@@ -17,6 +17,7 @@ mod examples;
 mod fuzz_corpus;
 mod generated;
 mod gone_callers;
+mod login;
 mod metrics;
 mod observed_streams;
 mod peer_loss;

@@ -7,6 +7,7 @@ use fiber_runtime::time;
 use super::{Clerk, ClerkError};
 use crate::command::backend::Capacity;
 use crate::command::{KvError, Program, Reply};
+use crate::service::gate;
 use crate::service::programs::Failure;
 use crate::service::proto::{DumpRequest, KvBackupClient, KvClient, StatusRequest};
 
@@ -45,6 +46,9 @@ impl Clerk {
                         take(&part.commands)?;
                     }
                     break parts;
+                }
+                Err(error) if error.status().is_some_and(gate::is_refusal) => {
+                    return Err(ClerkError::Invalid { message: error.to_string() }.into());
                 }
                 Err(error) => attempts.note(error.to_string()),
             }
@@ -133,7 +137,12 @@ impl Clerk {
                     }
                 }
                 Err(Failure::NotStarted(reason)) => attempts.note_silence(reason.to_string()),
-                Err(Failure::Unsupported(reason) | Failure::Unknown(reason)) => attempts.note_silence(reason),
+                Err(Failure::Refused(message)) => return Err(ClerkError::Invalid { message }),
+                Err(
+                    Failure::Unreachable(reason) | Failure::Unsupported(reason) | Failure::Unknown(reason),
+                ) => {
+                    attempts.note_silence(reason);
+                }
             }
             if !attempts.pause() {
                 return Err(ClerkError::OutcomeUnknown { reason: attempts.reason });

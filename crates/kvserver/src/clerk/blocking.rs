@@ -10,7 +10,8 @@ use fiber_rpc::tls::ClientTls;
 use fiber_runtime::Runtime;
 
 use super::{
-    Clerk, ClerkConfig, ClerkError, Lifetime, Operation, Transaction, TransactionOutcome, Watch, WatchError,
+    Clerk, ClerkConfig, ClerkError, Credentials, Lifetime, Operation, Transaction, TransactionOutcome, Watch,
+    WatchError,
 };
 use crate::command::{Change, NodeStatus, ReadMode, Reply, ScanPage};
 
@@ -39,10 +40,23 @@ impl BlockingClerk {
         config: ClerkConfig,
         tls: Option<ClientTls>,
     ) -> io::Result<BlockingClerk> {
+        BlockingClerk::with_credentials(endpoints, config, tls, Credentials::None)
+    }
+
+    /// As [`Clerk::with_credentials`], with a runtime of its own.
+    ///
+    /// # Errors
+    /// The runtime cannot be started, or there is no source of random numbers.
+    pub fn with_credentials(
+        endpoints: Vec<SocketAddr>,
+        config: ClerkConfig,
+        tls: Option<ClientTls>,
+        credentials: Credentials,
+    ) -> io::Result<BlockingClerk> {
         // The profile is that of the calling program, which a client library must not refuse.
         let runtime =
             crate::runtime::start(Runtime::builder().workers(1).name("clerk").allow_panic_abort(true))?;
-        let clerk = runtime.block_on(move || Clerk::with_tls(endpoints, config, tls))?;
+        let clerk = runtime.block_on(move || Clerk::with_credentials(endpoints, config, tls, credentials))?;
         Ok(BlockingClerk { clerk, runtime })
     }
 

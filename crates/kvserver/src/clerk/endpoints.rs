@@ -10,7 +10,7 @@ use fiber_rpc::trace::PassContext;
 use fiber_rpc::{CallError, Channel, ChannelConfig, Pool, PoolConfig};
 use fiber_runtime::sync::Spin;
 
-use super::{ClerkError, classify, is_refusal};
+use super::{ClerkError, Credentials, classify, is_refusal};
 use crate::command::{Health, KvError, NodeStatus, Program, ReadMode, Refusal, Request, Response};
 use crate::node::ProgramAnswer;
 use crate::service::client::{self, Answers, Failure, Options};
@@ -43,12 +43,17 @@ pub(super) struct Endpoints {
 }
 
 impl Endpoints {
-    pub(super) fn new(nodes: Vec<SocketAddr>, tls: Option<ClientTls>) -> Endpoints {
+    pub(super) fn new(nodes: Vec<SocketAddr>, tls: Option<ClientTls>, credentials: Credentials) -> Endpoints {
         assert!(!nodes.is_empty(), "a clerk needs an endpoint");
         let channel = ChannelConfig { tls, ..ChannelConfig::lan() };
+        let login = credentials.into_login(None);
+        let pool = || {
+            Pool::new(PoolConfig { channel: channel.clone(), ..PoolConfig::default() })
+                .with_login(login.clone())
+        };
         Endpoints {
-            pool: Pool::new(PoolConfig { channel: channel.clone(), ..PoolConfig::default() }),
-            watching: Pool::new(PoolConfig { channel, ..PoolConfig::default() }),
+            pool: pool(),
+            watching: pool(),
             nodes,
             leader: Spin::new(None),
             next: AtomicUsize::new(0),

@@ -7,6 +7,7 @@ use fiber_rpc::{CallError, Channel, Code};
 use fiber_runtime::time;
 
 use super::{Clerk, ClerkError};
+use crate::service::gate;
 use crate::service::proto::{
     ChangeMemberRequest, KvMembersClient, ListMembersRequest, MemberEntry, TransferRequest,
 };
@@ -60,6 +61,9 @@ impl Clerk {
                     if matches!(status.code(), Code::Application | Code::InvalidArgument) =>
                 {
                     return Err(ClerkError::Invalid { message: status.message().to_owned() });
+                }
+                Err(CallError::Remote(status)) if gate::is_refusal(&status) && !uncertain => {
+                    return Err(ClerkError::Invalid { message: status.to_string() });
                 }
                 Err(error) => {
                     uncertain |= !matches!(error, CallError::NotSent { .. });

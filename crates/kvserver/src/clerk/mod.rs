@@ -51,6 +51,8 @@ use crate::command::{
     Command, CommandError, Health, KvError, NodeStatus, Outcome, Read, ReadMode, ReadOutcome, Refusal,
     Request, Response, ScanPage, Session, Write,
 };
+use crate::service::gate;
+pub use crate::service::login::Credentials;
 use endpoints::{Attempt, Endpoints};
 use sessions::Sessions;
 
@@ -148,8 +150,25 @@ impl Clerk {
         config: ClerkConfig,
         tls: Option<ClientTls>,
     ) -> io::Result<Clerk> {
+        Clerk::with_credentials(endpoints, config, tls, Credentials::None)
+    }
+
+    /// As [`Clerk::with_tls`], for nodes with a `cluster_secret`: each connection logs in. An
+    /// operation that a node refuses for the login fails with [`ClerkError::Invalid`].
+    ///
+    /// # Errors
+    /// No source of random numbers for the ids of sessions.
+    ///
+    /// # Panics
+    /// Without endpoints.
+    pub fn with_credentials(
+        endpoints: Vec<SocketAddr>,
+        config: ClerkConfig,
+        tls: Option<ClientTls>,
+        credentials: Credentials,
+    ) -> io::Result<Clerk> {
         let sessions = Sessions::new(config.max_idle_sessions)?;
-        let shared = Shared { config, endpoints: Endpoints::new(endpoints, tls), sessions };
+        let shared = Shared { config, endpoints: Endpoints::new(endpoints, tls, credentials), sessions };
         Ok(Clerk { shared: Arc::new(shared), read_mode: ReadMode::Configured })
     }
 
@@ -468,7 +487,9 @@ fn classify(error: CallError) -> Attempt {
             Code::Overloaded | Code::Unavailable | Code::UnknownService | Code::UnknownMethod => {
                 Attempt::NotSent(status.to_string())
             }
-            Code::InvalidArgument => Attempt::Answered(Err(KvError::Invalid { message: status.to_string() })),
+            code if code == Code::InvalidArgument || gate::is_refusal(&status) => {
+                Attempt::Answered(Err(KvError::Invalid { message: status.to_string() }))
+            }
             _ => Attempt::Lost(status.to_string()),
         },
     }

@@ -310,7 +310,12 @@ impl Clerk {
                     Err(error) => attempts.note(error.to_string()),
                 },
                 Err(Failure::NotStarted(reason)) => attempts.note_silence(reason.to_string()),
-                Err(Failure::Unsupported(reason) | Failure::Unknown(reason)) => attempts.note_silence(reason),
+                Err(Failure::Refused(message)) => return Err(ClerkError::Invalid { message }),
+                Err(
+                    Failure::Unreachable(reason) | Failure::Unsupported(reason) | Failure::Unknown(reason),
+                ) => {
+                    attempts.note_silence(reason);
+                }
             }
             if !attempts.pause() {
                 return Err(ClerkError::NotAppended { reason: attempts.reason });

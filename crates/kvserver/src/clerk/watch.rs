@@ -26,6 +26,7 @@ use fiber_runtime::{time, with_timeout};
 
 use super::{Clerk, sessions};
 use crate::command::Change;
+use crate::service::gate;
 use crate::service::proto::{KvWatchClient, WatchRequest};
 use crate::service::watch::{SIGN_OF_LIFE, change};
 
@@ -83,6 +84,12 @@ pub enum WatchError {
         reason: String,
         /// Where to continue; 0 if the watch has not begun.
         next: u64,
+    },
+    /// The clerk has not logged in, or its user may not read the keys.
+    #[error("{reason}")]
+    Refused {
+        /// What the node says.
+        reason: String,
     },
 }
 
@@ -149,6 +156,9 @@ impl Clerk {
                 Ok(End::Other(reason)) => attempts.note_silence(reason.to_owned()),
                 Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
                     attempts.note_silence("the node runs an older release, which has no watches".to_owned());
+                }
+                Err(CallError::Remote(status)) if gate::is_refusal(&status) => {
+                    return Err(WatchError::Refused { reason: status.to_string() });
                 }
                 Err(error) => attempts.note_silence(error.to_string()),
             }

@@ -217,6 +217,11 @@ pub trait Backend: Send + Sync + 'static {
     /// Where the node stands, without waiting for anything.
     fn status(&self) -> NodeStatus;
 
+    /// What is unsafe about the configuration, for people.
+    fn warnings(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Which members are up, without waiting for anything. Unless it is implemented, all are.
     fn health(&self) -> Health {
         let status = self.status();

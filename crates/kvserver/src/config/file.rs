@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::written::{is_blank, is_invisible};
-use super::{Assignments, ConfigError, Origin, SECRET, nodes, read_value};
+use super::{Assignments, ConfigError, Origin, SECRETS, nodes, read_value};
 
 /// The text of a file as editors of all systems save it: UTF-8 or UTF-16, with or without a
 /// byte-order mark. Other bytes become replacement characters, which are refused in keys and
@@ -48,7 +48,8 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<(Assignments, Vec<String>
         }
         let key_and_value = line.split_once('=').map(|(key, value)| (canonical(key), value));
         let Some((key, written)) = key_and_value.filter(|(key, _)| !key.is_empty()) else {
-            let text = if line.to_lowercase().contains(SECRET) { "a line with a password" } else { line };
+            let is_secret = SECRETS.iter().any(|key| line.to_lowercase().replace('-', "_").contains(key));
+            let text = if is_secret { "a line with a password" } else { line };
             return Err(ConfigError::Syntax { origin, text: text.to_owned() });
         };
         if let Some((_, first)) = assignments.get(&key).filter(|(value, _)| !value.is_empty()) {

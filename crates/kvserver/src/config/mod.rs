@@ -12,6 +12,8 @@ mod nodes;
 
 mod password;
 
+pub(crate) mod secret;
+
 pub mod settings;
 
 mod tls;
@@ -35,13 +37,14 @@ use crate::logging;
 pub(crate) use nodes::is_place;
 pub use nodes::{Advertised, MAX_NODE_ID, NodeAddresses, look_up};
 pub use password::Password;
+pub use secret::ClusterSecret;
 pub use settings::{LeaseUse, LogFormat, Settings, SyncMode, node_lines, reference, reference_for};
 pub use tls::{NodeTls, TlsClients};
 pub(crate) use written::is_quote;
 pub use written::quote;
 
-/// The key whose value no message shows.
-const SECRET: &str = "password";
+/// The keys whose values no message shows.
+const SECRETS: [&str; 2] = ["password", "cluster_secret"];
 
 /// Prefix of environment variables that set keys.
 pub const ENVIRONMENT_PREFIX: &str = "KVSERVER_";
@@ -214,7 +217,7 @@ impl Config {
         }
         let mut given: Assignments = BTreeMap::new();
         for (key, value) in flags {
-            let shown = if file::canonical(&key) == SECRET { "..." } else { &value };
+            let shown = if SECRETS.contains(&&*file::canonical(&key)) { "..." } else { &value };
             let origin = Origin::Flag(format!("--set {key}={shown}"));
             let key = file::canonical(&key);
             if let Some((_, first)) = given.get(&key) {
@@ -299,9 +302,10 @@ fn read_file(path: &Path) -> Result<String, ConfigError> {
 fn read_value(key: &str, value: &str, origin: &Origin) -> Result<String, ConfigError> {
     written::read(value).map_err(|problem| {
         // The problem quotes the value.
-        let hidden =
-            "put single quotes around it, and write a single quote in it twice; or use password_file";
-        let problem = if key == SECRET { hidden.to_owned() } else { problem };
+        let hidden = || {
+            format!("put single quotes around it, and write a single quote in it twice; or use {key}_file")
+        };
+        let problem = if SECRETS.contains(&key) { hidden() } else { problem };
         ConfigError::Value { origin: origin.clone(), key: key.to_owned(), problem }
     })
 }
@@ -309,8 +313,8 @@ fn read_value(key: &str, value: &str, origin: &Origin) -> Result<String, ConfigE
 /// A remark if a password has lost characters. Programs put secrets into variables and flags as
 /// they are, and no output shows what the node has made of them.
 fn altered_secret(key: &str, given: &str, read: &str, origin: &Origin) -> Option<String> {
-    (key == SECRET && given != read).then(|| {
-        format!("{origin}: quotes, a comment or blanks are no part of the password; password_file keeps them")
+    (SECRETS.contains(&key) && given != read).then(|| {
+        format!("{origin}: quotes, a comment or blanks are no part of the {key}; {key}_file keeps them")
     })
 }
 

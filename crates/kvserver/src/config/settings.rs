@@ -9,6 +9,7 @@ use fiber_rpc::tls::Plaintext;
 
 use super::nodes::Advertised;
 use super::password::Password;
+use super::secret::{self, ClusterSecret};
 use super::tls::TlsClients;
 use super::values::{bytes, count, milliseconds, one_of, switch};
 use crate::command::Limits;
@@ -107,7 +108,7 @@ settings! {
     unsafe_no_sync: bool = "off", "on or off", switch,
         "Confirms that sync=none is meant.";
     rpc_plaintext: Plaintext = "loopback", "loopback or anywhere", one_of(&[("loopback", Plaintext::Loopback), ("anywhere", Plaintext::Anywhere)]),
-        "Where nodes without TLS listen for their peers and for clerks. On other addresses than loopback ones only if this says anywhere: any machine that reaches such a network can read and write all data.";
+        "Where nodes without TLS listen for their peers and for clerks. On other addresses than loopback ones only if this says anywhere: without cluster_secret, any machine that reaches such a network can read and write all data.";
     tls_cert: Option<PathBuf> = "", "file, none without TLS", file,
         "The certificate chain of this node, in PEM form. Relative to the working directory, as all files. With it all listeners of the node speak TLS and nothing else. Needs tls_key and tls_ca. Nodes use it as a server and as a client certificate. The nodes of a cluster change to TLS together. Renewed files are used within a minute, without a restart.";
     tls_key: Option<PathBuf> = "", "file", file,
@@ -124,6 +125,10 @@ settings! {
         "Redis clients must give this password, with AUTH or in their URL. It belongs to the user default. Equal on all nodes. Other users of the machine may see the environment and the flags of a program, so password_file is the better place.";
     password_file: Option<PathBuf> = "", "file", file,
         "A file whose first line is the password, as it stands: quotes, # and $ belong to it. It is read when the node starts, and when it reads its settings again.";
+    cluster_secret: ClusterSecret = "", "text, or up to four separated by commas", ClusterSecret::read,
+        "Locks the peer port. Nodes prove it to each other without sending it, kvctl with this file is an administrator, and other clerks log in as users. Equal on all nodes, and at least 16 random characters. To turn it on node by node, restart each with NEW,none and then with NEW. To rotate it, restart each with OLD,NEW and then with NEW.";
+    cluster_secret_file: Option<PathBuf> = "", "file", file,
+        "A file with the cluster secret; one a line if there are several. It is read when the node starts.";
     protected_mode: bool = "off", "on or off", switch,
         "Whether a node without a password refuses Redis clients of other machines. Conf files of 0.1.0, which do not have this key, go on working as with off.";
     tick_ms: Duration = "10", "milliseconds, 1 to 1000", milliseconds(1, 1_000),
@@ -230,6 +235,9 @@ impl Settings {
         if self.password.reveal().is_some() && self.password_file.is_some() {
             return Err(("password", "password_file is given as well".to_owned()));
         }
+        if !self.cluster_secret.reveal().is_empty() && self.cluster_secret_file.is_some() {
+            return Err(("cluster_secret", "cluster_secret_file is given as well".to_owned()));
+        }
         let below_data = self.backup_dir.as_ref().and_then(|dir| dir.strip_prefix(&self.data).ok());
         if below_data.is_some_and(|dir| dir.to_string_lossy().starts_with("node-")) {
             return Err(("backup_dir", "must not be the directory of a node's data".to_owned()));
@@ -285,7 +293,7 @@ fn path(text: &str) -> Result<PathBuf, String> {
 }
 
 /// Whether a value says that there is none. A file with such a name is written `./none`.
-fn is_none(text: &str) -> bool {
+pub(super) fn is_none(text: &str) -> bool {
     ["", "none", "null", "off", "no", "false", "disabled"].iter().any(|word| word.eq_ignore_ascii_case(text))
 }
 
@@ -339,7 +347,8 @@ pub fn reference() -> String {
     reference_for(1)
 }
 
-/// As [`reference()`], for a cluster of so many nodes on this machine.
+/// As [`reference()`], for a cluster of so many nodes on this machine. Several nodes get a new
+/// `cluster_secret`.
 pub fn reference_for(nodes: usize) -> String {
     let mut out = String::from(
         "# Every key of a conf file, with its default. A file needs only the nodes. To change a key, remove its #, or add a line.\n\
@@ -371,7 +380,11 @@ pub fn reference_for(nodes: usize) -> String {
         // New files are safe from the start; files without the key are those of 0.1.0.
         // Other keys are comments, so that they can be added, and follow the defaults of later
         // releases.
-        let (mark, value) = if key.name == "protected_mode" { ("", "on") } else { ("#", key.default) };
+        let (mark, value) = match key.name {
+            "protected_mode" => ("", "on".to_owned()),
+            "cluster_secret" if nodes > 1 => ("", secret::generate()),
+            _ => ("#", key.default.to_owned()),
+        };
         out.push_str(&format!("{line}\n# Value: {}.\n{mark}{}={value}\n", key.unit, key.name));
     }
     out

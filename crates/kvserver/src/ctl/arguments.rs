@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 
 use super::Failure;
+use super::credentials::LoginArguments;
 use super::endpoints::{Place, address, place};
 use super::operations::{self, duration};
 use super::pages::Pages;
@@ -31,6 +32,8 @@ pub(super) struct Arguments {
     pub(super) cluster: Cluster,
     #[command(flatten)]
     pub(super) tls: TlsArguments,
+    #[command(flatten)]
+    pub(super) login: LoginArguments,
     /// Print one JSON object instead of text; values that are not UTF-8 are given as "value_hex"
     #[arg(long, global = true)]
     pub(super) json: bool,

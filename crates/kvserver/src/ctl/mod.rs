@@ -3,6 +3,7 @@
 
 mod arguments;
 mod backup;
+mod credentials;
 mod editor;
 mod endpoints;
 mod export;
@@ -136,8 +137,14 @@ impl Session {
             timeout = timeout.min(top::PATIENCE);
         }
         let config = ClerkConfig { timeout, ..ClerkConfig::default() };
-        let clerk = BlockingClerk::with_tls(addresses(&endpoints).map_err(Failure::Start)?, config, tls)
-            .map_err(|error| Failure::Start(format!("cannot start the client: {error}")))?;
+        let credentials = arguments.login.load(conf.as_ref()).map_err(Failure::Start)?;
+        let clerk = BlockingClerk::with_credentials(
+            addresses(&endpoints).map_err(Failure::Start)?,
+            config,
+            tls,
+            credentials,
+        )
+        .map_err(|error| Failure::Start(format!("cannot start the client: {error}")))?;
         let limits = conf.as_ref().map_or(import::WIDEST, |conf| conf.settings.limits());
         Ok(Session { clerk, endpoints, output, timeout, limits })
     }

@@ -36,6 +36,9 @@ pub(super) fn show(session: &Session, interval: Duration, count: Option<u64>) ->
         tables += 1;
         if count == Some(tables) {
             let answers = now.nodes.iter().any(|look| look.status.is_ok());
+            if let Some(Err(reason)) = now.nodes.first().map(|look| &look.status).filter(|_| !answers) {
+                eprintln!("kvctl: {reason}");
+            }
             return Ok(if answers { OK } else { FAILED });
         }
         before = now;

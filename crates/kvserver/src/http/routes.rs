@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::request::Method;
 use super::response::Response;
-use crate::command::Backend;
+use crate::command::{Backend, NodeStatus};
 use crate::metrics::{fibers, process};
 
 /// The data from which the pages are made.
@@ -20,7 +20,7 @@ const PAGES: &[(&str, Page)] = &[
     ("/metrics", Pages::metrics),
     ("/livez", |_| Response::text(200, "ok")),
     ("/readyz", Pages::ready),
-    ("/status", |pages| Response::json(&pages.backend.status())),
+    ("/status", Pages::status),
     ("/version", |_| {
         Response::json(
             &serde_json::json!({ "name": env!("CARGO_PKG_NAME"), "version": env!("CARGO_PKG_VERSION") }),
@@ -42,6 +42,16 @@ impl Pages {
                 ..Response::text(405, "only GET and HEAD are answered here")
             },
         }
+    }
+
+    fn status(&self) -> Response {
+        #[derive(serde::Serialize)]
+        struct Page {
+            #[serde(flatten)]
+            status: NodeStatus,
+            warnings: Vec<String>,
+        }
+        Response::json(&Page { status: self.backend.status(), warnings: self.backend.warnings() })
     }
 
     fn metrics(&self) -> Response {

@@ -15,6 +15,8 @@ mod file;
 
 mod filter;
 
+mod throttle;
+
 #[cfg(test)]
 mod tests;
 
@@ -29,6 +31,7 @@ use tracing_subscriber::{EnvFilter, reload};
 
 use file::LogFile;
 pub(crate) use filter::filter;
+pub(crate) use throttle::Throttle;
 pub use writer::{Guard, LineQueue, dropped_lines};
 
 /// Environment variable that overrides the configured filter, as in

@@ -107,7 +107,7 @@ use raft_core::wal::RealDisk;
 pub use certificates::check_certificates;
 pub(crate) use execute::{ExecuteOptions, Forwarding};
 use growth::Growth;
-pub use process::{NodeError, Options, check, run, run_reloading, run_with};
+pub use process::{NodeError, Options, check, run, run_reloading, run_with, warnings};
 pub(crate) use programs::ProgramAnswer;
 pub use recovery::Recovery;
 pub use signals::stop_signals;
@@ -371,6 +371,10 @@ impl Backend for Node {
 
     fn status(&self) -> NodeStatus {
         self.status_now()
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        self.peer_port_warning().into_iter().map(str::to_owned).collect()
     }
 
     fn health(&self) -> Health {

@@ -1,21 +1,27 @@
-//! The listeners that accept any client. `/status` and the dashboard name them.
+//! What the listeners ask their clients for: the cluster secret, and the users. `/status` and the
+//! dashboard name the listeners that accept any client.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Instant;
 
 use fiber_runtime::sync::Spin;
+use raft_core::core::Role;
 
-use super::Node;
-use crate::config::{Password, Settings, TlsClients};
-use crate::resp::users::Cache;
+use super::{ExecuteOptions, Forwarding, Node};
+use crate::command::{KvError, ReadMode};
+use crate::config::{ClusterSecret, Password, Settings, TlsClients};
+use crate::resp::users::{Cache, Directory, record};
 
 /// What a node knows about its listeners from its start on.
 #[derive(Debug)]
 pub(super) struct Openings {
-    /// The listener for other nodes, if it needs no certificate.
+    /// The listener for other nodes, if it needs neither a certificate nor a login.
     rpc: Option<SocketAddr>,
     /// The listener for Redis clients, if it needs at most the password of the user `default`.
     resp: Option<SocketAddr>,
     password: Spin<Password>,
+    secret: ClusterSecret,
     users: Cache,
 }
 
@@ -24,21 +30,26 @@ impl Openings {
     pub(super) fn new(
         settings: &Settings,
         password: Password,
+        secret: ClusterSecret,
         rpc: SocketAddr,
         resp: Option<SocketAddr>,
     ) -> Openings {
-        let is_elsewhere = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
         let (has_tls, clients) = (settings.has_tls(), settings.tls_clients);
-        let is_open = !has_tls || clients == TlsClients::None;
+        let is_open = !secret.is_required() && (!has_tls || clients == TlsClients::None);
         let asks_for_certificate = has_tls && clients == TlsClients::All;
         let asks_for_password = !settings.protected_mode && !asks_for_certificate;
         Openings {
-            rpc: Some(rpc).filter(|address| is_open && is_elsewhere(address)),
+            rpc: is_open.then_some(rpc),
             resp: resp.filter(|address| asks_for_password && is_elsewhere(address)),
             password: Spin::new(password),
+            secret,
             users: Cache::default(),
         }
     }
+}
+
+fn is_elsewhere(address: &SocketAddr) -> bool {
+    !address.ip().to_canonical().is_loopback()
 }
 
 impl Node {
@@ -50,15 +61,48 @@ impl Node {
         }
     }
 
-    /// Returns the listeners through which any client that reaches them can read and write.
+    fn openings(&self) -> &Openings {
+        self.openings.get().expect("they are set before the peer port is served")
+    }
+
+    /// The secrets that the node has started with.
+    pub(crate) fn cluster_secret(&self) -> &ClusterSecret {
+        &self.openings().secret
+    }
+
+    /// The users as this node has applied them.
+    pub(crate) fn known_users(&self) -> Arc<Directory> {
+        let Openings { password, users, .. } = self.openings();
+        users.directory(self.store.view().users(), &password.lock(|password| password.clone()))
+    }
+
+    /// The users after all acknowledged changes. A node that does not lead asks the leader.
+    pub(crate) fn current_users(&self, deadline: Instant) -> Result<Arc<Directory>, KvError> {
+        let leads = self.replica.get().is_some_and(|it| it.standing().0 == Role::Leader && it.caught_up());
+        if leads || !self.knows_programs() {
+            return Ok(self.known_users());
+        }
+        let (reply_bytes, read_mode, forwarding) =
+            (usize::MAX, ReadMode::Configured, Forwarding::ThroughOthers);
+        let options = ExecuteOptions { deadline, reply_bytes, read_mode, forwarding };
+        let record = record::read(|program| self.run_programs(&[program], options).remove(0))?;
+        record::parse(record.as_ref(), &self.openings().password.lock(|password| password.clone()))
+            .map(Arc::new)
+    }
+
+    /// Returns what is unsafe about the peer port.
+    pub(super) fn peer_port_warning(&self) -> Option<&'static str> {
+        self.openings.get()?.secret.warning(!self.known_users().default_user().is_open())
+    }
+
+    /// Returns the listeners through which any client that reaches them can read and write. One on
+    /// a loopback address counts only if it gets around a password.
     pub(super) fn open_listeners(&self) -> Vec<String> {
-        let Some(Openings { rpc, resp, password, users }) = self.openings.get() else { return Vec::new() };
-        let needs_no_password = || {
-            let password = password.lock(|password| password.clone());
-            users.directory(self.store.view().users(), &password).default_user().is_open()
-        };
+        let Some(Openings { rpc, resp, .. }) = self.openings.get() else { return Vec::new() };
+        let has_password = !self.known_users().default_user().is_open();
+        let rpc = rpc.filter(|address| has_password || is_elsewhere(address));
         let rpc = rpc.map(|address| format!("rpc {address}"));
-        let resp = resp.filter(|_| needs_no_password()).map(|address| format!("resp {address}"));
+        let resp = resp.filter(|_| !has_password).map(|address| format!("resp {address}"));
         rpc.into_iter().chain(resp).collect()
     }
 }
@@ -75,8 +119,24 @@ mod tests {
             let (config, _) = Config::parse("test.conf".as_ref(), &text, [], []).unwrap();
             let own: SocketAddr = "127.0.0.1:1".parse().unwrap();
             let other: SocketAddr = "10.0.0.1:1".parse().unwrap();
-            assert!(Openings::new(&config.settings, Password::default(), own, Some(own)).resp.is_none());
-            let openings = Openings::new(&config.settings, Password::default(), other, Some(other));
+            assert!(
+                Openings::new(
+                    &config.settings,
+                    Password::default(),
+                    ClusterSecret::default(),
+                    own,
+                    Some(own)
+                )
+                .resp
+                .is_none()
+            );
+            let openings = Openings::new(
+                &config.settings,
+                Password::default(),
+                ClusterSecret::default(),
+                other,
+                Some(other),
+            );
             (openings.rpc.is_some(), openings.resp.is_some())
         };
         assert_eq!(openings(""), (true, true));

@@ -19,7 +19,7 @@ use super::comparison::repair;
 use super::reload::{self, Reload};
 use super::running::Running;
 use super::signals::stop_signals;
-use super::startup::{load_password, no_traces, start_with};
+use super::startup::{load_password, load_secret, no_traces, start_with};
 use super::{Node, check_certificates, directory, manager};
 use crate::command::APPLICATION_VERSION;
 use crate::config::{Config, LogFormat, Settings};
@@ -140,8 +140,18 @@ impl Options {
 pub fn check(config: &Config) -> Result<(), NodeError> {
     check_certificates(config)?;
     load_password(&config.settings)?;
+    load_secret(&config.settings)?;
     Traces::check(&config.settings).map_err(no_traces)?;
     config.nodes.keys().try_for_each(|id| directory::check(&config.settings.data, NodeId(*id)))
+}
+
+/// Returns what is unsafe about a configuration that [`check`] accepts.
+///
+/// # Errors
+/// The password or the cluster secret cannot be read.
+pub fn warnings(config: &Config) -> Result<Vec<String>, NodeError> {
+    let has_password = load_password(&config.settings)?.reveal().is_some();
+    Ok(load_secret(&config.settings)?.warning(has_password).into_iter().map(str::to_owned).collect())
 }
 
 /// Runs node `id` of a configuration until a signal says to stop; with `stop_with_stdin`, also

@@ -319,7 +319,9 @@ impl Node {
                 _ => Ok(answers),
             },
             Err(Failure::NotStarted(reason)) => refuse(reason),
-            Err(Failure::Unsupported(_)) => refuse(Refusal::LeaderUnreachable),
+            Err(Failure::Unreachable(_) | Failure::Refused(_) | Failure::Unsupported(_)) => {
+                refuse(Refusal::LeaderUnreachable)
+            }
             Err(Failure::Unknown(_)) if only_reads => refuse(Refusal::LeaderUnreachable),
             Err(Failure::Unknown(reason)) => Ok(vec![Err(KvError::OutcomeUnknown { reason }); batch.len()]),
         }

@@ -60,6 +60,9 @@ impl Reload {
         }
         self.node.reload_certificates();
         tracing::info!("log level, password and certificates were read again");
+        if offload(|| settings.read_cluster_secret()).ok().as_ref() != Some(self.node.cluster_secret()) {
+            tracing::warn!("the cluster secret has changed: it takes effect after a restart");
+        }
         let others = Settings {
             log_level: settings.log_level.clone(),
             password: settings.password.clone(),

@@ -31,10 +31,13 @@ use super::scripts::execute_scripts;
 use super::vanished::leave_vanished_leaders;
 use super::watches::tell_watches;
 use super::{Node, certificates, directory};
+use crate::clerk::Credentials;
 use crate::command::Backend;
-use crate::config::{Config, NodeTls, Password, Settings, SyncMode, TlsClients};
+use crate::config::{ClusterSecret, Config, NodeTls, Password, Settings, SyncMode, TlsClients};
 use crate::members::Agent;
 use crate::service::KvService;
+use crate::service::gate::Gate;
+use crate::service::login::LoginService;
 use crate::store::KvMachine;
 use crate::traces::Traces;
 use crate::{http, resp};
@@ -61,9 +64,13 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         directory::has_data(&path).map_err(|source| NodeError::Data { path: path.clone(), source })?;
 
     let channels = channel_config(&settings, tls.as_ref());
+    // Every connection to another node comes from the pool or the transport, and begins with this.
+    let secret = load_secret(&settings)?;
+    let login = Credentials::Secret(secret.clone()).into_login(Some(id.0));
     let store = KvMachine::new().store();
     store.changes().set_limit(settings.watch_history_bytes);
-    let pool = Pool::new(PoolConfig { channel: channels.clone(), ..PoolConfig::default() });
+    let pool = Pool::new(PoolConfig { channel: channels.clone(), ..PoolConfig::default() })
+        .with_login(login.clone());
     let node = Arc::new(Node::new(id, options, config.clone(), store, pool));
     if let Some(traces) = Traces::start(&settings, id.0, node.registry()).map_err(no_traces)? {
         assert!(node.traces.set(traces).is_ok(), "a node starts once");
@@ -81,18 +88,18 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         Some(address) => Some(open_resp(address, &node, &settings, limits, tls.as_ref())?),
     };
 
-    let openings = Openings::new(&settings, load_password(&settings)?, addresses.rpc, addresses.resp);
+    let openings = Openings::new(&settings, load_password(&settings)?, secret, addresses.rpc, addresses.resp);
     assert!(node.openings.set(openings).is_ok(), "a node starts once");
-    if let Some(rpc) = node.open_listeners().iter().find(|place| place.starts_with("rpc")) {
-        tracing::warn!(
-            "any client that reaches {rpc} can read and write: set tls_cert, or let only the nodes reach it"
-        );
+    if let Some(warning) = node.peer_port_warning() {
+        tracing::warn!("{warning}");
+    } else if let Some(rpc) = node.open_listeners().iter().find(|place| place.starts_with("rpc")) {
+        tracing::warn!("any client that reaches {rpc} can read and write: set cluster_secret, or tls_cert");
     }
     if settings.sync == SyncMode::None {
         tracing::warn!("sync=none: a power failure loses acknowledged writes");
     }
     let cluster = xxh3_64(settings.cluster.as_bytes());
-    let transport = Arc::new(RpcTransport::new(cluster, &BTreeMap::new(), &channels));
+    let transport = Arc::new(RpcTransport::with_login(cluster, &BTreeMap::new(), &channels, login));
     let place = |peer: &u64| Some((NodeId(*peer), target_at(&config.member(*peer)?.rpc)?));
     let peers = config.nodes.keys().filter_map(place).filter(|(peer, _)| *peer != id);
     peers.for_each(|(peer, target)| transport.set_target(peer, target));
@@ -107,6 +114,8 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
 
     let member = Arc::clone(&node);
     let rpc = Server::builder()
+        .interceptor(Gate::new(Arc::clone(&node)))
+        .service(LoginService::new(Arc::clone(&node)))
         .reflection(true)
         .diagnostics(node.diagnostics().clone())
         .service(LateRaftService(Arc::clone(&node)))
@@ -195,6 +204,12 @@ fn shows_certificates(settings: &Settings) -> bool {
 
 pub(super) fn load_password(settings: &Settings) -> Result<Password, NodeError> {
     settings.client_password().map_err(|source| NodeError::System { action: "read the password", source })
+}
+
+pub(super) fn load_secret(settings: &Settings) -> Result<ClusterSecret, NodeError> {
+    settings
+        .read_cluster_secret()
+        .map_err(|source| NodeError::System { action: "read the cluster secret", source })
 }
 
 fn open_http(

@@ -6,12 +6,12 @@ use fiber_rpc::{CallContext, Status};
 use fiber_runtime::time;
 use raft_core::core::NodeId;
 
-use super::KvService;
 use super::proto::{
     ChangeMemberRequest, KvMembers, KvMembersServer, ListMembersRequest, MemberList, TransferRequest,
     TransferResponse,
 };
 use super::server::DEFAULT_DEADLINE;
+use super::{KvService, gate};
 use crate::node::Node;
 
 impl KvService {
@@ -33,15 +33,28 @@ impl KvMembers for KvService {
 
     fn change(&self, cx: &CallContext, request: ChangeMemberRequest) -> Result<MemberList, Status> {
         let deadline = cx.deadline().unwrap_or_else(|| time::now() + DEFAULT_DEADLINE);
-        self.node.change_member(&request, deadline)?;
+        let result = self.node.change_member(&request, deadline);
+        let (change, id) =
+            (request.change().as_str_name(), request.member.as_ref().map_or(0, |member| member.id));
+        gate::audit(
+            cx,
+            format_args!("member change: {} node {id}: {}", change.to_lowercase(), outcome(&result)),
+        );
+        result?;
         self.node.await_own_state(deadline);
         Ok(MemberList { members: self.node.member_entries() })
     }
 
     fn transfer(&self, cx: &CallContext, request: TransferRequest) -> Result<TransferResponse, Status> {
         let deadline = cx.deadline().unwrap_or_else(|| time::now() + DEFAULT_DEADLINE);
-        self.node.move_leadership(&request, deadline)?;
+        let result = self.node.move_leadership(&request, deadline);
+        gate::audit(cx, format_args!("leadership transfer to node {}: {}", request.to, outcome(&result)));
+        result?;
         self.node.await_own_leader(NodeId(request.to), deadline);
         Ok(TransferResponse {})
     }
+}
+
+fn outcome(result: &Result<(), Status>) -> &str {
+    result.as_ref().map_or_else(Status::message, |()| "done")
 }

@@ -5,7 +5,9 @@ mod members;
 mod server;
 
 pub(crate) mod client;
+pub(crate) mod gate;
 pub(crate) mod health;
+pub(crate) mod login;
 pub(crate) mod programs;
 pub(crate) mod watch;
 

@@ -7,6 +7,7 @@ use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, CallError, Caller, Code, Status};
 use fiber_runtime::time;
 
+use super::gate;
 use super::proto::{self, ExecuteRequest, ExecuteResponse, KvProgramClient};
 use super::server::{KvService, options};
 use crate::command::program::{decode_answers, decode_programs, encode_answers, encode_programs};
@@ -25,6 +26,10 @@ const PART_BYTES: usize = 512 << 10;
 pub(crate) enum Failure {
     /// Nothing was executed, and nothing will be.
     NotStarted(Refusal),
+    /// The same: there is no connection, for this reason.
+    Unreachable(String),
+    /// The same: the caller has not logged in, or lacks a right.
+    Refused(String),
     /// The same: the node runs an older release, which does not know the request.
     Unsupported(String),
     /// The programs may have been executed.
@@ -34,7 +39,10 @@ pub(crate) enum Failure {
 impl From<CallError> for Failure {
     fn from(error: CallError) -> Failure {
         Failure::NotStarted(match &error {
-            CallError::NotSent { .. } => Refusal::LeaderUnreachable,
+            CallError::NotSent { .. } => return Failure::Unreachable(error.to_string()),
+            CallError::Remote(status) if gate::is_refusal(status) => {
+                return Failure::Refused(status.to_string());
+            }
             CallError::Remote(status) => match status.code() {
                 Code::Overloaded => Refusal::Overloaded,
                 Code::UnknownService | Code::UnknownMethod | Code::InvalidArgument => {
@@ -87,8 +95,13 @@ impl proto::KvProgram for KvService {
         request: ExecuteRequest,
         replies: TypedOutgoing<ExecuteResponse>,
     ) -> Result<(), Status> {
-        let programs = decode_programs(request.batch.clone())
+        let mut programs = decode_programs(request.batch.clone())
             .map_err(|error| Status::invalid_argument(format!("the programs cannot be decoded: {error}")))?;
+        if let Some(rights) = gate::rights(&self.node, cx)? {
+            let limited = programs.into_iter().map(|program| rights.limit(program));
+            programs = limited.collect::<Result<_, _>>().map_err(gate::denied)?;
+        }
+        programs.iter().for_each(|program| gate::audit_users(cx, program.calls()));
         let options = options(&self.node, cx, &request);
         let answers = self.traced(&request, programs.iter().map(names::of_program), || {
             self.node.run_programs(&programs, options)

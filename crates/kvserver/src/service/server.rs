@@ -10,10 +10,12 @@ use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Code, Dispatch, Status};
 use fiber_runtime::time;
 
+use super::gate;
 use super::proto::{self, ExecuteRequest, ExecuteResponse};
 use crate::command::backend::{answer_bytes, encode_answers_in_parts};
 use crate::command::{
-    Backend as _, KvError, NodeStatus, ReadMode, Request, Response, decode_requests, encode_answers,
+    Backend as _, Command, KvError, NodeStatus, ReadMode, Request, Response, Write, decode_requests,
+    encode_answers,
 };
 use crate::node::{Answer, ExecuteOptions, Forwarding, Node};
 use crate::traces::{Traces, names};
@@ -73,6 +75,20 @@ impl KvService {
         let Some(mut span) = traces.and_then(Traces::begin_in_call) else { return execute() };
         names::describe(&mut span, names, 0);
         span.context().clone().in_scope(execute)
+    }
+
+    /// Decodes the batch of a call. If its caller may not make one of the requests, refuses all.
+    fn permitted(&self, cx: &CallContext, request: &ExecuteRequest) -> Result<Vec<Request>, Status> {
+        let batch = decoded(request)?;
+        if let Some(rights) = gate::rights(&self.node, cx)? {
+            batch.iter().try_for_each(|request| rights.check_request(request)).map_err(gate::denied)?;
+        }
+        for request in &batch {
+            if let Request::Write(Command { write: Write::Choose(choice), .. }) = request {
+                gate::audit_users(cx, choice.calls());
+            }
+        }
+        Ok(batch)
     }
 
     /// Answers the whole batch within `room` bytes, as callers of the last release expect it.
@@ -156,7 +172,7 @@ fn too_long() -> KvError {
 
 impl proto::Kv for KvService {
     fn execute(&self, cx: &CallContext, request: ExecuteRequest) -> Result<ExecuteResponse, Status> {
-        let batch = decoded(&request)?;
+        let batch = self.permitted(cx, &request)?;
         let options = options(&self.node, cx, &request);
         let room = self.node.reply_bytes();
         let answers = self.traced(&request, batch.iter().map(names::of_request), || {
@@ -206,7 +222,7 @@ impl proto::KvStream for KvService {
         request: ExecuteRequest,
         replies: TypedOutgoing<ExecuteResponse>,
     ) -> Result<(), Status> {
-        let batch = decoded(&request)?;
+        let batch = self.permitted(cx, &request)?;
         let options = options(&self.node, cx, &request);
         let answers = self.traced(&request, batch.iter().map(names::of_request), || {
             self.node.execute_first(&batch, options)

@@ -14,10 +14,12 @@ use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::sync::Semaphore;
 use fiber_runtime::{time, with_timeout, yield_now};
 
+use super::gate;
 use super::proto::{self, ChangeKind, KeyChange, WatchPart, WatchRequest};
 use super::server::{DEFAULT_DEADLINE, KvService};
 use crate::command::Backend as _;
 use crate::command::change::{Change, Event, Scope};
+use crate::resp::users::clerks::Rights;
 use crate::store::{Compacted, Place};
 
 /// Most watches of a node.
@@ -72,7 +74,7 @@ impl proto::KvWatch for KvService {
 
     fn watch(
         &self,
-        _cx: &CallContext,
+        cx: &CallContext,
         request: WatchRequest,
         parts: TypedOutgoing<WatchPart>,
     ) -> Result<(), Status> {
@@ -81,6 +83,9 @@ impl proto::KvWatch for KvService {
             || Status::new(Code::Overloaded, format!("this node has {MAX_WATCHES} watches already"));
         let _watching = changes.begin_watch(MAX_WATCHES).ok_or_else(too_many)?;
         let scope = Scope { key: request.key, is_prefix: request.is_prefix };
+        let check =
+            |rights: Option<Rights>| rights.map_or(Ok(()), |it| it.check_watch(&scope).map_err(gate::denied));
+        check(gate::rights(&self.node, cx)?)?;
         let mut place = match request.from {
             0 => {
                 let now = self.node.state_now(time::now() + DEFAULT_DEADLINE).map_err(unavailable)?;
@@ -115,6 +120,10 @@ impl proto::KvWatch for KvService {
                 Some(change) => self.node.await_leader(change.revision).map_err(unavailable)?,
                 // A node that hears from no leader may be far behind.
                 None => self.node.ready().map_err(unavailable)?,
+            }
+            // The user may have lost its right. This node may be behind, so the leader decides.
+            if gate::known_rights(&self.node, cx).and_then(check).is_err() {
+                check(gate::rights(&self.node, cx)?)?;
             }
             let changes: Vec<KeyChange> = found.into_iter().map(KeyChange::from).collect();
             let (from, skip) = (place.revision, place.seen as u64);

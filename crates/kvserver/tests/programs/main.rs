@@ -11,6 +11,7 @@ mod exchange;
 mod health;
 mod kvctl;
 mod limits;
+mod login;
 mod members;
 mod monitoring;
 

@@ -11,14 +11,14 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_rpc::{
-    CallContext, CallError, CallOptions, Caller, Channel, ChannelConfig, Code, Dispatch, Request, Service,
-    Status, Target,
+    CallContext, CallError, CallOptions, Caller, Channel, ChannelConfig, Code, Dispatch, Login, Request,
+    Service, Status, Target,
 };
 use fiber_runtime::sync::Spin;
 use fiber_runtime::{Handle, time};
@@ -61,6 +61,7 @@ pub struct RpcTransport {
     cluster: u64,
     config: ChannelConfig,
     runtime: Handle,
+    login: Option<Arc<dyn Login>>,
     peers: Peers,
     /// Where each peer is. `peers` changes under this lock only.
     places: Spin<BTreeMap<NodeId, Places>>,
@@ -128,12 +129,23 @@ impl RpcTransport {
     /// background. Peers with host names are added by [`RpcTransport::set_target`]. Must be called
     /// in a fiber.
     pub fn new(cluster: u64, peers: &BTreeMap<NodeId, SocketAddr>, config: &ChannelConfig) -> RpcTransport {
+        RpcTransport::with_login(cluster, peers, config, None)
+    }
+
+    /// As [`RpcTransport::new`]. Each connection to a peer begins with `login`.
+    pub fn with_login(
+        cluster: u64,
+        peers: &BTreeMap<NodeId, SocketAddr>,
+        config: &ChannelConfig,
+        login: Option<Arc<dyn Login>>,
+    ) -> RpcTransport {
         // The rest is for the data around the entries.
         let frame_bytes = (config.frame.max_payload / 2).min(MAX_FRAME_BYTES);
         let transport = RpcTransport {
             cluster,
             config: config.clone(),
             runtime: Handle::try_current().expect("RpcTransport::new is called in a fiber of a runtime"),
+            login,
             peers: Peers::default(),
             places: Spin::new(BTreeMap::new()),
             frame_bytes,
@@ -174,7 +186,8 @@ impl RpcTransport {
             match (places.target(), peer) {
                 (Some(target), Some(peer)) => peer.channel.set_target(target),
                 (Some(target), None) => {
-                    let channel = Channel::to_on(self.runtime.clone(), target, self.config.clone());
+                    let channel = Channel::to_on(self.runtime.clone(), target, self.config.clone())
+                        .with_login(self.login.clone());
                     self.peers.push(Peer {
                         id,
                         channel,
@@ -315,7 +328,7 @@ impl Transport for RpcTransport {
             (None, Some(channel)) => ask(channel),
             (Some(target), Some(channel)) if channel.target().contains(&target) => ask(channel),
             (Some(target), _) => {
-                let channel = Channel::to(target, self.config.clone());
+                let channel = Channel::to(target, self.config.clone()).with_login(self.login.clone());
                 let answer = ask(&channel);
                 channel.close();
                 answer

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use kvserver::clerk::{BlockingClerk, ClerkConfig};
+use kvserver::clerk::{BlockingClerk, ClerkConfig, Credentials};
 use kvserver::command::{Member, NodeStatus};
 use kvserver::config::{Config, ENVIRONMENT_PREFIX, MAX_NODE_ID, TlsClients, look_up, node_lines};
 use kvserver::node::stop_signals;
@@ -305,10 +305,10 @@ fn announce(config: &Config, file: &Path, pids: &[u32], stopping: &AtomicBool) {
         config.nodes.iter().map(|(id, node)| address(id).unwrap_or(node.rpc)).collect();
     let attempt = Duration::from_millis(500);
     let clerk_config = ClerkConfig { attempt_timeout: attempt, ..Default::default() };
-    let clerk = config
-        .client_tls()
-        .map_err(std::io::Error::other)
-        .and_then(|tls| BlockingClerk::with_tls(endpoints.clone(), clerk_config, tls));
+    let clerk = config.client_tls().map_err(std::io::Error::other).and_then(|tls| {
+        let credentials = Credentials::Secret(config.settings.read_cluster_secret()?);
+        BlockingClerk::with_credentials(endpoints.clone(), clerk_config, tls, credentials)
+    });
     let clerk = match clerk {
         Ok(clerk) => clerk,
         Err(error) => return say!("kvserver: cannot ask the nodes for their state: {error}"),

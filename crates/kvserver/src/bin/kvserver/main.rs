@@ -235,6 +235,9 @@ fn check(settings: &SettingArguments) -> Result<(), String> {
     for remark in node::check_certificates(&config).map_err(|error| error.to_string())? {
         say!("kvserver: note: {remark}");
     }
+    for warning in node::warnings(&config).map_err(|error| error.to_string())? {
+        say!("kvserver: warning: {warning}");
+    }
     print_config(&config);
     Ok(())
 }

@@ -13,6 +13,8 @@
 
 mod catalog;
 
+pub(crate) mod clerks;
+
 pub(crate) mod record;
 
 mod user;
@@ -32,7 +34,7 @@ pub(crate) use catalog::{
     CATEGORIES, Words, categories, has_unknown_subcommand, is_administrative, is_dangerous, is_for_strangers,
     names,
 };
-pub(crate) use user::{Denied, User};
+pub(crate) use user::{Denied, User, hash};
 
 use crate::command::codec::{DecodeError, Reader, put_bytes, put_varint};
 use crate::config::Password;

@@ -15,7 +15,7 @@ const NO_HASH: &str =
 const NO_PASSWORD: &str = "The password you are trying to remove from the user does not exist";
 
 /// The hash of a password, as Redis shows it: SHA-256 in 64 hexadecimal digits.
-pub(super) fn hash(password: &[u8]) -> String {
+pub(crate) fn hash(password: &[u8]) -> String {
     Sha256::digest(password).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -260,6 +260,19 @@ impl User {
             }
         }
         Err(denied)
+    }
+
+    /// Whether the user may `GET` every key that begins with `prefix`.
+    pub(super) fn reads_all_with(&self, prefix: &[u8]) -> bool {
+        let get = [Bytes::from_static(b"get"), Bytes::copy_from_slice(prefix)];
+        // A last star takes any continuation, unless it is escaped or inside brackets.
+        let covers = |(used, pattern): &(u8, Bytes)| {
+            let is_plain = !pattern.iter().any(|byte| matches!(byte, b'[' | b'\\'));
+            used & READ != 0 && is_plain && pattern.ends_with(b"*") && glob::matches(pattern, prefix)
+        };
+        [&self.rights].into_iter().chain(&self.selectors).any(|selector| {
+            selector.check(&&get[..]).is_ok() && (selector.has_all_keys || selector.keys.iter().any(covers))
+        })
     }
 
     /// `on` and its like, as `ACL GETUSER` shows them.

@@ -184,7 +184,7 @@ pub(super) fn writes(call: &Call) -> bool {
 }
 
 /// The same for its words.
-pub(super) fn writes_words(words: &[Bytes]) -> bool {
+pub(crate) fn writes_words(words: &[Bytes]) -> bool {
     words.first().and_then(|name| find(name)).is_some_and(|spec| spec.writes)
 }
 

@@ -1,0 +1,180 @@
+//! The lock of the peer port: every call of every service passes [`Gate`].
+//!
+//! ```text
+//!   the connection has         may call
+//!   proved the secret          everything
+//!   logged in as a user        the methods of FOR_USERS, with the rights of that user
+//!   shown nothing              KvLogin; everything if the node requires no secret
+//! ```
+//!
+//! So a new method is for nodes and administrators only, until it gets a row in [`FOR_USERS`].
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fiber_rpc::intercept::{IncomingCall, Interceptor, Next};
+use fiber_rpc::{CallContext, Code, Status};
+use fiber_runtime::time;
+
+use super::login::{self, Caller, Claim, Identity, identity};
+use super::server::DEFAULT_DEADLINE;
+use crate::command::Call;
+use crate::logging::Throttle;
+use crate::metrics::Counter;
+use crate::node::Node;
+use crate::resp::check_reserved;
+use crate::resp::users::Directory;
+use crate::resp::users::clerks::Rights;
+use crate::store::{USERS, commands};
+
+/// What a user needs for a method.
+enum Needs {
+    /// Its password only: the HTTP port shows the same to everybody. The check does not wait, so it
+    /// works without a leader.
+    Password,
+    /// These rights.
+    Rights(fn(&Rights) -> Result<(), String>),
+    /// Rights that depend on the arguments. The method asks for [`rights`] and checks them.
+    Arguments,
+}
+
+/// The methods that users may call.
+const FOR_USERS: &[(&str, &str, Needs)] = &[
+    ("moon.kv.Kv", "Execute", Needs::Arguments),
+    ("moon.kv.KvStream", "Execute", Needs::Arguments),
+    ("moon.kv.KvProgram", "Run", Needs::Arguments),
+    ("moon.kv.KvWatch", "Watch", Needs::Arguments),
+    ("moon.kv.Kv", "Status", Needs::Password),
+    ("moon.kv.KvHealth", "Report", Needs::Password),
+    ("moon.kv.KvMembers", "List", Needs::Password),
+    ("moon.kv.KvMembers", "Change", Needs::Rights(Rights::check_member_change)),
+    ("moon.kv.KvMembers", "Transfer", Needs::Rights(Rights::check_transfer)),
+    ("moon.kv.KvBackup", "Dump", Needs::Rights(Rights::check_backup)),
+];
+
+/// The first interceptor of the peer port. It counts and logs all refusals, also those of methods.
+pub(crate) struct Gate {
+    node: Arc<Node>,
+    refusals: Arc<Counter>,
+    log: Throttle,
+}
+
+impl Gate {
+    pub(crate) fn new(node: Arc<Node>) -> Gate {
+        let help = "Calls on the peer port that were refused for a missing login or right.";
+        let refusals = node.registry().counter("kv_peer_port_refusals_total", help, &[]);
+        Gate { node, refusals, log: Throttle::default() }
+    }
+
+    fn check(&self, call: &IncomingCall<'_>) -> Result<(), Status> {
+        let (cx, service, method) = (call.context(), call.service(), call.method());
+        let claim = match identity(cx) {
+            Some(Identity::User(claim)) => claim,
+            Some(Identity::Secret { .. }) => return Ok(()),
+            None if service == login::SERVICE || !self.node.cluster_secret().is_required() => return Ok(()),
+            None => {
+                let reason = "this node has a cluster secret: prove it, or log in as a user (kvctl --user)";
+                return Err(Status::not_executed(Code::Unauthenticated, reason));
+            }
+        };
+        match FOR_USERS.iter().find(|row| (row.0, row.1) == (service, method)) {
+            None => Err(denied("this method needs the cluster secret".to_owned())),
+            Some((.., Needs::Password)) => known_rights(&self.node, cx).map(drop),
+            Some((.., Needs::Rights(check))) => {
+                check(&current_rights(&self.node, cx, claim)?).map_err(denied)
+            }
+            Some((.., Needs::Arguments)) => Ok(()),
+        }
+    }
+}
+
+impl Interceptor for Gate {
+    fn intercept(&self, call: &mut IncomingCall<'_>, next: Next<'_>) -> Result<Bytes, Status> {
+        let result = self.check(call).and_then(|()| next.run(call));
+        if let Some(status) = result.as_ref().err().filter(|status| is_refusal(status)) {
+            self.refusals.increment();
+            if self.log.admits() {
+                let (peer, service) = (call.context().peer(), call.service());
+                match status.code() {
+                    Code::PermissionDenied => {
+                        let caller = Caller(call.context());
+                        tracing::warn!(%caller, service, reason = status.message(), "a call is refused");
+                    }
+                    // The name of an unknown user may be a password.
+                    _ => tracing::warn!(%peer, service, reason = status.message(), "a call is refused"),
+                }
+            }
+        }
+        result
+    }
+}
+
+/// Whether a call was refused for its caller. Nothing was executed, and a retry does not help.
+pub(crate) fn is_refusal(status: &Status) -> bool {
+    matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
+}
+
+/// Makes the status for a missing right.
+pub(super) fn denied(reason: String) -> Status {
+    Status::not_executed(Code::PermissionDenied, reason)
+}
+
+/// Returns the rights of the user that makes a call, after all acknowledged changes of the users.
+/// `None` if the caller is no user: the gate lets it do everything.
+pub(super) fn rights(node: &Node, cx: &CallContext) -> Result<Option<Rights>, Status> {
+    let Some(Identity::User(claim)) = identity(cx) else { return Ok(None) };
+    current_rights(node, cx, claim).map(Some)
+}
+
+/// As [`rights`], by the users that this node knows. It does not wait.
+pub(super) fn known_rights(node: &Node, cx: &CallContext) -> Result<Option<Rights>, Status> {
+    let Some(Identity::User(claim)) = identity(cx) else { return Ok(None) };
+    let known = node.known_users();
+    let newer = claim.newer_users.as_ref().filter(|newer| !known.is_since(newer));
+    admit(node, newer.unwrap_or(&known), claim).map(Some)
+}
+
+fn current_rights(node: &Node, cx: &CallContext, claim: &Claim) -> Result<Rights, Status> {
+    let limit = time::now() + DEFAULT_DEADLINE;
+    let users = node.current_users(cx.deadline().map_or(limit, |deadline| deadline.min(limit)));
+    let users = users.map_err(|error| {
+        Status::not_executed(Code::Unavailable, format!("cannot check the user: {error}"))
+    })?;
+    admit(node, &users, claim)
+}
+
+fn admit(node: &Node, users: &Directory, claim: &Claim) -> Result<Rights, Status> {
+    let refused = |reason| Err(Status::not_executed(Code::Unauthenticated, reason));
+    match Rights::of(users, &claim.name, &claim.password_hash) {
+        None => refused("wrong user name or password, or the user is turned off"),
+        // Otherwise a new cluster would be open to `default` until it gets a password.
+        Some(rights) if rights.needs_no_password() && node.cluster_secret().is_required() => {
+            refused("a user without a password cannot log in on the peer port")
+        }
+        Some(rights) => Ok(rights),
+    }
+}
+
+/// Logs an administrative call with its caller. A change that a follower forwards is logged there,
+/// and again by the leader with that node as the caller.
+pub(super) fn audit(cx: &CallContext, action: std::fmt::Arguments<'_>) {
+    tracing::info!(caller = %Caller(cx), "{action}");
+}
+
+/// Logs commands that may write the users. `kvctl unlock` is such a command.
+pub(super) fn audit_users(cx: &CallContext, calls: &[Call]) {
+    let writes_users = |call: &Call| {
+        let words = &call.words[..];
+        words.iter().any(|word| word == USERS)
+            && commands::writes_words(words)
+            && check_reserved(call.database, &words).is_err()
+    };
+    if calls.iter().any(writes_users) {
+        match identity(cx) {
+            Some(Identity::Secret { node: Some(_) }) => {
+                audit(cx, format_args!("forwarded change of the users"))
+            }
+            _ => audit(cx, format_args!("unlock, or other change of the users")),
+        }
+    }
+}

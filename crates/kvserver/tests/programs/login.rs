@@ -1,0 +1,130 @@
+//! The lock of the peer port: the cluster secret, users, and the log of who did what.
+
+use fiber_rpc::{Bytes, Channel, ChannelConfig, Code};
+use fiber_runtime::Runtime;
+
+use super::*;
+
+const SECRET: &str = "a-secret-of-the-nodes";
+
+/// `kvctl` with the address of a node only, and the password `pw` if it names a user.
+fn kvctl_at(port: u16, line: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kvctl"));
+    command.args(["-e", &format!("127.0.0.1:{port}")]).args(line.split(' '));
+    if line.starts_with("--user") {
+        command.env("KVCTL_PASSWORD", "pw");
+    }
+    command
+}
+
+#[test]
+fn a_secret_locks_the_peer_port_and_users_have_their_rights() {
+    let (place, ports) = Place::with_listeners(&format!("cluster_secret={SECRET}\n"));
+    let mut node = Guard::start(&mut place.kvserver(&["--id", "0"]));
+    let mut log = Lines::of(node.0.stderr.take().unwrap());
+    place.wait_until_served();
+    let run = |line: &str| kvctl_at(ports.rpc, line).current_dir(place.folder.path()).output().unwrap();
+    for user in ["shop on >pw ~shop:* +@all -@dangerous", "admin on >pw ~* +@all", "other on >no ~* +@all"] {
+        assert_eq!(redis(ports.resp, &format!("ACL SETUSER {user}")), "+OK");
+    }
+
+    let guarded = "get ready,put a b,ttl a,scan,watch a,backup b,member priority 0 1,transfer 0,unlock";
+    for line in guarded.split(',') {
+        assert_fails(&run(line), 1, "this node has a cluster secret");
+        assert_fails(&run(&format!("--user shop {line}")), 1, "permission denied");
+        assert_fails(&run(&format!("--user other {line}")), 1, "wrong user name or password");
+    }
+    assert_fails(&run("status"), 1, "this node has a cluster secret");
+    assert_fails(&run("--user default get ready"), 1, "a user without a password");
+    std::fs::write(place.folder.path().join("wrong"), "another-secret\n").unwrap();
+    assert_fails(&run("--secret-file wrong get ready --timeout-ms 2000"), 1, "the cluster secrets differ");
+    for line in ["put shop:1 v --ttl 1h", "get shop:1", "scan shop:", "status", "member list"] {
+        let output = run(&format!("--user shop {line}"));
+        assert!(output.status.success(), "{line}: {}", text(&output));
+    }
+    for (line, logged) in
+        [("backup b", "backup"), ("member priority 0 1", "member change"), ("unlock", "unlock")]
+    {
+        let output = run(&format!("--user admin {line}"));
+        assert!(output.status.success(), "{line}: {}", text(&output));
+        assert!(log.wait_for("caller=user admin at 127.0.0.1:").contains(logged));
+    }
+    assert!(place.kvctl(&["unlock"]).status.success());
+    log.wait_for("caller=administrator at ");
+
+    let mut watch = kvctl_at(ports.rpc, "--user shop watch --prefix shop:");
+    let mut watch = Guard::start(watch.stderr(Stdio::piped()));
+    let mut errors = Lines::of(watch.0.stderr.take().unwrap());
+    errors.wait_for("watching from revision");
+    assert_eq!(redis(ports.resp, "ACL SETUSER shop -get"), "+OK");
+    errors.wait_for("permission denied");
+
+    // Services without a row of their own are locked, too.
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let runtime = unsafe { Runtime::builder().workers(1).start() }.unwrap();
+    runtime.block_on(move || {
+        let channel = Channel::new(([127, 0, 0, 1], ports.rpc).into(), ChannelConfig::default());
+        for service in ["moon.Raft", "moon.kv.KvPeer", "moon.rpc.Reflection"] {
+            let error = channel.call(service, "Any", Bytes::new(), Instant::now() + PATIENCE).unwrap_err();
+            assert_eq!(error.status().unwrap().code(), Code::Unauthenticated, "{service}");
+        }
+    });
+    assert!(!(log.seen + &text(&place.kvserver(&["check"]).output().unwrap())).contains(SECRET));
+}
+
+#[test]
+fn the_secret_is_turned_on_and_rotated_node_by_node() {
+    let place = Place::new(3, "");
+    let plain = std::fs::read_to_string(place.conf()).unwrap();
+    let start = |id: usize| {
+        Guard::start(place.kvserver(&["--id", &id.to_string()]).stdout(Stdio::null()).stderr(Stdio::null()))
+    };
+    let set =
+        |secret: &str| std::fs::write(place.conf(), format!("{plain}cluster_secret={secret}\n")).unwrap();
+    // Each node follows the leader, and the leader hears each: all pairs of settings fit.
+    let wait_until_healthy = || {
+        let deadline = Instant::now() + PATIENCE;
+        while !place.kvctl(&["status"]).status.success() {
+            assert!(Instant::now() < deadline, "{}", text(&place.kvctl(&["status"])));
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    };
+    let mut nodes = [0, 1, 2].map(start);
+    wait_until_healthy();
+    set("old");
+    assert_fails(&place.kvctl(&["status"]), 1, "does not prove the cluster secret");
+    for secret in ["old,none", "old", "old,new", "new"] {
+        set(secret);
+        for (id, node) in nodes.iter_mut().enumerate() {
+            node.signal("TERM");
+            assert!(node.wait_for_end().success());
+            place.wait_until_served();
+            *node = start(id);
+            wait_until_healthy();
+        }
+    }
+    set("old");
+    assert_fails(&place.kvctl(&["status"]), 1, "the cluster secrets differ");
+}
+
+#[test]
+fn a_password_without_a_secret_gets_a_warning() {
+    const WARNING: &str = "the password does not protect the peer port";
+    let (place, ports) = Place::with_listeners("password=sesame\n");
+    assert_fails(&place.kvserver(&["check"]).output().unwrap(), 0, WARNING);
+    let mut node = Guard::start(&mut place.kvserver(&["--id", "0"]));
+    let mut log = Lines::of(node.0.stderr.take().unwrap());
+    log.wait_for(WARNING);
+    place.wait_until_served();
+    let status = http_get(ports.http, "/status");
+    assert!(status.contains(WARNING) && status.contains("rpc 127.0.0.1:"), "{status}");
+}
+
+#[test]
+fn each_conf_file_for_several_nodes_has_its_own_secret() {
+    let secret = || {
+        let reference = kvserver::config::reference_for(3);
+        reference.lines().find_map(|line| line.strip_prefix("cluster_secret=")).unwrap().to_owned()
+    };
+    assert!(secret().len() == 64 && secret() != secret());
+}
