@@ -46,9 +46,7 @@ impl ReplicaError {
     pub fn is_damage(&self) -> bool {
         match self {
             ReplicaError::Wal(error) => error.is_corruption(),
-            ReplicaError::Snapshot(error) => {
-                matches!(error, SnapshotError::Corrupt { .. } | SnapshotError::Missing { .. })
-            }
+            ReplicaError::Snapshot(error) => error.is_damage(),
             _ => false,
         }
     }

@@ -34,6 +34,7 @@ mod preference;
 mod promoter;
 mod snapshots;
 mod start;
+mod stopped;
 mod storage;
 
 mod observer;
@@ -63,6 +64,7 @@ pub use rpc_transport::{RaftService, RpcTransport};
 pub use start::Prepared;
 pub use state_machine::{FrozenState, StateMachine};
 pub use status::{ReplicaCounters, ReplicaStatus};
+pub use stopped::Stopped;
 pub use traces::EntryTrace;
 pub use transport::{Dropped, Transport, TransportError};
 

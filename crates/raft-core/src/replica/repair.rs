@@ -22,10 +22,17 @@ const PARTS: [&str; 2] = ["wal", "snapshots"];
 /// # Errors
 /// Errors of the file system. It may be called again.
 pub fn set_aside<D: Disk>(disk: &D, dir: &Path) -> io::Result<PathBuf> {
-    let is_free =
-        |path: &PathBuf| matches!(disk.list(path), Err(error) if error.kind() == io::ErrorKind::NotFound);
-    let mut numbers = (1..).map(|number: u64| dir.join(format!("damaged-{number}")));
-    let aside = numbers.find(is_free).expect("there are more numbers than directories");
+    let mut number = 1;
+    let aside = loop {
+        let path = dir.join(format!("damaged-{number}"));
+        match disk.list(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => break path,
+            // A disk that fails every read must not keep the search going for ever.
+            Err(_) => drop(disk.list(dir)?),
+            Ok(_) => {}
+        }
+        number += 1;
+    };
     disk.create_dir(&aside)?;
     for part in PARTS {
         match disk.rename(&dir.join(part), &aside.join(part)) {

@@ -123,7 +123,7 @@ pub(super) fn restore<D: Disk, S: StateMachine>(
     let mut buffered = io::BufReader::with_capacity(1 << 16, &mut reader);
     match machine.restore(&mut buffered) {
         Ok(()) => Ok(members),
-        Err(source) => Err(ReplicaError::Restore { meta, source }),
+        Err(source) => Err(reader.take_damage().map_or(ReplicaError::Restore { meta, source }, Into::into)),
     }
 }
 

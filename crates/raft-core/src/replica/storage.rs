@@ -11,7 +11,7 @@ use fiber_runtime::sim;
 
 use crate::core::{EntryKind, Membership};
 use crate::snapshot::SnapshotStore;
-use crate::wal::{Disk, Identity, Recovered, Wal, WalConfig, WalError};
+use crate::wal::{Disk, Identity, Recovered, Wal, WalConfig, WalError, twice};
 
 use super::config::ReplicaConfig;
 use super::error::ReplicaError;
@@ -93,10 +93,10 @@ pub(super) fn committed_cluster(members: &Membership, recovered: &Recovered) -> 
 /// Refuses a directory that has lost its whole log. The directory of snapshots is made after the
 /// log is durable, so it never exists without one.
 fn refuse_missing_log<D: Disk>(disk: &D, wal_dir: &Path, snapshot_dir: &Path) -> Result<(), WalError> {
-    let list = |dir: &Path| match disk.list(dir) {
+    let list = |dir: &Path| match twice(|| disk.list(dir)) {
         Ok(names) => Ok(Some(names)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(WalError::io("list", dir)(error)),
+        Err(error) => Err(WalError::read("list", dir)(error)),
     };
     let has_log = list(wal_dir)?.is_some_and(|names| names.iter().any(|name| name.ends_with(".wal")));
     if has_log || list(snapshot_dir)?.is_none() {

@@ -376,6 +376,7 @@ impl<M: SimMachine> SimCluster<M> {
             (faults.partition_every, Self::partition_for_a_while),
             (faults.transfer_every, Self::transfer_leadership),
             (losses_every, Self::lose_data),
+            (losses_every.map(|every| 2 * every), Self::fill_disk),
         ];
         for (mean, act) in every {
             let Some(mean) = mean else { continue };

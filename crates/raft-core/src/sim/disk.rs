@@ -4,7 +4,7 @@
 //! that a machine would find after a power cut. Each unsynced sector is old or new independently
 //! (lost, torn and reordered writes), and each unsynced length and name is there or not. If a write
 //! to a sector that holds durable bytes fails half-way, the sector is old or new: sectors are
-//! atomic. Left out: sectors that return an error when they are read.
+//! atomic. A sector can also be unreadable, and the disk can lack room, see [`Shortage`].
 //!
 //! It uses a plain lock: a simulation has one thread, and no lock is held while virtual time
 //! passes.
@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use fiber_runtime::sim::SplitMix64;
+use rustix::io::Errno;
 
 use crate::wal::{Disk, DiskFile};
 
@@ -40,6 +41,18 @@ pub struct SimLock {
     path: PathBuf,
 }
 
+/// A lack of room that [`SimDisk::set_shortage`] simulates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Shortage {
+    /// A full copy-on-write disk: overwrites fail with `ENOSPC`, too, after some of their sectors.
+    CopyOnWrite,
+    /// A quota is used up: new files and writes that extend a file fail with `EDQUOT`.
+    Quota,
+    /// No inode is free: new files fail with `ENOSPC`.
+    Inodes,
+}
+
 /// One decision of a crash: gets the number of possibilities, and returns the index of one.
 pub type CrashChoice<'a> = &'a mut dyn FnMut(usize) -> usize;
 
@@ -59,7 +72,12 @@ struct State {
     fail_sync_after: Option<u64>,
     /// Writes that succeed before one fails.
     fail_write_after: Option<u64>,
+    /// Reads that succeed before one fails.
+    fail_read_after: Option<u64>,
     capacity: Option<u64>,
+    shortage: Option<Shortage>,
+    /// Writes that succeed before the shortage begins.
+    writes_before_shortage: u64,
     syncs: u64,
     /// Copies of the disk after each change, if enabled.
     history: Option<Vec<SimDisk>>,
@@ -73,6 +91,8 @@ struct Inode {
     dirty: BTreeMap<usize, Vec<Vec<u8>>>,
     /// Whether the current length is not synced yet.
     length_dirty: bool,
+    /// Sectors that cannot be read until they are written again, with their errors.
+    unreadable: BTreeMap<usize, Errno>,
 }
 
 #[derive(Clone)]
@@ -110,6 +130,10 @@ impl State {
     fn random(&mut self) -> u64 {
         self.random = self.random.wrapping_add(SplitMix64::STEP);
         SplitMix64::mix(self.random)
+    }
+
+    fn shortage(&self) -> Option<Shortage> {
+        self.shortage.filter(|_| self.writes_before_shortage == 0)
     }
 
     fn used(&self) -> u64 {
@@ -177,6 +201,7 @@ impl Inode {
         self.live[offset..end].copy_from_slice(bytes);
         for sector in offset / SECTOR..end.div_ceil(SECTOR) {
             let content = Inode::sector(&self.live, sector);
+            self.unreadable.remove(&sector);
             self.dirty.entry(sector).or_default().push(content);
         }
     }
@@ -220,7 +245,7 @@ impl Inode {
                 bytes[start..end].copy_from_slice(&versions[version][..end - start]);
             }
         }
-        Inode { live: bytes.clone(), durable: bytes, ..Inode::default() }
+        Inode { live: bytes.clone(), durable: bytes, unreadable: self.unreadable.clone(), ..Inode::default() }
     }
 }
 
@@ -275,6 +300,7 @@ impl SimDisk {
             dirs: state.dirs.clone(),
             sync_latency: state.sync_latency,
             capacity: state.capacity,
+            shortage: state.shortage,
             ..State::default()
         };
         SimDisk { state: Arc::new(Mutex::new(after)) }
@@ -315,6 +341,7 @@ impl SimDisk {
             dirs: state.dirs.clone(),
             sync_latency: state.sync_latency,
             capacity: state.capacity,
+            shortage: state.shortage,
             ..State::default()
         };
         SimDisk { state: Arc::new(Mutex::new(copy)) }
@@ -334,6 +361,29 @@ impl SimDisk {
     /// After `successes` more writes, one fails half-way.
     pub fn fail_write_after(&self, successes: u64) {
         self.state().fail_write_after = Some(successes);
+    }
+
+    /// After `successes` more reads, one fails with `EIO`. The next one succeeds.
+    pub fn fail_read_after(&self, successes: u64) {
+        self.state().fail_read_after = Some(successes);
+    }
+
+    /// Makes the sector of a byte unreadable until it is written again. The seed decides which of
+    /// the errors for damage it gives.
+    ///
+    /// # Panics
+    /// If there is no such file.
+    pub fn make_unreadable(&self, path: &Path, byte: usize) {
+        let mut state = self.state();
+        let error = [Errno::IO, Errno::BADMSG, Errno::UCLEAN][state.random() as usize % 3];
+        let id = state.live_names[path];
+        state.inodes.get_mut(&id).expect("a name has an inode").unreadable.insert(byte / SECTOR, error);
+    }
+
+    /// Lets a shortage begin after `successes` more writes. `None` ends it.
+    pub fn set_shortage(&self, shortage: Option<Shortage>, successes: u64) {
+        let mut state = self.state();
+        (state.shortage, state.writes_before_shortage) = (shortage, successes);
     }
 
     /// Sets the most bytes that all files together may have.
@@ -399,6 +449,9 @@ impl Disk for SimDisk {
         }
         if state.live_names.contains_key(path) {
             return Err(io::ErrorKind::AlreadyExists.into());
+        }
+        if let Some(shortage) = state.shortage() {
+            return Err(if shortage == Shortage::Quota { Errno::DQUOT } else { Errno::NOSPC }.into());
         }
         let inode = state.next_inode;
         state.next_inode += 1;
@@ -490,9 +543,17 @@ impl DiskFile for SimFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        if State::is_due(&mut self.disk.state().fail_read_after) {
+            return Err(Errno::IO.into());
+        }
         self.with(|inode| {
             let start = usize::try_from(offset).unwrap_or(usize::MAX).min(inode.live.len());
             let count = buffer.len().min(inode.live.len() - start);
+            if let Some((_, error)) =
+                inode.unreadable.range(start / SECTOR..(start + count).div_ceil(SECTOR)).next()
+            {
+                return Err((*error).into());
+            }
             buffer[..count].copy_from_slice(&inode.live[start..start + count]);
             Ok(count)
         })
@@ -500,17 +561,31 @@ impl DiskFile for SimFile {
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let offset = offset as usize;
-        let (is_failing, room) = {
+        let (is_failing, room, shortage) = {
             let mut state = self.disk.state();
             let is_failing = State::is_due(&mut state.fail_write_after);
             let room = state.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(state.used()));
-            (is_failing, room)
+            let shortage = state.shortage();
+            state.writes_before_shortage = state.writes_before_shortage.saturating_sub(1);
+            (is_failing, room, shortage)
         };
         if is_failing {
             self.with(|inode| inode.write(&bytes[..bytes.len() / 2], offset));
             return Err(self.injected("write"));
         }
         let grows = self.with(|inode| (offset + bytes.len()).saturating_sub(inode.live.len()));
+        match shortage {
+            Some(Shortage::Quota) if grows > 0 => return Err(Errno::DQUOT.into()),
+            Some(Shortage::CopyOnWrite) => {
+                let sectors = self.disk.state().random() as usize % (bytes.len() / SECTOR).max(1);
+                if sectors > 0 && grows == 0 {
+                    self.with(|inode| inode.write(&bytes[..sectors * SECTOR], offset));
+                    SimDisk::changed(&mut self.disk.state());
+                }
+                return Err(Errno::NOSPC.into());
+            }
+            _ => {}
+        }
         if grows as u64 > room {
             return Err(io::ErrorKind::StorageFull.into());
         }

@@ -4,11 +4,12 @@
 //! | what happens to a stopped node | what its start must do |
 //! |---|---|
 //! | its disk is empty | take part without a vote until it has its data back |
-//! | a byte of its log or of a snapshot is damaged | detect it, unless the byte was never needed; then the same |
+//! | a byte of its log or of a snapshot is wrong or unreadable | detect it, unless the byte was never needed; then the same |
 //! | it is started as a node of another cluster, or with other members | refuse, and change nothing |
 //!
 //! One node at a time loses its data, and the next one only when all others have theirs: Raft
-//! guarantees no more. Other nodes may crash meanwhile, but keep their disks.
+//! guarantees no more. Other nodes may crash meanwhile, but keep their disks. The disk of a running
+//! node may also lack room for a while: that must only delay it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,12 +19,15 @@ use fiber_runtime::time;
 use crate::core::{Membership, NodeId, Term};
 use crate::replica::{Origin, Replica, ReplicaError, set_aside};
 
-use super::SimDisk;
 use super::cluster::{SimCluster, lock, place};
 use super::machine::{SimMachine, Watched};
+use super::{Shortage, SimDisk};
 
 /// Pause between two checks of the other nodes.
 const PAUSE: Duration = Duration::from_millis(10);
+
+/// Mean time for which a disk lacks room.
+const SHORTAGE: Duration = Duration::from_millis(150);
 
 /// Name of the cluster.
 const NAME: &str = "simulated";
@@ -81,6 +85,8 @@ impl<M: SimMachine> SimCluster<M> {
             );
             let slot = &mut state.slots[place(node)];
             slot.loss = Some(loss);
+            // A new log needs room.
+            slot.disk.set_shortage(None, 0);
             match loss {
                 Loss::Everything => {
                     slot.disk = SimDisk::new(seed);
@@ -91,6 +97,22 @@ impl<M: SimMachine> SimCluster<M> {
             }
         }
         self.start_after_a_while(node);
+    }
+
+    /// Lets the disk of a node lack room for a while. The node may crash and start meanwhile.
+    pub(super) fn fill_disk(self: &Arc<Self>) {
+        let node = self.any_node();
+        if self.replica(node).is_none() {
+            return;
+        }
+        let (shortage, successes, pause) = {
+            let rng = &mut lock(&self.state).rng;
+            let shortage = *rng.pick(&[Shortage::CopyOnWrite, Shortage::Quota, Shortage::Inodes]);
+            (shortage, rng.below(4), rng.around(SHORTAGE))
+        };
+        self.disk(node).set_shortage(Some(shortage), successes);
+        time::sleep(pause);
+        self.disk(node).set_shortage(None, 0);
     }
 
     /// Starts a node whose data was damaged or lost, or whose configuration is wrong at first.
@@ -153,13 +175,16 @@ impl<M: SimMachine> SimCluster<M> {
     }
 }
 
-/// Flips a bit of a file, in a written part.
+/// Flips a bit in a written part of a file, or makes its sector unreadable.
 fn damage(disk: &SimDisk, seed: u64) {
     let files: Vec<_> = disk.paths().into_iter().filter(|path| path.extension().is_some()).collect();
     let Some(path) = files.get(seed as usize % files.len().max(1)) else { return };
     let content = disk.content(path).unwrap_or_default();
     let written: Vec<usize> = (0..content.len()).filter(|byte| content[*byte] != 0).collect();
     if let Some(byte) = written.get((seed >> 16) as usize % written.len().max(1)) {
-        disk.flip_bit(path, *byte, (seed >> 8) as u32 % 8);
+        match seed >> 63 {
+            0 => disk.flip_bit(path, *byte, (seed >> 8) as u32 % 8),
+            _ => disk.make_unreadable(path, *byte),
+        }
     }
 }

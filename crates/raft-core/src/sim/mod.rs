@@ -29,4 +29,4 @@ pub mod rng;
 pub mod seeds;
 pub mod swarm;
 
-pub use disk::{CrashChoice, SimDisk, SimFile, SimLock};
+pub use disk::{CrashChoice, Shortage, SimDisk, SimFile, SimLock};

@@ -66,7 +66,7 @@ pub fn run(options: &Options, seed: u64) -> Result<Summary, Violation> {
 }
 
 /// Runs `seed` while nodes lose their data, one after about every `every`: all of it, or a byte of
-/// a file. Some are started with the configuration of another cluster first.
+/// a file. Some are started with the configuration of another cluster first. Disks also lack room.
 ///
 /// # Errors
 /// The first property that did not hold.

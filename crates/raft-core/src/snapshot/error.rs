@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::core::EntryId;
+use crate::wal::is_damage;
 
 /// An error of the snapshot store.
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +61,19 @@ impl SnapshotError {
     pub(super) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SnapshotError {
         let path = path.to_owned();
         move |source| SnapshotError::Io { action, path, source }
+    }
+
+    /// Wraps the error of a read that was tried twice, and distinguishes damage.
+    pub(super) fn read(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SnapshotError {
+        move |source| match is_damage(&source) {
+            true => SnapshotError::corrupt(path, "readable data", source.to_string()),
+            false => SnapshotError::io(action, path)(source),
+        }
+    }
+
+    /// Whether the snapshot is damaged or missing, as opposed to unreachable or of another version.
+    pub(crate) fn is_damage(&self) -> bool {
+        matches!(self, SnapshotError::Corrupt { .. } | SnapshotError::Missing { .. })
     }
 
     pub(super) fn corrupt(

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::core::{EntryId, Index, Membership, SnapshotMeta};
-use crate::wal::{Disk, DiskFile};
+use crate::wal::{Disk, DiskFile, is_damage, twice};
 
 use super::error::SnapshotError;
 use super::format;
@@ -152,9 +152,9 @@ impl<D: Disk> SnapshotStore<D> {
     /// [`SnapshotError::Missing`], or errors of the file system.
     pub fn file(&self, id: EntryId) -> Result<SnapshotFile<D>, SnapshotError> {
         let path = self.path(id);
-        let file = self.disk.open(&path).map_err(|error| match error.kind() {
+        let file = twice(|| self.disk.open(&path)).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => SnapshotError::Missing { id, dir: self.dir.clone() },
-            _ => SnapshotError::io("open", &path)(error),
+            _ => SnapshotError::read("open", &path)(error),
         })?;
         SnapshotFile::new(file, path, self.config.max_bytes)
     }
@@ -171,7 +171,7 @@ impl<D: Disk> SnapshotStore<D> {
             let found = format!("snapshot of {:?}", file.meta.last);
             return Err(SnapshotError::corrupt(&file.path, format!("the snapshot of {id:?}"), found));
         }
-        Ok(SnapshotReader { file, next: state.start, end: state.end })
+        Ok(SnapshotReader { file, next: state.start, end: state.end, damage: None })
     }
 
     /// Opens the newest valid snapshot, if there is one. Damaged ones are skipped.
@@ -369,12 +369,12 @@ pub struct SnapshotFile<D: Disk> {
 
 impl<D: Disk> SnapshotFile<D> {
     pub(super) fn new(file: D::File, path: PathBuf, limit: u64) -> Result<SnapshotFile<D>, SnapshotError> {
-        let bytes = file.size().map_err(SnapshotError::io("read the size of", &path))?;
+        let bytes = twice(|| file.size()).map_err(SnapshotError::read("read the size of", &path))?;
         if bytes > limit {
             return Err(SnapshotError::TooLarge { bytes, limit });
         }
         let mut start = vec![0; format::MAX_HEADER_BYTES.min(bytes as usize)];
-        file.read_exact_at(&mut start, 0).map_err(SnapshotError::io("read", &path))?;
+        twice(|| file.read_exact_at(&mut start, 0)).map_err(SnapshotError::read("read", &path))?;
         let format::Header { meta, members, bytes: header } = format::decode_header(&path, &start)?;
         let header = header as u64;
         if header + (format::TRAILER_BYTES as u64) > bytes {
@@ -406,14 +406,15 @@ impl<D: Disk> SnapshotFile<D> {
     pub fn chunk(&self, offset: u64, limit: usize) -> Result<Bytes, SnapshotError> {
         let length = self.bytes.saturating_sub(offset).min(limit as u64) as usize;
         let mut data = vec![0; length];
-        self.file.read_exact_at(&mut data, offset).map_err(SnapshotError::io("read", &self.path))?;
+        twice(|| self.file.read_exact_at(&mut data, offset))
+            .map_err(SnapshotError::read("read", &self.path))?;
         Ok(data.into())
     }
 
     /// Reads the whole file and checks the checksum. Returns the range of the state.
     pub(super) fn verify(&self) -> Result<std::ops::Range<u64>, SnapshotError> {
         let end = self.bytes - format::TRAILER_BYTES as u64;
-        let crc = checksum_of(&self.file, end).map_err(SnapshotError::io("read", &self.path))?;
+        let crc = checksum_of(&self.file, end).map_err(SnapshotError::read("read", &self.path))?;
         self.check(crc)
     }
 
@@ -422,7 +423,8 @@ impl<D: Disk> SnapshotFile<D> {
     pub(super) fn check(&self, crc: u32) -> Result<std::ops::Range<u64>, SnapshotError> {
         let end = self.bytes - format::TRAILER_BYTES as u64;
         let mut trailer = [0; format::TRAILER_BYTES];
-        self.file.read_exact_at(&mut trailer, end).map_err(SnapshotError::io("read", &self.path))?;
+        twice(|| self.file.read_exact_at(&mut trailer, end))
+            .map_err(SnapshotError::read("read", &self.path))?;
         format::check_trailer(&self.path, &trailer, end - self.header, crc)?;
         Ok(self.header..end)
     }
@@ -439,7 +441,7 @@ pub(super) fn checksum_of(file: &impl DiskFile, end: u64) -> io::Result<u32> {
     while at < end {
         let step = buffer.len().min((end - at) as usize);
         let part = &mut buffer[..step];
-        file.read_exact_at(part, at)?;
+        twice(|| file.read_exact_at(part, at))?;
         crc = crc32c::crc32c_append(crc, part);
         at += step as u64;
     }
@@ -451,9 +453,16 @@ pub struct SnapshotReader<D: Disk> {
     file: SnapshotFile<D>,
     next: u64,
     end: u64,
+    damage: Option<SnapshotError>,
 }
 
 impl<D: Disk> SnapshotReader<D> {
+    /// The damage that a read has met after the file was verified. The state machine reports it in
+    /// its own words.
+    pub(crate) fn take_damage(&mut self) -> Option<SnapshotError> {
+        self.damage.take()
+    }
+
     /// The position of the snapshot.
     pub fn meta(&self) -> &SnapshotMeta {
         &self.file.meta
@@ -473,7 +482,11 @@ impl<D: Disk> SnapshotReader<D> {
 impl<D: Disk> Read for SnapshotReader<D> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = buffer.len().min((self.end - self.next) as usize);
-        let read = self.file.file.read_at(&mut buffer[..length], self.next)?;
+        let read =
+            twice(|| self.file.file.read_at(&mut buffer[..length], self.next)).inspect_err(|error| {
+                let damage = || SnapshotError::corrupt(&self.file.path, "readable data", error.to_string());
+                self.damage = is_damage(error).then(damage);
+            })?;
         if read == 0 && length > 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }

@@ -96,6 +96,20 @@ impl WalError {
         }
     }
 
+    /// Wraps the error of a sync. It is never a full disk to wait for: the data may be lost.
+    pub(super) fn sync(path: &Path) -> impl FnOnce(io::Error) -> WalError {
+        move |source| WalError::Io { action: "sync", path: path.to_owned(), source }
+    }
+
+    /// Wraps the error of a read that was [tried twice](twice), and distinguishes damage.
+    pub(crate) fn read(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> WalError {
+        let path = path.to_owned();
+        move |source| match is_damage(&source) {
+            true => WalError::corrupt(&path, 0, "readable data", source.to_string()),
+            false => WalError::io(action, &path)(source),
+        }
+    }
+
     /// Makes the error for damage at a position of a file.
     pub(crate) fn corrupt(
         path: &Path,
@@ -126,6 +140,11 @@ pub fn is_full(error: &io::Error) -> bool {
 /// damage.
 pub fn is_damage(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN))
+}
+
+/// Runs a read, and runs it once more if it reports damage.
+pub(crate) fn twice<T>(mut read: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    read().or_else(|error| if is_damage(&error) { read() } else { Err(error) })
 }
 
 #[cfg(test)]

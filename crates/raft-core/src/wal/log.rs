@@ -7,11 +7,13 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use fiber_runtime::time;
+
 use crate::core::{Entry, EntryId, HardState, Index, SnapshotMeta};
 
 use super::config::{Beginning, WalConfig};
 use super::disk::Disk;
-use super::error::WalError;
+use super::error::{WalError, twice};
 use super::identity::Identity;
 use super::open_segment::{Head, NotWritten, OpenSegment, make_segment};
 use super::record::{self, record_bytes};
@@ -20,6 +22,7 @@ use super::remains::Remains;
 use super::segment::{self, BatchPlace, MAX_BATCH_BYTES, SegmentHeader};
 use super::spares::{Spare, Spares};
 use super::terms::TermRuns;
+use super::writer::ROOM_PAUSE;
 
 /// A write to make durable, in the order of [`Effect::Persist`](crate::core::Effect::Persist).
 #[derive(Clone, Debug, Default)]
@@ -70,6 +73,8 @@ pub struct Wal<D: Disk> {
     sealed: Vec<Sealed>,
     spares: Spares,
     current: OpenSegment<D::File>,
+    /// The segment before `current`, until there is room for its seal.
+    unsealed: Option<(D::File, PathBuf, SegmentHeader)>,
     place: BatchPlace,
     hard_state: HardState,
     /// Whether `hard_state` is newer than what is on disk.
@@ -83,7 +88,8 @@ pub struct Wal<D: Disk> {
 }
 
 impl<D: Disk> Wal<D> {
-    /// Opens the log in `dir`, or makes one. The returned state is durable.
+    /// Opens the log in `dir`, or makes one. The returned state is durable. That takes a write, so
+    /// on a full copy-on-write disk it waits for room.
     ///
     /// # Errors
     /// [`WalError::Locked`] if another process has it open, [`WalError::Corrupt`] if durable bytes
@@ -127,21 +133,27 @@ impl<D: Disk> Wal<D> {
         let dir = dir.into();
         disk.create_dir(&dir).map_err(WalError::io("create", &dir))?;
         let lock_path = dir.join("LOCK");
-        let lock = disk
-            .lock(&lock_path)
-            .map_err(WalError::io("lock", &lock_path))?
+        let lock = twice(|| disk.lock(&lock_path))
+            .map_err(WalError::read("lock", &lock_path))?
             .ok_or(WalError::Locked { path: lock_path })?;
-        let read = recovery::read(&*disk, &dir, config.node)?;
+        let read = recovery::read(&*disk, &dir, Some(config.node))?;
         if let Some(read) = &read {
             check(read.identity(), read.recovered())?;
         }
         recovery::remove_unfinished(&*disk, &dir)?;
         // A process that was killed may have left a segment whose name is not durable yet.
         disk.sync_dir(&dir).map_err(WalError::io("sync", &dir))?;
-        match read {
-            Some(read) => Ok(Wal::resume(disk, dir, config, lock, read.finish()?)),
-            None => Ok(Wal::create(disk, dir, config, lock, beginning)?),
+        let Some(read) = read else { return Ok(Wal::create(disk, dir, config, lock, beginning)?) };
+        let mut settled = read.settle();
+        if let Err(error @ WalError::DiskFull { .. }) = &settled {
+            tracing::error!(%error, "the log waits for room");
         }
+        while let Err(WalError::DiskFull { .. }) = settled {
+            time::sleep(ROOM_PAUSE);
+            settled = read.settle();
+        }
+        settled?;
+        Ok(Wal::resume(disk, dir, config, lock, read.into_opened()))
     }
 
     /// Continues a log that was read.
@@ -179,11 +191,13 @@ impl<D: Disk> Wal<D> {
                 position: opened.position,
                 filled: opened.position,
                 length: last.bytes,
+                spoiled: 0,
                 is_after_large: false,
                 is_fresh: opened.position <= 2 * u64::from(last.header.block_bytes),
                 max_index: last.max_index,
                 remains: None,
             },
+            unsealed: None,
             place: opened.place,
             hard_state: recovered.hard_state,
             deferred: false,
@@ -226,6 +240,7 @@ impl<D: Disk> Wal<D> {
             sealed: Vec::new(),
             spares,
             current,
+            unsealed: None,
             place,
             hard_state,
             deferred: false,
@@ -243,15 +258,15 @@ impl<D: Disk> Wal<D> {
     ///
     /// # Errors
     /// [`WalError::Refused`] if a write does not fit the log; nothing was written then. If the disk
-    /// is full, nothing was written either, and the same writes may be retried: [`Wal::has_failed`]
-    /// is false. After any other error it is unknown what is durable, and the log accepts no more:
-    /// the node must stop.
+    /// is full, the log is as before, and these or other writes may follow: [`Wal::has_failed`] is
+    /// false. After any other error it is unknown what is durable, and the log accepts no more: the
+    /// node must stop.
     pub fn append(&mut self, writes: &[Write]) -> Result<(), WalError> {
         if self.failed {
             return Err(WalError::Failed);
         }
         self.check(writes)?;
-        let result = self.make_room(writes).and_then(|()| Ok(self.append_checked(writes)?));
+        let result = self.make_room(writes).and_then(|()| self.append_or_undo(writes));
         self.failed = matches!(result, Err(NotWritten::Failed(_)));
         if matches!(result, Err(NotWritten::NoRoom(_))) {
             self.spares.clear(&*self.disk);
@@ -405,7 +420,16 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    fn append_checked(&mut self, writes: &[Write]) -> Result<(), WalError> {
+    fn append_or_undo(&mut self, writes: &[Write]) -> Result<(), NotWritten> {
+        let log = (self.terms.clone(), self.snapshot.clone(), self.current.max_index);
+        let rest = (self.hard_state, self.deferred, self.stats);
+        self.append_checked(writes).inspect_err(|_| {
+            (self.terms, self.snapshot, self.current.max_index) = log;
+            (self.hard_state, self.deferred, self.stats) = rest;
+        })
+    }
+
+    fn append_checked(&mut self, writes: &[Write]) -> Result<(), NotWritten> {
         segment::begin_batch(&mut self.buffer);
         self.buffer.reserve_exact(batch_bytes(writes).next_multiple_of(BUFFER_STEP) as usize);
         let mut records = 0;
@@ -446,6 +470,7 @@ impl<D: Disk> Wal<D> {
     /// Ensures that a batch of `writes` fits into the free space of the current segment, with a
     /// block after it.
     fn make_room(&mut self, writes: &[Write]) -> Result<(), NotWritten> {
+        self.catch_up()?;
         let block = u64::from(self.config.block_bytes);
         let room = batch_bytes(writes).next_multiple_of(block) + block;
         if self.current.position + room > self.config.segment_bytes && !self.current.is_fresh {
@@ -455,7 +480,18 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    fn write_batch(&mut self, records: u32) -> Result<(), WalError> {
+    /// Does what has found no room before. While the loss of the current segment could go unnoticed
+    /// it must hold no promise, so the seal of the one before comes before any batch.
+    fn catch_up(&mut self) -> Result<(), NotWritten> {
+        if let Some((file, path, header)) = &self.unsealed {
+            let is_sealed = recovery::seal(file, path, header).map_err(NotWritten::before_anything)?;
+            self.stats.syncs += u64::from(is_sealed);
+            self.unsealed = None;
+        }
+        self.current.clean()
+    }
+
+    fn write_batch(&mut self, records: u32) -> Result<(), NotWritten> {
         let last = self.last();
         let OpenSegment { header, position, .. } = &self.current;
         let crc = segment::finish_batch(&mut self.buffer, header, *position, self.place, records, last);
@@ -473,6 +509,7 @@ impl<D: Disk> Wal<D> {
     /// Starts the next segment. Its first batch repeats the identity, the hard state and the
     /// snapshot of the segments before it, so that these can be removed.
     fn rotate(&mut self) -> Result<(), NotWritten> {
+        self.catch_up()?;
         let header = SegmentHeader {
             segment: self.current.header.segment + 1,
             next_index: self.terms.last_index() + 1,
@@ -496,17 +533,14 @@ impl<D: Disk> Wal<D> {
             &mut self.stats,
         )?;
         let full = std::mem::replace(&mut self.current, next);
-        // Before the first write to the next segment: while the loss of that segment could go
-        // unnoticed, it must hold no durable data.
-        let is_sealed = recovery::seal(&full.file, &full.path, &full.header)?;
-        self.stats.syncs += u64::from(is_sealed);
+        self.unsealed = Some((full.file, full.path.clone(), full.header));
         // A batch that is larger than a segment leaves a file that is too long for the next ones.
         let usual_bytes = self.config.segment_bytes.next_multiple_of(self.config.fill_bytes);
         let remains = full.remains.filter(|_| full.length <= usual_bytes);
         self.sealed.push(Sealed { path: full.path, bytes: full.length, max_index: full.max_index, remains });
         self.place = place;
         self.deferred = false;
-        Ok(())
+        self.catch_up()
     }
 
     /// Removes, oldest first, the segments whose entries are all at or before `index`.

@@ -92,8 +92,12 @@
 //! last batch: after a failed `fdatasync` the kernel may hold it in memory, marked as written,
 //! while the disk does not have it.
 //!
-//! Room for a batch is made before any durable data is touched. So a full disk only delays the log
-//! until there is room.
+//! A sector that the disk cannot read is damage, too, unless it lies in space that no batch has
+//! reached.
+//!
+//! A full disk only delays the log until there is room. Room for a batch is made before the batch
+//! is written. On a copy-on-write file system the write may still find none: its place then becomes
+//! zeros again before the next batch. A *sync* that finds no room is fatal, as every failed sync.
 //!
 //! Left out: repairing damage from peers while the node runs (it refuses to start instead), and a
 //! spare segment for votes on a full disk (a node without room does not vote).
@@ -118,9 +122,11 @@ mod tests;
 
 pub use config::{Beginning, WalConfig};
 pub use disk::{Disk, DiskFile, RealDisk};
+pub(crate) use error::twice;
 pub use error::{WalError, is_damage, is_full};
 pub use identity::Identity;
 pub use log::{Wal, WalStats, Write};
 pub(crate) use record::{entry_kind, entry_kind_byte};
+pub(crate) use recovery::inspect;
 pub use recovery::{Recovered, TornTail};
 pub use writer::{WalEvent, WalJob, run};

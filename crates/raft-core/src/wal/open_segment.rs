@@ -21,7 +21,8 @@ const BATCHES_AHEAD: u64 = 3;
 ///
 /// # Invariants
 /// Everything before `position` is durable. After it comes free space up to `length`, at least one
-/// block: zeros, or the remains that the first batch lists. The free space is durable, too.
+/// block: zeros, or the remains that the first batch lists. The free space is durable, too. Only
+/// its first `spoiled` bytes may hold something else.
 pub(super) struct OpenSegment<F> {
     pub(super) file: F,
     pub(super) path: PathBuf,
@@ -32,6 +33,8 @@ pub(super) struct OpenSegment<F> {
     pub(super) filled: u64,
     /// The length of the file.
     pub(super) length: u64,
+    /// Bytes of a batch that found no room. A part of it may be in the file.
+    pub(super) spoiled: u64,
     pub(super) is_after_large: bool,
     /// The first batch is known to be the only one.
     pub(super) is_fresh: bool,
@@ -76,16 +79,36 @@ impl<F: DiskFile> OpenSegment<F> {
         Ok(true)
     }
 
+    /// Turns the part of a batch that found no room into zeros. A shorter batch in its place, or
+    /// the next segment, would make recovery take it for damage.
+    pub(super) fn clean(&mut self) -> Result<(), NotWritten> {
+        if self.spoiled == 0 {
+            return Ok(());
+        }
+        let zeros = vec![0; self.spoiled as usize];
+        self.put(&zeros)?;
+        self.spoiled = 0;
+        Ok(())
+    }
+
     /// Writes a batch into reserved space and makes it durable.
-    pub(super) fn write(&mut self, batch: &[u8]) -> Result<(), WalError> {
+    pub(super) fn write(&mut self, batch: &[u8]) -> Result<(), NotWritten> {
         let (position, end) = (self.position, self.position + batch.len() as u64);
         assert!(end < self.length, "batch {position}..{end} in a file of {} bytes", self.length);
-        self.file.write_at(batch, position).map_err(WalError::io("write", &self.path))?;
-        self.file.sync_data().map_err(WalError::io("sync", &self.path))?;
+        assert_eq!(self.spoiled, 0, "the place of a batch is clean");
+        self.put(batch).inspect_err(|_| self.spoiled = batch.len() as u64)?;
         self.position = end;
         self.is_fresh = false;
+        Ok(())
+    }
+
+    /// Makes bytes durable at the beginning of the free space.
+    fn put(&mut self, bytes: &[u8]) -> Result<(), NotWritten> {
+        let written = self.file.write_at(bytes, self.position);
+        written.map_err(WalError::io("write", &self.path)).map_err(NotWritten::before_anything)?;
+        self.file.sync_data().map_err(WalError::sync(&self.path))?;
         if let Some(remains) = &mut self.remains {
-            remains.note(position, batch);
+            remains.note(self.position, bytes);
         }
         Ok(())
     }
@@ -149,6 +172,7 @@ pub(super) fn make_segment<D: Disk>(
         file.write_at(&first_block, 0).map_err(WalError::io("write", &temp))?;
         file.write_at(buffer, block).map_err(WalError::io("write", &temp))?;
         file.sync_data().map_err(WalError::io("sync", &temp))?;
+        disk.rename(&temp, &path).map_err(WalError::io("rename", &temp))?;
         Ok(file)
     };
     let file = write().map_err(|error| {
@@ -156,7 +180,6 @@ pub(super) fn make_segment<D: Disk>(
         let _ = disk.remove(&temp);
         NotWritten::before_anything(error)
     })?;
-    disk.rename(&temp, &path).map_err(WalError::io("rename", &temp))?;
     disk.sync_dir(dir).map_err(WalError::io("sync", dir))?;
     stats.syncs += 2;
     stats.batches += 1;
@@ -170,6 +193,7 @@ pub(super) fn make_segment<D: Disk>(
             position,
             filled: length,
             length,
+            spoiled: 0,
             is_after_large: false,
             is_fresh: true,
             max_index: 0,
@@ -193,7 +217,7 @@ const TOO_MANY_FILES: [i32; 2] = [23, 24];
 
 impl NotWritten {
     /// Wraps an error that came before any durable data was touched.
-    fn before_anything(error: WalError) -> NotWritten {
+    pub(super) fn before_anything(error: WalError) -> NotWritten {
         match &error {
             WalError::DiskFull { .. } => NotWritten::NoRoom(error),
             WalError::Io { source, .. }

@@ -9,11 +9,14 @@ use bytes::Bytes;
 use crate::core::{Entry, EntryId, HardState, Index, NodeId, SnapshotMeta, Term};
 
 use super::disk::{Disk, DiskFile};
-use super::error::WalError;
+use super::error::{WalError, is_damage, twice};
 use super::identity::Identity;
 use super::record::{self, Record};
 use super::remains::Remains;
-use super::segment::{self, Batch, BatchPlace, Framed, MAX_SEGMENT_BYTES, SegmentHeader};
+use super::segment::{self, Batch, BatchPlace, Framed, MAX_SEGMENT_BYTES, SECTOR, SegmentHeader};
+
+/// With more unreadable sectors a segment is damaged, wherever they are. Each may take seconds.
+const MAX_UNREADABLE_SECTORS: usize = 256;
 
 /// The contents of a log when it was opened.
 #[derive(Clone, Debug, Default)]
@@ -90,15 +93,33 @@ impl<F: DiskFile> Read<F> {
         &self.opened.recovered
     }
 
-    /// Makes the log ready for writing.
-    pub(super) fn finish(self) -> Result<Opened<F>, WalError> {
-        let Read { opened, unsealed, end, content } = self;
-        for (file, info) in unsealed {
-            seal(&file, &info.path, &info.header)?;
+    /// Makes what was read durable, and the log ready for writing. May be retried after
+    /// [`WalError::DiskFull`]. After a failed sync the error is another one.
+    pub(super) fn settle(&self) -> Result<(), WalError> {
+        for (file, info) in &self.unsealed {
+            seal(file, &info.path, &info.header)?;
         }
-        settle(&opened.file, opened.segments.last().expect("a log has a segment"), &end, &content)?;
-        Ok(opened)
+        settle(
+            &self.opened.file,
+            self.opened.segments.last().expect("a log has a segment"),
+            &self.end,
+            &self.content,
+        )
     }
+
+    pub(super) fn into_opened(self) -> Opened<F> {
+        self.opened
+    }
+}
+
+/// Returns the owner, the identity and the contents of the log in `dir`, and writes nothing. `None`
+/// if there is no log.
+pub(crate) fn inspect<D: Disk>(
+    disk: &D,
+    dir: &Path,
+) -> Result<Option<(NodeId, Option<Identity>, Recovered)>, WalError> {
+    let opened = read(disk, dir, None)?.map(Read::into_opened);
+    Ok(opened.map(|opened| (opened.segments[0].header.node, opened.identity, opened.recovered)))
 }
 
 /// Removes unfinished segments and spares.
@@ -112,9 +133,13 @@ pub(super) fn remove_unfinished<D: Disk>(disk: &D, dir: &Path) -> Result<(), Wal
     Ok(())
 }
 
-/// Reads the log in `dir`. `None` if there is none.
-pub(super) fn read<D: Disk>(disk: &D, dir: &Path, node: NodeId) -> Result<Option<Read<D::File>>, WalError> {
-    let names = disk.list(dir).map_err(WalError::io("list", dir))?;
+/// Reads the log in `dir`, which must be that of `node` if one is named. `None` if there is none.
+pub(super) fn read<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    node: Option<NodeId>,
+) -> Result<Option<Read<D::File>>, WalError> {
+    let names = twice(|| disk.list(dir)).map_err(WalError::read("list", dir))?;
     let mut sequences: Vec<u64> = names.iter().filter_map(|name| segment::parse_name(name)).collect();
     sequences.sort_unstable();
     let Some(&last) = sequences.last() else { return Ok(None) };
@@ -124,15 +149,21 @@ pub(super) fn read<D: Disk>(disk: &D, dir: &Path, node: NodeId) -> Result<Option
     let (mut place, mut unsealed) = (None, Vec::new());
     for &sequence in &sequences {
         let path = segment::segment_path(dir, sequence);
-        let file = disk.open(&path).map_err(WalError::io("open", &path))?;
-        let mut content = read_whole(&file, &path)?;
-        let header = SegmentHeader::decode(&path, &content)?;
-        check_header(&path, &header, sequence, node, segments.last(), place)?;
+        let file = twice(|| disk.open(&path)).map_err(WalError::read("open", &path))?;
+        let (mut content, mut unreadable) = read_whole(&file, &path)?;
+        // An unreadable sector reads as zeros here. It is the cause of what looks wrong then.
+        let mut cause = |error| unreadable.take().map_or(error, |(_, cause)| cause);
+        let header = SegmentHeader::decode(&path, &content).map_err(&mut cause)?;
+        check_header(&path, &header, sequence, node.unwrap_or(header.node), segments.last(), place)?;
         if segments.is_empty() {
             replay.first = header.next_index;
         }
         let mut info = SegmentInfo { path, header, bytes: content.len() as u64, max_index: 0 };
-        let scan = scan_segment(&mut content, &mut info, &mut replay, sequence == last)?;
+        let scan = scan_segment(&mut content, &mut info, &mut replay, sequence == last).map_err(cause)?;
+        // It is harmless only if the disk has shown that no batch begins after the last one.
+        if let Some((_, error)) = unreadable.filter(|(at, _)| *at <= scan.position || scan.torn.is_some()) {
+            return Err(error);
+        }
         place = Some(scan.place);
         let is_sealed = header.is_sealed(&info.path, &content)?;
         if sequence == last && is_sealed {
@@ -160,24 +191,50 @@ pub(super) fn read<D: Disk>(disk: &D, dir: &Path, node: NodeId) -> Result<Option
 pub(super) fn seal<F: DiskFile>(file: &F, path: &Path, header: &SegmentHeader) -> Result<bool, WalError> {
     let Some((at, seal)) = header.seal() else { return Ok(false) };
     file.write_at(&seal, at).map_err(WalError::io("write", path))?;
-    file.sync_data().map_err(WalError::io("sync", path))?;
+    file.sync_data().map_err(WalError::sync(path))?;
     Ok(true)
 }
 
-fn read_whole<F: DiskFile>(file: &F, path: &Path) -> Result<Vec<u8>, WalError> {
-    let size = file.size().map_err(WalError::io("read the size of", path))?;
+/// The offset of the first sector that cannot be read, and the error if the log needs it.
+type Unreadable = Option<(u64, WalError)>;
+
+/// Reads a segment. Sectors that cannot be read become zeros.
+fn read_whole<F: DiskFile>(file: &F, path: &Path) -> Result<(Vec<u8>, Unreadable), WalError> {
+    let size = twice(|| file.size()).map_err(WalError::read("read the size of", path))?;
     if size > MAX_SEGMENT_BYTES {
         let expected = format!("a segment of at most {MAX_SEGMENT_BYTES} bytes");
         return Err(WalError::corrupt(path, 0, expected, format!("{size} bytes")));
     }
     let mut content = vec![0; size as usize];
     match file.read_exact_at(&mut content, 0) {
-        Ok(()) => Ok(content),
+        Ok(()) => Ok((content, None)),
+        Err(error) if is_damage(&error) => {
+            read_sectors(file, path, &mut content).map(|first| (content, first))
+        }
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
             Err(WalError::corrupt(path, size, format!("{size} bytes"), "an earlier end of the file"))
         }
         Err(error) => Err(WalError::io("read", path)(error)),
     }
+}
+
+/// The second attempt to read a segment, sector by sector.
+fn read_sectors<F: DiskFile>(file: &F, path: &Path, content: &mut [u8]) -> Result<Unreadable, WalError> {
+    let mut unreadable = Vec::new();
+    for (sector, at) in content.chunks_mut(SECTOR as usize).zip((0..).step_by(SECTOR as usize)) {
+        match file.read_exact_at(sector, at) {
+            Ok(()) => continue,
+            Err(error) if !is_damage(&error) => return Err(WalError::io("read", path)(error)),
+            Err(error) => {
+                unreadable.push((at, WalError::corrupt(path, at, "readable data", error.to_string())))
+            }
+        }
+        sector.fill(0);
+        if unreadable.len() > MAX_UNREADABLE_SECTORS {
+            return Err(unreadable.swap_remove(0).1);
+        }
+    }
+    Ok(unreadable.into_iter().next())
 }
 
 /// Checks that a header fits its name, its node, and the segment before it.
@@ -311,7 +368,7 @@ fn settle<F: DiskFile>(file: &F, info: &SegmentInfo, scan: &ScanEnd, content: &[
             at += step;
         }
     }
-    file.sync_data().map_err(io("sync"))
+    file.sync_data().map_err(WalError::sync(&info.path))
 }
 
 /// The state after the records that were replayed so far.

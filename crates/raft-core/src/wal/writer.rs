@@ -65,7 +65,7 @@ const MAX_GATHERED_JOBS: usize = 1024;
 const MAX_GATHERED_BYTES: usize = 16 << 20;
 
 /// Pause before a write is retried that found no room on the disk.
-const ROOM_PAUSE: Duration = Duration::from_millis(100);
+pub(super) const ROOM_PAUSE: Duration = Duration::from_millis(100);
 
 /// Time between two checks whether the disk needs the room of spare files.
 const PRUNE_PERIOD: Duration = Duration::from_secs(2);

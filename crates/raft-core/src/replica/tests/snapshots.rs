@@ -335,8 +335,8 @@ fn an_own_snapshot_that_is_finished_late_does_not_replace_a_newer_one() {
 
 #[test]
 fn a_damaged_snapshot_of_the_leader_is_replaced_by_a_new_one() {
-    // In the state, and in the header.
-    for byte in [200, 20] {
+    // In the state, and in the header; as wrong bytes, and as an error of the disk.
+    for (byte, is_reported) in [(200, false), (20, false), (200, true)] {
         simulate(28, small, move |mut cluster| {
             let leader = cluster.leader();
             let away = (leader + 1) % 3;
@@ -350,7 +350,11 @@ fn a_damaged_snapshot_of_the_leader_is_replaced_by_a_new_one() {
             let disk = cluster.machines[leader].disk.clone();
             let is_snapshot = |path: &std::path::PathBuf| path.extension().is_some_and(|kind| kind == "snap");
             let newest = disk.paths().into_iter().rfind(is_snapshot).unwrap();
-            disk.flip_bit(&newest, byte, 1);
+            if is_reported {
+                disk.make_unreadable(&newest, byte)
+            } else {
+                disk.flip_bit(&newest, byte, 1)
+            }
             cluster.start(away);
             cluster.wait_equal(Some(&(0..200).collect::<Vec<_>>()));
             assert_eq!(cluster.replica(away).status().counters.snapshots_installed, 1);

@@ -3,6 +3,7 @@
 mod crash;
 mod damage;
 mod errors;
+mod faults;
 mod identity;
 mod life;
 mod reuse;
