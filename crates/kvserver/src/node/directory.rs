@@ -11,6 +11,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use raft_core::core::NodeId;
+use raft_core::wal::is_damage;
 
 use super::NodeError;
 use crate::config::is_quote;
@@ -76,10 +77,12 @@ pub(super) fn has_data(path: &Path) -> io::Result<bool> {
     let names = match path.join("wal").read_dir() {
         Ok(names) => names,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return path.join("snapshots").try_exists(),
+        // The log reports the damage when it is opened.
+        Err(error) if is_damage(&error) => return Ok(true),
         Err(error) => return Err(error),
     };
     for name in names {
-        if name?.path().extension().is_some_and(|kind| kind == "wal") {
+        if name.as_ref().is_err_and(is_damage) || name?.path().extension().is_some_and(|kind| kind == "wal") {
             return Ok(true);
         }
     }

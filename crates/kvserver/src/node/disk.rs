@@ -1,11 +1,12 @@
 //! The file system under the log and the snapshots, with the sync that `sync=none` leaves out.
+//! It reports a lack of room to [`Space`].
 
 use std::fs::File;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use raft_core::wal::{Disk, DiskFile, RealDisk};
+use raft_core::wal::{Disk, DiskFile, RealDisk, is_full};
 
 use super::space::Space;
 use crate::config::SyncMode;
@@ -21,6 +22,14 @@ impl NodeDisk {
     pub(super) fn new(sync: SyncMode, space: Arc<Space>) -> NodeDisk {
         NodeDisk { sync, space }
     }
+
+    /// Passes on the result of a change of the file `NODE/wal/NAME` or `NODE/snapshots/NAME`.
+    fn noted<T>(&self, path: &Path, result: io::Result<T>) -> io::Result<T> {
+        if let Some(dir) = path.ancestors().nth(2).filter(|_| result.as_ref().is_err_and(is_full)) {
+            self.space.note_refusal(dir);
+        }
+        result
+    }
 }
 
 /// An open file of a [`NodeDisk`].
@@ -28,19 +37,12 @@ impl NodeDisk {
 pub(super) struct NodeFile {
     file: File,
     disk: NodeDisk,
-    #[cfg(test)]
-    path: std::path::PathBuf,
+    path: PathBuf,
 }
 
 impl NodeFile {
     fn new(file: File, disk: &NodeDisk, path: &Path) -> NodeFile {
-        let _ = path;
-        NodeFile {
-            file,
-            disk: disk.clone(),
-            #[cfg(test)]
-            path: path.to_owned(),
-        }
+        NodeFile { file, disk: disk.clone(), path: path.to_owned() }
     }
 }
 
@@ -53,7 +55,7 @@ impl Disk for NodeDisk {
     }
 
     fn create(&self, path: &Path) -> io::Result<NodeFile> {
-        Ok(NodeFile::new(RealDisk.create(path)?, self, path))
+        Ok(NodeFile::new(self.noted(path, RealDisk.create(path))?, self, path))
     }
 
     fn open(&self, path: &Path) -> io::Result<NodeFile> {
@@ -65,7 +67,7 @@ impl Disk for NodeDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        RealDisk.rename(from, to)
+        self.noted(to, RealDisk.rename(from, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -94,11 +96,11 @@ impl DiskFile for NodeFile {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        DiskFile::write_at(&self.file, bytes, offset)
+        self.disk.noted(&self.path, DiskFile::write_at(&self.file, bytes, offset))
     }
 
     fn allocate(&self, from: u64, to: u64) -> io::Result<()> {
-        self.file.allocate(from, to)
+        self.disk.noted(&self.path, self.file.allocate(from, to))
     }
 
     fn is_reusable(&self) -> bool {

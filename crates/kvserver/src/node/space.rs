@@ -8,8 +8,14 @@
 //!
 //! Reads, and writes that remove data, go on. A leader with a full disk hands over to a follower
 //! that has room.
+//!
+//! Free bytes do not tell all: a quota does not show in them, and on a copy-on-write disk even an
+//! overwrite needs room. So a node keeps a file `ballast`. When the file system refuses a write,
+//! the node removes that file, and counts as full until it can make the file again.
 
+use std::fs::File;
 use std::io;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,6 +24,7 @@ use std::time::Duration;
 use fiber_runtime::{FiberBuilder, offload, time};
 use raft_core::core::{Member, Role};
 use raft_core::replica::Replica;
+use raft_core::wal::{self, DiskFile as _};
 
 use super::Node;
 use super::memory::OUT_OF_MEMORY;
@@ -39,12 +46,20 @@ const RELIEF_PERIOD: Duration = Duration::from_secs(2);
 /// Room for the log: the bytes that may be written between two checks, and the next segments.
 const LOG_ROOM: u64 = 32 << 20;
 
+/// Name of the file in the directory of a node that keeps room for removals.
+const BALLAST: &str = "ballast";
+
+/// With fewer free inodes a disk is full: a node needs some for a segment and a snapshot.
+const MIN_INODES: u64 = 4;
+
 /// The free space of a node's disk at the last check.
 #[derive(Debug, Default)]
 pub(super) struct Space {
     free_bytes: AtomicU64,
     is_full: AtomicBool,
     is_scarce: AtomicBool,
+    /// The file system has refused a write, and the ballast is not back.
+    is_refused: AtomicBool,
 }
 
 impl Space {
@@ -62,6 +77,27 @@ impl Space {
         self.is_scarce.load(Ordering::Relaxed)
     }
 
+    /// Notes that a write in the directory of the node found no room, and gives up the ballast.
+    pub(super) fn note_refusal(&self, dir: &Path) {
+        self.is_refused.store(true, Ordering::Relaxed);
+        let _ = std::fs::remove_file(dir.join(BALLAST)); // it may be gone already
+    }
+
+    /// Makes the ballast if it is missing, and notes whether there is room for it. Blocks the
+    /// thread.
+    fn keep_ballast(&self, dir: &Path, bytes: u64) {
+        let path = dir.join(BALLAST);
+        if path.metadata().is_ok_and(|file| file.len() == bytes) && !self.is_refused.load(Ordering::Relaxed) {
+            return;
+        }
+        // Twice its size must fit, or it would take back the very room that it has given.
+        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&path);
+        match file.and_then(|file| file.allocate(0, 2 * bytes).and_then(|()| file.set_len(bytes))) {
+            Err(error) if wal::is_full(&error) => self.note_refusal(dir),
+            _ => self.is_refused.store(false, Ordering::Relaxed),
+        }
+    }
+
     /// Notes what is free and needed. Returns whether the disk has become full or has room again.
     pub(super) fn note(&self, free: u64, needed: u64) -> bool {
         self.free_bytes.store(free, Ordering::Relaxed);
@@ -69,7 +105,7 @@ impl Space {
         let was_full = self.is_full();
         // A margin keeps the answer from changing with every write.
         let margin = if was_full { needed / 8 } else { 0 };
-        let is_full = free < needed + margin;
+        let is_full = free < needed + margin || self.is_refused.load(Ordering::Relaxed);
         self.is_full.store(is_full, Ordering::Relaxed);
         is_full != was_full
     }
@@ -81,12 +117,13 @@ pub(super) fn watch(node: &Arc<Node>, replica: &Replica<KvMachine>, dir: &Path) 
     let body = move || {
         let mut relieved = time::now();
         while !node.is_stopping() {
-            let path = dir.clone();
+            let (path, space) = (dir.join(format!("node-{}", node.id)), Arc::clone(&node.space));
+            let live_bytes = node.store.summary().live_bytes;
             // Without an answer the log finds out by itself, and waits.
             let mut has_plenty = false;
-            if let Ok((free, total)) = offload(move || free_and_total(&path)) {
+            if let Ok((free, total)) = offload(move || measure(&space, &path, live_bytes)) {
                 look(&node, free, total);
-                has_plenty = free >= needed_bytes(node.store.summary().live_bytes, total) + PLENTY;
+                has_plenty = free >= needed_bytes(live_bytes, total) + PLENTY;
             }
             if node.space.is_full() && time::now() >= relieved + RELIEF_PERIOD {
                 relieve(&node, &replica);
@@ -98,10 +135,23 @@ pub(super) fn watch(node: &Arc<Node>, replica: &Replica<KvMachine>, dir: &Path) 
     FiberBuilder::new().name("space").spawn(body).detach();
 }
 
-/// Bytes of the disk that `path` is on: those that this process may still write, and all.
+/// Returns [`free_and_total`] for the directory of a node, and keeps its ballast. Blocks the
+/// thread.
+fn measure(space: &Space, dir: &Path, live_bytes: u64) -> io::Result<(u64, u64)> {
+    let (free, total) = free_and_total(dir)?;
+    if free >= needed_bytes(live_bytes, total) {
+        space.keep_ballast(dir, needed_bytes(0, total) / 4);
+    }
+    Ok((free, total))
+}
+
+/// Bytes of the disk that `path` is on: those that this process may still write, and all. Without
+/// free inodes it may write none.
 pub(super) fn free_and_total(path: &Path) -> io::Result<(u64, u64)> {
     let disk = rustix::fs::statvfs(path)?;
-    Ok((disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize))
+    // File systems that make inodes on demand report none at all.
+    let has_inodes = disk.f_files == 0 || disk.f_favail >= MIN_INODES;
+    Ok((if has_inodes { disk.f_bavail * disk.f_frsize } else { 0 }, disk.f_blocks * disk.f_frsize))
 }
 
 fn look(node: &Node, free: u64, total: u64) {
@@ -180,12 +230,14 @@ impl Node {
     /// The same without regard to `max_memory`.
     pub(super) fn refusal_for_disk(&self) -> Option<String> {
         let leads = || self.replica.get().is_some_and(|replica| replica.standing().0 == Role::Leader);
-        let free = self.space.free_bytes() >> 20;
         (self.space.is_full() && leads()).then(|| {
-            format!(
-                "the disk of node {} is full ({free} MiB free): delete keys or free space, reads go on",
-                self.id
-            )
+            let cause = match self.space.free_bytes() >> 20 {
+                free @ 1.. if self.space.is_refused.load(Ordering::Relaxed) => {
+                    format!("{free} MiB free, but writes are refused, as by a quota")
+                }
+                free => format!("{free} MiB free"),
+            };
+            format!("the disk of node {} is full ({cause}): delete keys or free space, reads go on", self.id)
         })
     }
 }
@@ -204,6 +256,18 @@ mod tests {
             "the answer would change with every write"
         );
         assert!(space.note(100 << 20, 80 << 20) && !space.is_full());
+    }
+
+    #[test]
+    fn after_a_refused_write_a_disk_is_full_until_the_ballast_is_back() {
+        let (folder, space) = (tempfile::tempdir().unwrap(), Space::default());
+        let ballast = || folder.path().join(BALLAST).metadata().ok().map(|file| file.len());
+        space.keep_ballast(folder.path(), 4096);
+        assert_eq!(ballast(), Some(4096));
+        space.note_refusal(folder.path());
+        assert!(ballast().is_none() && space.note(1 << 40, 1) && space.is_full());
+        space.keep_ballast(folder.path(), 4096);
+        assert!(ballast().is_some() && space.note(1 << 40, 1) && !space.is_full());
     }
 
     #[test]
