@@ -11,6 +11,7 @@ mod files;
 mod import;
 mod load;
 mod members;
+mod offline;
 mod operations;
 mod output;
 mod pages;
@@ -36,6 +37,7 @@ use clap::{CommandFactory as _, Parser as _};
 
 use arguments::{Arguments, Command};
 use endpoints::{Endpoint, addresses};
+pub use offline::OfflineBackup;
 use output::Output;
 pub use pages::Pages;
 use survey::Survey;

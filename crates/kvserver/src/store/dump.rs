@@ -111,6 +111,11 @@ impl Dump {
     pub(crate) fn new(pin: Pin) -> Dump {
         Dump { pin, database: 0, after: None, selected: 0, totals: Totals::default(), is_complete: false }
     }
+
+    /// The keys of clients in the parts so far.
+    pub(crate) fn keys(&self) -> u64 {
+        self.totals.keys
+    }
 }
 
 impl Iterator for Dump {

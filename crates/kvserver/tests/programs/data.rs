@@ -113,3 +113,41 @@ fn files_of_a_node_are_for_its_owner_only() {
         assert_eq!(mode & 0o077, 0, "{} has mode {mode:o}", path.display());
     }
 }
+
+#[test]
+fn a_backup_is_made_from_the_directory_of_a_stopped_node_which_does_not_change() {
+    let place = Place::new(1, "snapshot_log_bytes=64KiB\n");
+    let node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    place.wait_until_served();
+    assert!(place.kvctl(&["put", "large", &"v".repeat(70_000)]).status.success());
+    assert!(place.kvctl(&["put", "last", "acknowledged"]).status.success());
+    let online = place.kvctl(&["backup", "-"]).stdout;
+    let backup = |arguments: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kvserver"));
+        command.args(["backup", "--data", "data"]).args(arguments).current_dir(place.folder.path());
+        command.output().unwrap()
+    };
+    assert_fails(&backup(&["file"]), 1, "a running node uses data/node-0");
+    drop(node);
+
+    let files = || {
+        let folders = ["wal", "snapshots"].map(|name| place.data().join("node-0").join(name));
+        let paths = folders
+            .into_iter()
+            .flat_map(|folder| folder.read_dir().unwrap().map(|file| file.unwrap().path()));
+        paths.map(|path| (path.metadata().unwrap().modified().unwrap(), path)).collect::<Vec<_>>()
+    };
+    let before = files();
+    let output = backup(&["file"]);
+    assert!(output.status.success() && text(&output).contains("3 keys in file"), "{}", text(&output));
+    assert!(std::fs::read(place.folder.path().join("file")).unwrap() == online);
+    // The record of a commit is written with the next batch, unless a snapshot came after it.
+    let committed = backup(&["--committed-only", "-"]);
+    let said = String::from_utf8_lossy(&committed.stderr);
+    assert_eq!(committed.stdout != online, said.contains("are left out"), "{said}");
+    assert_eq!(files(), before);
+    assert_fails(&backup(&["file"]), 1, "it exists");
+    std::fs::create_dir(place.data().join("node-4")).unwrap();
+    assert_fails(&backup(&["other"]), 1, "the nodes [0, 4]: choose one with --id");
+    assert_fails(&backup(&["--id", "4", "other"]), 1, "node-4/wal");
+}

@@ -127,6 +127,11 @@ enum Command {
               value_parser = clap::value_parser!(u64).range(1..=MAX_NODE_ID + 1))]
         nodes: u64,
     },
+    /// Write a backup from the directory of a stopped node, without a cluster
+    ///
+    /// The directory is only read. The backup has all entries of the node's log, also those that
+    /// are not known to be committed. For a running cluster use `kvctl backup`.
+    Backup(ctl::OfflineBackup),
     #[command(flatten)]
     Pages(ctl::Pages),
     /// Read and write keys and show the state of the nodes: the same as the program kvctl
@@ -201,6 +206,7 @@ fn main() -> ExitCode {
             show(&reference_for(nodes as usize));
             Ok(())
         }
+        Some(Command::Backup(backup)) => backup.run(),
         Some(Command::Pages(pages)) => pages.make(Arguments::command()),
         Some(Command::Ctl { arguments }) => {
             return ctl::main([OsString::from("kvserver ctl")].into_iter().chain(arguments));
