@@ -23,9 +23,13 @@ impl NodeDisk {
         NodeDisk { sync, space }
     }
 
-    /// Passes on the result of a change of the file `NODE/wal/NAME` or `NODE/snapshots/NAME`.
+    /// Passes on the result of a change of a file in or below the directory `node-ID`.
     fn noted<T>(&self, path: &Path, result: io::Result<T>) -> io::Result<T> {
-        if let Some(dir) = path.ancestors().nth(2).filter(|_| result.as_ref().is_err_and(is_full)) {
+        let is_of_node =
+            |dir: &&Path| dir.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"node-"));
+        if result.as_ref().is_err_and(is_full)
+            && let Some(dir) = path.ancestors().find(is_of_node)
+        {
             self.space.note_refusal(dir);
         }
         result

@@ -26,8 +26,8 @@ use raft_core::core::{Member, Role};
 use raft_core::replica::Replica;
 use raft_core::wal::{self, DiskFile as _};
 
-use super::Node;
 use super::memory::OUT_OF_MEMORY;
+use super::{Node, directory};
 use crate::command::{Program, Write};
 use crate::store::{KvMachine, commands};
 
@@ -117,7 +117,7 @@ pub(super) fn watch(node: &Arc<Node>, replica: &Replica<KvMachine>, dir: &Path) 
     let body = move || {
         let mut relieved = time::now();
         while !node.is_stopping() {
-            let (path, space) = (dir.join(format!("node-{}", node.id)), Arc::clone(&node.space));
+            let (path, space) = (directory::path(&dir, node.id), Arc::clone(&node.space));
             let live_bytes = node.store.summary().live_bytes;
             // Without an answer the log finds out by itself, and waits.
             let mut has_plenty = false;
