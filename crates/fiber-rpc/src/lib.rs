@@ -129,7 +129,7 @@ pub use target::{InvalidTarget, Target};
 
 /// Compiles the program of the tutorial with the other examples of the documentation.
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/rpc.md")]
+#[doc = include_str!("../docs/rpc.md")]
 struct Page;
 
 /// Includes the code that `fiber_rpc_build::compile` generated for a package.

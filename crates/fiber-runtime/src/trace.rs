@@ -42,6 +42,7 @@ use crate::engine::fiber::plain_calls::disabled;
 use crate::engine::fiber::spans::with_spans;
 
 /// Whether a subscriber hears the events of the calling thread.
+#[cfg(any(feature = "diagnostics", feature = "hook"))]
 pub(crate) fn has_subscriber() -> bool {
     !tracing::dispatcher::get_default(|dispatch| dispatch.is::<tracing::subscriber::NoSubscriber>())
 }

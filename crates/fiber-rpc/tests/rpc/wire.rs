@@ -157,7 +157,7 @@ fn every_kind_of_frame_has_its_golden_bytes_and_is_decoded_from_them() {
 }
 
 /// The document for authors of other clients and servers.
-const DOCUMENT: &str = include_str!("../../../../docs/rpc-protocol.md");
+const DOCUMENT: &str = include_str!("../../docs/rpc-protocol.md");
 
 #[test]
 fn document_shows_the_golden_bytes_and_every_number() {

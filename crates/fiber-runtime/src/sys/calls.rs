@@ -37,6 +37,7 @@ pub(crate) fn eventfd() -> io::Result<OwnedFd> {
 }
 
 /// A new close-on-exec eventfd whose reader waits.
+#[cfg(feature = "diagnostics")]
 pub(crate) fn eventfd_to_wait_on() -> io::Result<OwnedFd> {
     // SAFETY: plain numbers; the descriptor returned is new and has no other owner.
     unsafe { owned(syscall6(libc::SYS_eventfd2, 0, libc::EFD_CLOEXEC as usize, 0, 0, 0, 0)) }
@@ -429,6 +430,7 @@ pub(crate) fn membarrier() -> io::Result<()> {
 }
 
 /// Sends `signal` to thread `thread` of this process (`tgkill(2)`). `ESRCH` if it has ended.
+#[cfg(feature = "diagnostics")]
 pub(crate) fn signal_thread(thread: i32, signal: i32) -> io::Result<()> {
     let process = std::process::id() as usize;
     // SAFETY: plain numbers; what the signal does is what its handler does.
