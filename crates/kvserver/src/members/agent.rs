@@ -348,7 +348,6 @@ impl<H: Host> Agent<H> {
     }
 
     fn carry_out(&mut self, step: Step) -> Result<(), StartError> {
-        let deadline = || time::now() + ANSWER_TIMEOUT;
         match step {
             Step::Wait(reason) => self.show(Votes::None, false, reason),
             Step::Refuse { reason, is_final } => {
@@ -369,10 +368,7 @@ impl<H: Host> Agent<H> {
                 self.create(Origin::new(Membership::new(cluster, [])), None)?;
             }
             Step::Join(loss) => self.join(loss)?,
-            Step::Replace { leader, reason } => {
-                self.show(Votes::None, false, reason);
-                leader.into_iter().for_each(|leader| self.host.ask_to_replace(leader, deadline()));
-            }
+            Step::Replace(reason) => self.show(Votes::None, false, reason),
             Step::StandIn(claim) => {
                 warn_of(&claim);
                 self.roster().change_notes(false, |notes| notes.add_stand_in(claim))?;
@@ -418,6 +414,7 @@ impl<H: Host> Agent<H> {
         }
         match upkeep {
             Upkeep::Done | Upkeep::Later => {}
+            Upkeep::Request(leader) => self.host.ask_to_replace(leader, time::now() + ANSWER_TIMEOUT),
             Upkeep::HandOver(heir) => replica.transfer_leadership(heir),
             Upkeep::Record(next, text) => {
                 // The list may have changed since the round began. Then the next round decides

@@ -104,6 +104,7 @@ fn edit(
     newcomer: Option<&Introduction>,
     known: &[(NodeId, Vec<String>)],
 ) {
+    let told = newcomer.map_or(&[][..], |node| &node.addresses);
     // The others may have been upgraded since the new node was asked.
     let newcomer = newcomer.filter(|node| !is_too_old(node, members)).map(|node| {
         let mut member = Member::new(id);
@@ -123,7 +124,13 @@ fn edit(
                     members.set(other);
                 }
             }
-            member.addresses.clone_from(addresses);
+            // Of the ports that the request leaves out, a member gets those that it names itself.
+            let before = members.get(id).map(|member| member.addresses.clone()).unwrap_or_default();
+            let kept = |port: usize| before.get(port).map(|before| told.get(port).unwrap_or(before));
+            let address = |(port, given): (usize, &String)| {
+                kept(port).filter(|_| given.is_empty()).unwrap_or(given).clone()
+            };
+            member.addresses = addresses.iter().enumerate().map(address).collect();
             member.promote |= *votes && !member.votes();
         }
         Change::Promote => member.promote = !member.votes(),
@@ -207,5 +214,25 @@ fn check_majority<S: StateMachine>(
             )));
         }
         time::sleep(PAUSE);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_that_is_added_again_keeps_the_ports_that_the_request_leaves_out() {
+        let id = NodeId(0);
+        let list = |addresses: [&str; 3]| addresses.map(str::to_owned).to_vec();
+        let mut members = Membership::of_voters(&[id]);
+        let mut add = |given, node: Option<&Introduction>| {
+            let known = [(id, list(["a:1", "a:2", "a:3"]))];
+            edit(&mut members, id, &Change::Add { addresses: list(given), votes: true }, node, &known);
+            members.get(id).unwrap().addresses.clone()
+        };
+        assert_eq!(add(["a:1", "", ""], None), ["a:1", "a:2", "a:3"]);
+        let moved = Introduction { addresses: list(["b:1", "b:2", "b:3"]), ..Introduction::default() };
+        assert_eq!(add(["b:1", "", "c:3"], Some(&moved)), ["b:1", "b:2", "c:3"]);
     }
 }

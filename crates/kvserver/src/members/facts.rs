@@ -7,6 +7,11 @@ use raft_core::core::{EntryId, Index, Member, Membership, NodeId, Term};
 
 use super::notes::Start;
 
+/// The version of the application from which the incarnations in a list are true. Earlier nodes do
+/// not always record a new directory, and announce no stand-in. While one of them is a member, only
+/// the rules for terms and withheld votes protect the cluster.
+const DIRECTORIES_SINCE: u16 = 7;
+
 /// What the conf file and the command line say.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Conf {
@@ -202,8 +207,12 @@ impl<'a> Facts<'a> {
     }
 }
 
-/// The incarnation whose votes count for a member: the listed one, or its latest stand-in.
+/// The incarnation whose votes count for a member: the listed one, or its latest stand-in. 0 if any
+/// counts.
 pub(super) fn voting_directory(members: &Membership, stand_ins: &[StandIn], id: NodeId) -> u64 {
+    if members.application() < DIRECTORIES_SINCE {
+        return 0;
+    }
     let follow = |directory, stand_in: &StandIn| match (stand_in.node, stand_in.former) == (id, directory) {
         true => stand_in.incarnation,
         false => directory,
@@ -221,6 +230,11 @@ pub(super) fn is_majority(members: &Membership, counts: impl Fn(NodeId) -> bool)
     let quorum = members.quorum();
     let wins = |voters: &[NodeId]| 2 * voters.iter().filter(|id| counts(**id)).count() > voters.len();
     wins(quorum.incoming.voters()) && (!members.is_joint() || wins(quorum.outgoing.voters()))
+}
+
+/// Whether the list itself has this directory for the member, or none.
+pub(super) fn is_recorded(member: &Member, incarnation: u64) -> bool {
+    [0, incarnation].contains(&member.incarnation)
 }
 
 /// The recorded peer port of a member.

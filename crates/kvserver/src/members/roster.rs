@@ -14,7 +14,9 @@ use raft_core::core::{Message, NodeId};
 use raft_core::replica::{Replica, StateMachine};
 use raft_core::wal::{Disk, is_full};
 
-use super::facts::{Conf, Data, Holds, Introduction, Question, Reply, recorded_place, voting_directory};
+use super::facts::{
+    Conf, Data, Holds, Introduction, Question, Reply, is_recorded, recorded_place, voting_directory,
+};
 use super::gate::{self, Votes};
 use super::notes::{self, Notes, Start};
 use super::random_number;
@@ -143,7 +145,8 @@ impl<S: StateMachine> Roster<S> {
         };
         if let Some((_, caller)) =
             question.caller.filter(|(to, caller)| *to == self.conf.id && caller.name == self.conf.name)
-            && let Some(place) = caller.addresses.first().cloned()
+            // All nodes may name an address such as 0.0.0.0, at which none can be called back.
+            && let Some(place) = caller.addresses.first().filter(|place| self.conf.place(self.conf.id) != Some(place)).cloned()
         {
             self.state.lock(|state| {
                 if state.callers.len() < MAX_CALLERS {
@@ -212,7 +215,7 @@ impl<S: StateMachine> Roster<S> {
         let (votes, listed) = self
             .state
             .lock(|state| (state.votes, voting_directory(&members, &state.notes.stand_ins, message.from)));
-        let is_listed = listed == incarnation || listed == 0 || incarnation == 0;
+        let is_listed = listed == incarnation || listed == 0;
         if !is_listed {
             self.state.lock(|state| state.has_refused = true);
         }
@@ -233,9 +236,10 @@ impl<S: StateMachine> Roster<S> {
     /// yet. Until then no other disk may be replaced.
     pub(crate) fn is_replacing(&self) -> bool {
         let Some(replica) = self.replica.get() else { return true };
-        let is_pending = replica.members().get(self.conf.id).is_some_and(|own| {
-            ![0, replica.incarnation()].contains(&own.incarnation) || own.promote && !own.votes()
-        });
+        let is_pending = replica
+            .members()
+            .get(self.conf.id)
+            .is_some_and(|own| !is_recorded(own, replica.incarnation()) || own.promote && !own.votes());
         is_pending || !replica.remembers() || !self.state.lock(|state| state.is_counted)
     }
 

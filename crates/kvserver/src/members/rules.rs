@@ -11,8 +11,8 @@ use raft_core::core::{EntryId, Member, Membership, NodeId, PROTOCOL, Standing, T
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::facts::{
-    Data, Facts, Holds, Introduction, Peer, StandIn, ids, is_majority, numbers, recency, recorded_place,
-    succeeds,
+    Data, Facts, Holds, Introduction, Peer, StandIn, ids, is_majority, is_recorded, numbers, recency,
+    recorded_place, succeeds,
 };
 use super::gate::Votes;
 use super::upkeep::{Upkeep, upkeep};
@@ -51,9 +51,9 @@ pub(super) enum Step {
     Enter { cluster: u64 },
     /// Make a new directory for a member that has lost its own.
     Join(Loss),
-    /// Go on with a directory that the list does not have: give no vote, and ask the leader to
-    /// record it.
-    Replace { leader: Option<NodeId>, reason: String },
+    /// Go on with a directory that the list does not have, and give no vote until the leader has
+    /// recorded it.
+    Replace(String),
     /// Let this directory vote in the place of the listed one.
     StandIn(StandIn),
     /// Take part.
@@ -76,7 +76,6 @@ pub(super) struct Service {
     pub(super) votes: Votes,
     /// What an operator should know; mostly empty.
     pub(super) note: String,
-    /// What the node does as the leader.
     pub(super) upkeep: Upkeep,
     /// Whether there is no reason to ask again before something changes.
     pub(super) is_settled: bool,
@@ -220,7 +219,11 @@ fn rejoin(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, cluster: u64) -> 
             silence(facts, &silent)
         ));
     }
-    let stand_in = match is_majority(&newest.members, |id| holder(peers, newest, id).is_some()) {
+    // Without a leader, a node of version 0.2 says only of itself whether it votes.
+    let votes = |peer: Peer<'_>| {
+        peer.data.members.quorum().contains(peer.node.id) || peer.data.last != EntryId::default()
+    };
+    let stand_in = match is_majority(&newest.members, |id| holder(peers, newest, id).is_some_and(votes)) {
         true => None,
         false => match stand_in(facts, peers, newest, own.is_forced && own.holds == Holds::Nothing) {
             Some(stand_in) => Some(stand_in),
@@ -234,8 +237,12 @@ fn rejoin(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, cluster: u64) -> 
     };
     let highest = peers.iter().map(|peer| peer.data.term).max().unwrap_or(0).max(1);
     let term = if silent.is_empty() { highest } else { highest + UNKNOWN_TERMS };
-    let known = peers.iter().map(|peer| &peer.data.founders).find(|founders| !founders.is_empty());
-    let founders = known.cloned().unwrap_or_else(|| Membership::new(cluster, []));
+    // Version 0.1 names neither an incarnation nor its founders, for which the conf file stands in.
+    let known = peers
+        .iter()
+        .filter(|peer| !peer.data.founders.is_empty())
+        .max_by_key(|peer| peer.node.incarnation != 0);
+    let founders = known.map_or_else(|| Membership::new(cluster, []), |peer| peer.data.founders.clone());
     Step::Join(Loss { term, founders, stand_in })
 }
 
@@ -399,12 +406,12 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
                 "its earlier data is lost; it gets it back from the others, and votes after that".to_owned()
             }
         });
-        return Step::Replace { leader: newest.leader.or(data.leader), reason };
+        return Step::Replace(reason);
     }
 
     let claim = data.stand_ins.iter().rfind(|it| (it.node, it.incarnation) == (own.id, own.incarnation));
-    let is_recorded = data.members.get(own.id).is_some_and(|listed| listed.incarnation == own.incarnation);
-    let claim = claim.filter(|_| !is_recorded);
+    let is_listed = data.members.get(own.id).is_some_and(|listed| listed.incarnation == own.incarnation);
+    let claim = claim.filter(|_| !is_listed);
     let votes = match claim {
         // It has no log by which to judge a candidate, so it takes that of the best survivor.
         Some(claim) if !data.remembers => {
@@ -427,7 +434,12 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
         ),
         None => String::new(),
     };
-    let upkeep = if data.leader == Some(own.id) { upkeep(facts, data, &peers) } else { Upkeep::Done };
+    let is_unrecorded = data.members.get(own.id).is_some_and(|listed| !is_recorded(listed, own.incarnation));
+    let upkeep = match data.leader {
+        Some(leader) if leader == own.id => upkeep(facts, data, &peers),
+        Some(leader) if is_unrecorded && twin(facts, &peers, newest).is_none() => Upkeep::Request(leader),
+        _ => Upkeep::Done,
+    };
     let is_settled = data.leader.is_some()
         && data.remembers
         && absent.is_empty()

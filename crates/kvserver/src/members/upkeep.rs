@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use raft_core::core::{Member, Membership, NodeId, Standing};
 
-use super::facts::{Data, Facts, Introduction, Peer, is_majority, recorded_place};
+use super::facts::{Data, Facts, Introduction, Peer, is_majority, is_recorded, recorded_place};
 use crate::command::FIRST_APPLICATION_VERSION;
 
 /// What an upgraded cluster records about itself waits so long after a start. Until then, nodes
 /// that are compared have equal logs.
 const SETTLING: Duration = if cfg!(test) { Duration::ZERO } else { Duration::from_secs(2) };
 
-/// What a leader does about the list.
+/// What a node does about the list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Upkeep {
     /// The list is true.
@@ -27,6 +27,9 @@ pub(super) enum Upkeep {
     Record(Membership, String),
     /// The leader is a stand-in. Another voter must lead to record its directory.
     HandOver(NodeId),
+    /// This node does not lead, and asks the leader to record its directory. One of version 0.2
+    /// does not notice by itself.
+    Request(NodeId),
 }
 
 /// The version of the application that all members understand.
@@ -41,7 +44,7 @@ pub(super) fn upkeep(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkee
     }
     let steps = [addresses(facts, data, peers), directories(facts, data, peers), upgrade(facts, data, peers)];
     let rank = |step: &Upkeep| match step {
-        Upkeep::Record(..) | Upkeep::HandOver(_) => 0,
+        Upkeep::Record(..) | Upkeep::HandOver(_) | Upkeep::Request(_) => 0,
         Upkeep::Later => 1,
         Upkeep::Done => 2,
     };
@@ -63,8 +66,7 @@ pub(super) fn process<'a>(data: &Data, peers: &[Peer<'a>], id: NodeId) -> Option
 fn directories(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
     let (own, members) = (facts.own, &data.members);
     let node = |id| if id == own.id { Some(own) } else { process(data, peers, id).map(|peer| peer.node) };
-    let is_listed =
-        |member: &Member| node(member.id).is_some_and(|it| [0, it.incarnation].contains(&member.incarnation));
+    let is_listed = |member: &Member| node(member.id).is_some_and(|it| is_recorded(member, it.incarnation));
     let is_promoting =
         members.members().iter().any(|member| member.promote && !member.votes() && is_listed(member));
     let mut step = Upkeep::Done;
@@ -133,7 +135,9 @@ fn addresses(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
 fn upgrade(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
     let (own, members) = (facts.own, &data.members);
     let node = |id| if id == own.id { Some(own) } else { process(data, peers, id).map(|peer| peer.node) };
-    let whole = |id| node(id).filter(|it| data.counts(it) && it.data().is_some_and(|data| data.remembers));
+    let is_listed =
+        |node: &Introduction| members.get(node.id).is_some_and(|it| is_recorded(it, node.incarnation));
+    let whole = |id| node(id).filter(|it| is_listed(it) && it.data().is_some_and(|data| data.remembers));
     let lowest = lowest_version(members);
     let version =
         |member: &Member| whole(member.id).map_or(member.application, |it: &Introduction| it.application);

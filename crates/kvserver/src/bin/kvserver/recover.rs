@@ -27,6 +27,11 @@ pub(super) fn run(id: u64, force: bool, settings: &SettingArguments) -> Result<(
         survivor.last.index,
         survivor.commit_index
     ));
+    if survivor.cluster == 0 {
+        show(
+            "Version 0.1 has written this directory. Its cluster has no number, so the former nodes cannot be refused.\n\n",
+        );
+    }
     let place = config.member(id).map(|member| member.rpc).unwrap_or_default();
     if !force {
         show(&format!(

@@ -10,6 +10,7 @@ use raft_core::sim::SimDisk;
 use raft_core::sim::rng::Rng;
 
 use super::world::{Journal, Process, World, lock};
+use crate::command::APPLICATION_VERSION;
 use crate::members::facts::ids;
 use crate::members::{Change, Conf, Host, Question, Stopped, VOTE_FLAG, change, recover};
 
@@ -282,7 +283,7 @@ impl Operator {
     fn new_machine(&mut self) -> NodeId {
         let id = NodeId(self.machines.len() as u64);
         let nodes = BTreeMap::from([(id, vec![self.new_address()])]);
-        let conf = Conf { id, nodes, application: 1, ..Conf::default() };
+        let conf = Conf { id, nodes, application: APPLICATION_VERSION, ..Conf::default() };
         self.machines.insert(
             id,
             Machine { conf, disk: SimDisk::new(self.rng.draw()), shelf: Vec::new(), process: None },
