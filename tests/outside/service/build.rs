@@ -1,0 +1,5 @@
+//! Generates the stubs.
+
+fn main() -> Result<(), fiber_rpc_build::Error> {
+    fiber_rpc_build::compile(&["check.proto"], &["."])
+}
