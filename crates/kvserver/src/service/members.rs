@@ -33,28 +33,19 @@ impl KvMembers for KvService {
 
     fn change(&self, cx: &CallContext, request: ChangeMemberRequest) -> Result<MemberList, Status> {
         let deadline = cx.deadline().unwrap_or_else(|| time::now() + DEFAULT_DEADLINE);
-        let result = self.node.change_member(&request, deadline);
-        let (change, id) =
-            (request.change().as_str_name(), request.member.as_ref().map_or(0, |member| member.id));
-        gate::audit(
-            cx,
-            format_args!("member change: {} node {id}: {}", change.to_lowercase(), outcome(&result)),
-        );
-        result?;
+        // Before the change, because a caller that goes away interrupts this method.
+        let id = request.member.as_ref().map_or(0, |member| member.id);
+        gate::audit(cx, format_args!("member change requested: {:?} node {id}", request.change()));
+        self.node.change_member(&request, deadline)?;
         self.node.await_own_state(deadline);
         Ok(MemberList { members: self.node.member_entries() })
     }
 
     fn transfer(&self, cx: &CallContext, request: TransferRequest) -> Result<TransferResponse, Status> {
         let deadline = cx.deadline().unwrap_or_else(|| time::now() + DEFAULT_DEADLINE);
-        let result = self.node.move_leadership(&request, deadline);
-        gate::audit(cx, format_args!("leadership transfer to node {}: {}", request.to, outcome(&result)));
-        result?;
+        gate::audit(cx, format_args!("leadership transfer to node {} requested", request.to));
+        self.node.move_leadership(&request, deadline)?;
         self.node.await_own_leader(NodeId(request.to), deadline);
         Ok(TransferResponse {})
     }
-}
-
-fn outcome(result: &Result<(), Status>) -> &str {
-    result.as_ref().map_or_else(Status::message, |()| "done")
 }
