@@ -16,7 +16,7 @@ use crate::store::{Dump, KvMachine, Totals};
 /// The arguments of `kvserver backup`.
 #[derive(Args, Debug)]
 pub struct OfflineBackup {
-    /// The directory of a node, or the directory that holds the directories node-<ID>
+    /// The directory of a node, or the directory that holds the directories node-ID
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
     /// Which node to read, if DIR holds several

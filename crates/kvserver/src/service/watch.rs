@@ -66,7 +66,7 @@ fn unavailable(reason: impl ToString) -> Status {
 }
 
 impl proto::KvWatch for KvService {
-    /// A watch only reads, and gives up its place among [`MAX_WATCHES`] as soon as its client
+    /// A watch only reads, and gives up its place among `MAX_WATCHES` as soon as its client
     /// leaves.
     fn is_interruptible(&self, _: &str) -> bool {
         true
