@@ -79,7 +79,9 @@ fn a_node_that_votes_without_its_data_does_not_campaign() {
     node.core.note_loss(7);
     node.tick(100);
     assert_eq!((node.core.role(), node.core.term()), (Role::Follower, 8));
-    assert_eq!(bodies(node.answer(3, 9, ask_vote(at(7, 100)))), [vote(true)]);
+    node.receive(3, 9, ask_vote(at(7, 100)));
+    node.persist();
+    assert_eq!(bodies(node.take_sent()), [vote(true)]);
 }
 
 #[test]
