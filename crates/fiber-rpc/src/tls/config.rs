@@ -36,7 +36,7 @@ fn unusable(what: &'static str, origin: &str) -> impl Fn(rustls::Error) -> TlsEr
     move |cause| TlsError::Unusable { what, cause: format!("{origin}: {}", explain(&cause)) }
 }
 
-fn root_store(
+pub(super) fn root_store(
     what: &'static str,
     sources: &[Source],
     reader: &mut Reader,
@@ -211,12 +211,13 @@ impl ClientTlsBuilder {
         let interval = interval(files, self.reload_interval);
         let protocols = self.protocols.unwrap_or_else(|| vec![PROTOCOL.to_vec()]);
         let recipe = move |reader: &mut Reader| {
+            let roots = root_store("root certificates", &self.roots, reader)?;
             let identity = self
                 .identity
                 .as_ref()
                 .map(|source| reader.identity("client certificate", source))
                 .transpose()?;
-            let mut config = client_config(&self.roots, identity.as_ref(), reader)?;
+            let mut config = client_config(roots, identity.as_ref())?;
             config.alpn_protocols.clone_from(&protocols);
             let assessment = match &identity {
                 Some(identity) => assess(identity, self.trial.as_ref(), reader)?,
@@ -239,11 +240,9 @@ fn interval(files: bool, wanted: Option<Duration>) -> Option<Duration> {
 }
 
 pub(super) fn client_config(
-    roots: &[Source],
+    roots: RootCertStore,
     identity: Option<&Identity>,
-    reader: &mut Reader,
 ) -> Result<ClientConfig, TlsError> {
-    let roots = root_store("root certificates", roots, reader)?;
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .expect("ring supports TLS 1.3 and 1.2")

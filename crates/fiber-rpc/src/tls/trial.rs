@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 
-use super::config::{client_config, server_config, server_name};
+use super::config::{client_config, root_store, server_config, server_name};
 use super::explain::{expired, explain};
 use super::identity::not_after;
 use super::source::{Identity, Reader, Source};
@@ -40,7 +40,7 @@ impl Trial {
     /// Returns why peers would reject `identity`, if they would.
     fn flaw(&self, identity: &Identity, reader: &mut Reader) -> Result<Option<TlsError>, TlsError> {
         let roots = std::slice::from_ref(&self.roots);
-        let client = client_config(roots, Some(identity), reader)?;
+        let client = client_config(root_store("root certificates", roots, reader)?, Some(identity))?;
         let server = server_config(identity, self.client_auth, roots, reader)?;
         // Signatures with large RSA keys take milliseconds.
         let outcome = fiber_runtime::offload(|| handshake(client, server, self.name.clone()));
