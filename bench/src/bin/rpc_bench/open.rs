@@ -12,6 +12,10 @@ use crate::contestants::{ALL, exchange, place};
 const CONNECTIONS: u64 = 10;
 /// Calls that may be under way while the highest rate is measured.
 const SATURATED: u64 = 256;
+/// Calls that are due in one measurement, at least. A rival that stalls has a rate near zero, at
+/// which no contestant would have a result.
+const FEWEST_CALLS: f64 = 50.0;
+
 /// A rate above that of every contestant.
 const BEYOND: u64 = 1_000_000;
 
@@ -72,6 +76,7 @@ fn waits(session: &Session, what: &str, rate: impl Fn(Contestant) -> Option<f64>
     ];
     for contestant in session.turns(ALL, session.rounds) {
         let Some(rate) = rate(contestant) else { continue };
+        let rate = rate.max(FEWEST_CALLS * 1000.0 / session.millis as f64);
         let ask = format!("open connections={CONNECTIONS} rate={rate:.0} millis={}", session.millis);
         let results = exchange(&session.programs, contestant, &ask, session.patience());
         for (name, row) in &mut rows {
