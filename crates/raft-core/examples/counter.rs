@@ -20,9 +20,7 @@ use fiber_rpc::{ChannelConfig, Server};
 use fiber_runtime::net::{Acceptor, TcpListener, TcpStream};
 use fiber_runtime::{Runtime, spawn, time};
 use raft_core::core::{EntryId, Index, NodeId};
-use raft_core::replica::{
-    FrozenState, ProposeError, RaftService, ReadError, Replica, ReplicaConfig, RpcTransport, StateMachine,
-};
+use raft_core::replica::{FrozenState, RaftService, Replica, ReplicaConfig, RpcTransport, StateMachine};
 use raft_core::wal::RealDisk;
 
 const HELP: &str = "\
@@ -87,7 +85,6 @@ impl StateMachine for Counter {
 struct Node {
     replica: Replica<Counter>,
     shown: Arc<AtomicI64>,
-    port: u16,
 }
 
 impl Node {
@@ -106,10 +103,7 @@ impl Node {
             ["add", amount] => {
                 let amount: i64 = amount.parse().map_err(|error| format!("{amount}: {error}"))?;
                 let command = Bytes::copy_from_slice(&amount.to_le_bytes());
-                // After a start, or when the leader has failed, the election takes a moment.
-                self.replica.wait_leader(deadline);
                 let sums = self.replica.propose(vec![command], deadline).map_err(|error| match error {
-                    ProposeError::NotLeader { leader } => self.not_leader(leader),
                     error if error.is_not_appended() => format!("nothing was added: {error}"),
                     // The example does not retry: that could add twice.
                     error => format!("{amount} may be added now, later or never: {error}"),
@@ -117,11 +111,7 @@ impl Node {
                 sums[0].map(|sum| sum.to_string()).ok_or("the sum does not fit into 64 bits".to_owned())
             }
             ["get"] => {
-                self.replica.wait_leader(deadline);
-                self.replica.read_barrier(deadline).map_err(|error| match error {
-                    ReadError::NotLeader { leader } => self.not_leader(leader),
-                    error => error.to_string(),
-                })?;
+                self.replica.read_barrier(deadline).map_err(|error| error.to_string())?;
                 Ok(self.shown.load(Ordering::Acquire).to_string())
             }
             ["status"] => {
@@ -130,13 +120,6 @@ impl Node {
                 Ok(format!("{:?}, leader {leader}, entry {}, sum {sum}", status.role, status.applied_index))
             }
             _ => Err("expected `add N`, `get` or `status`".to_owned()),
-        }
-    }
-
-    fn not_leader(&self, leader: Option<NodeId>) -> String {
-        match leader {
-            Some(id) => format!("process {id} leads: ask {}", address(self.port, id)),
-            None => "no leader is known; try again".to_owned(),
         }
     }
 }
@@ -158,12 +141,13 @@ fn run(Options { id, port, data }: Options) -> Result<(), String> {
     let shown = Arc::new(AtomicI64::new(0));
     let machine = Counter { sum: 0, shown: Arc::clone(&shown) };
     let replica = Replica::start(config, machine, Arc::new(RealDisk), Arc::new(transport))
-        .map_err(|error| format!("cannot start: {error}"))?;
+        .map_err(|error| format!("cannot start: {error}"))?
+        .with_forwarding();
     let service = RaftService::new(replica.clone(), CLUSTER);
     Server::builder().service(service).bind(for_peers).map_err(cannot_listen(for_peers))?.spawn();
 
     println!("process {id} serves clients on {for_clients}");
-    let node = Node { replica: replica.clone(), shown, port };
+    let node = Node { replica: replica.clone(), shown };
     let clients = Acceptor::new(listener).max_connections(1000);
     // A connection that fails concerns its client only.
     spawn(move || clients.serve(move |(stream, _)| drop(node.serve(stream)))).detach();

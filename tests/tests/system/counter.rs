@@ -35,24 +35,27 @@ fn counter_example_keeps_its_sum_when_its_leader_is_killed() {
         stream.read_to_string(&mut answer).ok()?;
         Some(answer.trim_end().to_owned())
     };
-    // Only the leader answers. An addition must not be repeated if its outcome is unknown.
-    let ask_leader = |line: &str| {
+    // Any process answers. An addition must not be repeated if its outcome is unknown.
+    let ask_any = |line: &str| {
         wait_for(line, PATIENCE, || {
             (0..3).find_map(|node| {
                 let answer = ask(node, line)?;
                 assert!(!answer.contains("may be added"), "{line}: {answer}");
-                (!answer.starts_with("error")).then_some((node, answer))
+                (!answer.starts_with("error")).then_some(answer)
             })
         })
     };
 
     let mut processes: Vec<Option<Process>> = (0..3).map(|node| Some(start(node))).collect();
-    assert_eq!(ask_leader("add 5").1, "5");
-    let (leader, sum) = ask_leader("add -2");
-    assert_eq!(sum, "3");
+    assert_eq!(ask_any("add 5"), "5");
+    let leads = |node: &u16| ask(*node, "status").is_some_and(|status| status.starts_with("Leader"));
+    let leader = wait_for("a leader", PATIENCE, || (0..3).find(leads));
+    let follower = (leader + 1) % 3;
+    wait_until("a follower to answer", PATIENCE, || ask(follower, "get").is_some_and(|sum| sum == "5"));
+    assert_eq!(ask(follower, "add -2").unwrap(), "3");
     processes[usize::from(leader)].take().unwrap().kill();
-    assert_eq!(ask_leader("get").1, "3");
-    assert_eq!(ask_leader("add 10").1, "13");
+    assert_eq!(ask_any("get"), "3");
+    assert_eq!(ask_any("add 10"), "13");
     processes[usize::from(leader)] = Some(start(leader));
     wait_until("the killed process to catch up", PATIENCE, || {
         ask(leader, "status").is_some_and(|status| status.ends_with("sum 13"))

@@ -4,11 +4,12 @@
 //! take another way, and everything else, after which it may not: a batch is never sent twice if it
 //! may have been executed once.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use fiber_runtime::time;
-use raft_core::core::{NodeId, Role, Term};
+use raft_core::core::{NodeId, Term};
 use raft_core::replica::Replica;
+use raft_core::replica::leader::{Failed, Route, until_executed};
 
 use super::routes::{Forwarded, Trouble};
 use super::runs::Run;
@@ -19,12 +20,6 @@ use crate::command::{
 };
 use crate::config::LeaseUse;
 use crate::store::{KvMachine, commands};
-
-/// Pause between two looks for a leader.
-const LEADER_POLL: Duration = Duration::from_millis(5);
-
-/// An attempt that took longer than this waited for an answer.
-const LONG_ATTEMPT: Duration = Duration::from_millis(100);
 
 /// The error for a [`Choice`](crate::command::Choice) with scripts, whose effects are known only
 /// after they have run.
@@ -64,14 +59,6 @@ impl Hop {
     pub(super) fn to_leader(to: NodeId) -> Hop {
         Hop { to, must_lead: true }
     }
-}
-
-/// The node that must execute a batch.
-enum Route {
-    /// This node, in this term.
-    Here(Term),
-    There(NodeId),
-    Nowhere,
 }
 
 impl Node {
@@ -172,15 +159,13 @@ impl Node {
         here: impl Fn(Term) -> Result<T, Trouble>,
         there: impl Fn(Hop) -> Result<T, Trouble>,
     ) -> Result<T, Trouble> {
-        let refuse = |reason, leader| Err(Trouble { reason, leader });
+        let refuse = |reason, leader| Err(Failed::Final(Trouble { reason, leader }));
         let detour = || self.detour().filter(|_| forwarding == Forwarding::ThroughOthers);
         let start = time::now();
-        let mut patience = deadline.min(start + self.leader_patience());
         // The leader that another node has named. One that hears from no leader learns of a new one
         // in this way first.
         let mut named = None;
-        loop {
-            let began = time::now();
+        until_executed(deadline, self.leader_patience(), || {
             if self.is_stopping() {
                 return refuse(Refusal::Stopping, None);
             }
@@ -197,7 +182,7 @@ impl Node {
                     };
                     match named.take().map(Hop::to_leader).or_else(detour).or(leader) {
                         Some(hop) => there(hop),
-                        None => refuse(Refusal::NoLeader, None),
+                        None => Err(Trouble { reason: Refusal::NoLeader, leader: None }),
                     }
                 }
             };
@@ -215,16 +200,8 @@ impl Node {
             {
                 named = trouble.leader.filter(|leader| *leader != self.id);
             }
-            let now = time::now();
-            if now.saturating_duration_since(began) > LONG_ATTEMPT {
-                // Time spent on a leader that did not answer was not time without one.
-                patience = deadline.min(now + self.leader_patience());
-            }
-            if forwarding == Forwarding::Off || now + LEADER_POLL >= patience {
-                return Err(trouble);
-            }
-            time::sleep(LEADER_POLL);
-        }
+            Err(if forwarding == Forwarding::Off { Failed::Final(trouble) } else { Failed::Retry(trouble) })
+        })
     }
 
     fn route(&self) -> Option<Route> {
@@ -233,11 +210,7 @@ impl Node {
             return self.roster.is_read().then_some(Route::Nowhere);
         };
         let (role, term, leader) = replica.standing();
-        Some(match (role, self.leader_now(leader)) {
-            (Role::Leader, _) => Route::Here(term),
-            (_, Some(leader)) if leader != self.id => Route::There(leader),
-            _ => Route::Nowhere,
-        })
+        Some(Route::new(self.id, (role, term, self.leader_now(leader))))
     }
 
     /// Executes the first requests of a batch on this node, in as few [`Run`]s as possible.

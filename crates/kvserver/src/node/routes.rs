@@ -77,23 +77,14 @@ impl Node {
                 };
             }
             Err(Failure::BadReply(reason)) => format!("node {leader}: {reason}"),
-            Err(Failure::Call(CallError::NotSent { .. })) => return not_appended(Refusal::LeaderUnreachable),
-            Err(Failure::Call(CallError::Remote(status))) => match status.code() {
-                // The call was not started.
-                Code::Overloaded => return not_appended(Refusal::Overloaded),
-                Code::Unavailable | Code::UnknownService | Code::UnknownMethod => {
-                    return not_appended(Refusal::LeaderUnreachable);
-                }
-                Code::DeadlineExceeded if status.is_not_started() => {
-                    return not_appended(Refusal::DeadlineExceeded);
-                }
-                Code::InvalidArgument => {
-                    let message = status.to_string();
-                    return Forwarded::Answers(vec![Err(KvError::Invalid { message }); batch.len()]);
-                }
-                _ => status.to_string(),
+            Err(Failure::Call(CallError::Remote(status))) if status.code() == Code::InvalidArgument => {
+                let message = status.to_string();
+                return Forwarded::Answers(vec![Err(KvError::Invalid { message }); batch.len()]);
+            }
+            Err(Failure::Call(error)) => match client::refusal(&error) {
+                Ok(reason) => return not_appended(reason),
+                Err(lost) => lost,
             },
-            Err(Failure::Call(error @ CallError::OutcomeUnknown { .. })) => error.to_string(),
         };
         if only_reads {
             return not_appended(Refusal::LeaderUnreachable);

@@ -38,24 +38,19 @@ pub(crate) enum Failure {
 
 impl From<CallError> for Failure {
     fn from(error: CallError) -> Failure {
-        Failure::NotStarted(match &error {
-            CallError::NotSent { .. } => return Failure::Unreachable(error.to_string()),
-            CallError::Remote(status) if gate::is_refusal(status) => {
-                return Failure::Refused(status.to_string());
+        match &error {
+            CallError::NotSent { .. } => Failure::Unreachable(error.to_string()),
+            CallError::Remote(status) if gate::is_refusal(status) => Failure::Refused(status.to_string()),
+            CallError::Remote(status)
+                if matches!(
+                    status.code(),
+                    Code::UnknownService | Code::UnknownMethod | Code::InvalidArgument
+                ) =>
+            {
+                Failure::Unsupported(format!("this needs a newer release on all nodes: {status}"))
             }
-            CallError::Remote(status) => match status.code() {
-                Code::Overloaded => Refusal::Overloaded,
-                Code::UnknownService | Code::UnknownMethod | Code::InvalidArgument => {
-                    return Failure::Unsupported(format!(
-                        "this needs a newer release on all nodes: {status}"
-                    ));
-                }
-                Code::Unavailable => Refusal::LeaderUnreachable,
-                Code::DeadlineExceeded if status.is_not_started() => Refusal::DeadlineExceeded,
-                _ => return Failure::Unknown(status.to_string()),
-            },
-            CallError::OutcomeUnknown { .. } => return Failure::Unknown(error.to_string()),
-        })
+            _ => super::client::refusal(&error).map_or_else(Failure::Unknown, Failure::NotStarted),
+        }
     }
 }
 

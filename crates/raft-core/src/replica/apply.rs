@@ -2,8 +2,8 @@
 //! wait for them.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use fiber_runtime::sync::channel::{Receiver, Sender};
 use fiber_runtime::{FiberBuilder, offload, time};
@@ -15,7 +15,8 @@ use crate::wal::{Disk, WalError};
 use super::config::ReplicaConfig;
 use super::error::ReplicaError;
 use super::event::{ReadReply, ReplicaEvent};
-use super::pending::{Expectation, Readers, Waiting};
+use super::pending::{Admission, Expectation, Readers, Waiting};
+use super::results::{Claim, Results};
 use super::shared::Shared;
 use super::snapshots;
 use super::state_machine::StateMachine;
@@ -26,6 +27,10 @@ pub(super) enum ApplyJob<O> {
     Entries(Vec<Entry>),
     /// These commands were appended by this node; their clients wait for the results.
     Expect(Expectation<O>),
+    /// A client forwards commands: keep results for it.
+    KeepResults(Weak<Admission>),
+    /// The leader has committed the commands of such a client.
+    Claim(Claim<O>),
     /// These readers wait until `index` is applied.
     Read { index: Index, replies: Vec<ReadReply> },
     /// Replace the state by this snapshot.
@@ -57,6 +62,10 @@ pub(super) struct Apply<S: StateMachine, D: Disk> {
     pub(super) store: Arc<SnapshotStore<D>>,
     pub(super) events: Sender<ReplicaEvent<S::Output>>,
     pub(super) waiting: Waiting<S::Output>,
+    pub(super) results: Results<S::Output>,
+    /// See [`StateMachine::durable_index`]. Until `last` reaches it the state is ahead of the log,
+    /// and the state machine neither applies nor freezes.
+    pub(super) durable: Index,
     /// Some commands may be traced.
     pub(super) has_traces: bool,
     pub(super) readers: Readers,
@@ -94,6 +103,8 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                         Err(error) => return self.shared.fail(error),
                     },
                     ApplyJob::Expect(expectation) => self.waiting.expect(expectation),
+                    ApplyJob::KeepResults(client) => self.results.keep_for(client, self.last.index),
+                    ApplyJob::Claim(claim) => self.results.claim(claim),
                     ApplyJob::Read { index, replies } => self.readers.add(index, replies),
                     ApplyJob::Restore(meta) => match self.restore(machine, meta) {
                         Ok(restored) => machine = restored,
@@ -105,6 +116,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                     }
                 }
             }
+            self.results.answer(self.last.index);
             self.readers.wake(self.last.index);
             fiber_runtime::yield_now();
             if self.shared.apply_is_full.swap(false, Ordering::SeqCst) {
@@ -139,6 +151,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
             assert_eq!(entry.id.index, self.last.index + 1, "entries are applied in order");
             let size = entry.size() as u64;
             let output = match entry.kind {
+                EntryKind::Command if entry.id.index <= self.durable => None,
                 EntryKind::Command => match machine.try_apply(entry.id, entry.data) {
                     Ok(output) => Some(output),
                     Err(source) => {
@@ -157,7 +170,9 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
             self.entries_since += 1;
             self.bytes_since += size;
             unshown += size;
-            self.waiting.applied(entry.id, output, leader);
+            if let Some(output) = self.waiting.applied(entry.id, output, leader) {
+                self.results.applied(entry.id.index, output);
+            }
         }
         self.show(machine);
         result
@@ -176,7 +191,9 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
 
     /// Publishes the new state to readers first, then answers clients, then notifies the core.
     fn show(&mut self, machine: &mut S) {
-        machine.applied(self.last.index);
+        if self.last.index >= self.durable {
+            machine.applied(self.last.index);
+        }
         self.shared.set_applied(self.last.index);
         self.waiting.answer();
     }
@@ -186,8 +203,9 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
             return Ok(machine);
         }
         let (store, id, size) = (self.store.clone(), meta.last, self.snapshot_bytes.clone());
+        let durable = self.durable;
         let (restored, result) = offload(move || {
-            let result = snapshots::restore(&store, id, &mut machine);
+            let result = snapshots::restore(&store, id, &mut machine, durable);
             size.store(store.file(id).map_or(0, |file| file.bytes()), Ordering::Relaxed);
             (machine, result)
         });
@@ -225,8 +243,9 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
     /// Freezes the state and starts to write it in the background, one snapshot at a time.
     fn snapshot(&mut self, machine: &mut S) {
         let is_new = self.entries_since > 0 || self.is_missing.load(Ordering::SeqCst);
-        // A node that does not know the members yet could not write them into the file.
-        if !is_new || self.members.is_empty() || self.is_saving.swap(true, Ordering::SeqCst) {
+        // The file names the members and the last entry of its state.
+        let is_described = !self.members.is_empty() && self.last.index >= self.durable;
+        if !is_new || !is_described || self.is_saving.swap(true, Ordering::SeqCst) {
             return;
         }
         self.entries_since = 0;

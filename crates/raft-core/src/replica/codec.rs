@@ -17,6 +17,9 @@
 //!           8 TimeoutNow
 //! chunk     term, total, offset, last term, last index, u32 voters, u64 each, then data
 //! protocol  nothing; `count` = the newest protocol that the sender knows, in the question and in its answer
+//! forward   u32 count, commands of: u32 bytes, data
+//! result    two numbers; `count` = 0 index | 1 unreachable | 2 overloaded | 3 timed out | 4 too large: bytes, limit
+//!           | 5 unsupported | others: outcome unknown
 //! answer    `count` = 0 wanted: offset | 1 complete: last term, last index, u32 voters, u64 each | 2.. refused
 //! ```
 //!
@@ -27,10 +30,13 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::core::{
     AppendEntries, AppendRejection, AppendResponse, Body, ConfState, Entry, EntryId, Heartbeat,
-    HeartbeatResponse, Message, NodeId, RequestVote, SnapshotMeta, VoteResponse,
+    HeartbeatResponse, Index, Message, NodeId, RequestVote, SnapshotMeta, VoteResponse,
 };
 use crate::snapshot::{ChunkRefusal, SnapshotAck, SnapshotChunk};
 use crate::wal::{entry_kind, entry_kind_byte};
+
+use super::leader::ForwardError;
+use super::transport::Forwarded;
 
 const VERSION: u8 = 1;
 const CRC_AT: usize = 4;
@@ -43,9 +49,14 @@ const KIND_MESSAGES: u8 = 1;
 const KIND_CHUNK: u8 = 2;
 const KIND_ANSWER: u8 = 3;
 const KIND_PROTOCOL: u8 = 4;
+const KIND_FORWARD: u8 = 5;
+const KIND_RESULT: u8 = 6;
 
 /// More voters than any cluster has; checked before memory is taken.
 const MAX_VOTERS: usize = 1024;
+
+/// The most commands in a forwarded request; checked before memory is taken.
+pub const MAX_FORWARDED_COMMANDS: usize = 1 << 20;
 
 /// The most messages in a frame.
 pub const MAX_MESSAGES: usize = 1024;
@@ -190,6 +201,72 @@ pub fn decode_protocol(cluster: u64, frame: Bytes) -> Result<(NodeId, NodeId, u1
     let (head, body) = open(cluster, KIND_PROTOCOL, frame)?;
     finished(&body)?;
     Ok((head.from, head.to, head.count))
+}
+
+/// Encodes a request for the leader.
+pub fn encode_forwarded(cluster: u64, request: &Forwarded) -> Bytes {
+    let size = 4 + request.commands.iter().map(|command| 4 + command.len()).sum::<usize>();
+    let mut out = begin(KIND_FORWARD, 0, cluster, request.from, request.to, size);
+    out.put_u32_le(request.commands.len() as u32);
+    for command in &request.commands {
+        out.put_u32_le(command.len() as u32);
+        out.put_slice(command);
+    }
+    finish(out)
+}
+
+/// Decodes the result of [`encode_forwarded`].
+///
+/// # Errors
+/// If the bytes do not have this format.
+pub fn decode_forwarded(cluster: u64, frame: Bytes) -> Result<Forwarded, CodecError> {
+    let (head, mut body) = open(cluster, KIND_FORWARD, frame)?;
+    let count = get_u32(&mut body)?;
+    if count as usize > MAX_FORWARDED_COMMANDS {
+        return Err(CodecError::Impossible { field: "number of commands", value: count.into() });
+    }
+    let command = |_| match get_u32(&mut body)? as usize {
+        length if length <= body.len() => Ok(body.split_to(length)),
+        _ => Err(CodecError::Short("command")),
+    };
+    let commands = (0..count).map(command).collect::<Result<_, _>>()?;
+    finished(&body)?;
+    Ok(Forwarded { from: head.from, to: head.to, commands })
+}
+
+/// Encodes the answer of `from` to a forwarded request of `to`.
+pub fn encode_result(cluster: u64, from: NodeId, to: NodeId, result: &Result<Index, ForwardError>) -> Bytes {
+    let (code, numbers) = match *result {
+        Ok(index) => (0, [index, 0]),
+        Err(ForwardError::Unreachable) => (1, [0, 0]),
+        Err(ForwardError::Overloaded) => (2, [0, 0]),
+        Err(ForwardError::TimedOut) => (3, [0, 0]),
+        Err(ForwardError::TooLarge { bytes, limit }) => (4, [bytes as u64, limit as u64]),
+        Err(ForwardError::Unsupported) => (5, [0, 0]),
+        Err(ForwardError::OutcomeUnknown(_)) => (6, [0, 0]),
+    };
+    let mut out = begin(KIND_RESULT, code, cluster, from, to, 16);
+    numbers.into_iter().for_each(|number| out.put_u64_le(number));
+    finish(out)
+}
+
+/// Decodes the result of [`encode_result`].
+///
+/// # Errors
+/// If the bytes do not have this format.
+pub fn decode_result(cluster: u64, frame: Bytes) -> Result<Result<Index, ForwardError>, CodecError> {
+    let (head, mut body) = open(cluster, KIND_RESULT, frame)?;
+    let (first, second) = (get_u64(&mut body)?, get_u64(&mut body)?);
+    finished(&body)?;
+    Ok(match head.count {
+        0 => Ok(first),
+        1 => Err(ForwardError::Unreachable),
+        2 => Err(ForwardError::Overloaded),
+        3 => Err(ForwardError::TimedOut),
+        4 => Err(ForwardError::TooLarge { bytes: first as usize, limit: second as usize }),
+        5 => Err(ForwardError::Unsupported),
+        _ => Err(ForwardError::OutcomeUnknown(format!("node {} does not know the outcome", head.from))),
+    })
 }
 
 struct Head {

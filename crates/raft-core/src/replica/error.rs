@@ -2,6 +2,8 @@
 
 use std::io;
 
+use fiber_rpc::{Code, Status};
+
 use crate::core::{ConfigError, Invariant, NodeId, SnapshotMeta};
 use crate::snapshot::SnapshotError;
 use crate::wal::WalError;
@@ -105,6 +107,22 @@ impl ProposeError {
     /// retried.
     pub fn is_not_appended(&self) -> bool {
         !matches!(self, ProposeError::OutcomeUnknown { .. })
+    }
+}
+
+/// Tells the caller of a handler whether its call is safe to retry. The handler must have had no
+/// other effect.
+impl From<ProposeError> for Status {
+    fn from(error: ProposeError) -> Status {
+        let message = error.to_string();
+        match error {
+            ProposeError::NotLeader { .. } | ProposeError::Transferring { .. } | ProposeError::Stopped => {
+                Status::not_executed(Code::Unavailable, message)
+            }
+            ProposeError::Overloaded => Status::not_executed(Code::Overloaded, message),
+            ProposeError::TooLarge { .. } => Status::not_executed(Code::InvalidArgument, message),
+            ProposeError::OutcomeUnknown { .. } => Status::new(Code::Unavailable, message),
+        }
     }
 }
 

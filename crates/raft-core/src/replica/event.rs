@@ -8,6 +8,7 @@ use fiber_runtime::sync::oneshot;
 
 use crate::core::{EntryId, Index, Membership, Message, NodeId, SnapshotMeta, Term};
 
+use super::apply::ApplyJob;
 use super::error::{ProposeError, ReadError};
 use super::members::{ChangeRequest, TransferRequest};
 use super::pending::Admission;
@@ -24,6 +25,8 @@ pub(super) enum ReplicaEvent<O> {
     Propose(Proposal<O>),
     /// A client wants to read.
     Read(ReadRequest),
+    /// A job for the apply fiber, of a client whose request is forwarded.
+    Apply(ApplyJob<O>),
     /// An own snapshot is durable.
     SnapshotSaved(SnapshotMeta),
     /// The log names this snapshot: older ones are no longer needed.

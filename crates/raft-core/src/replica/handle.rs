@@ -19,6 +19,7 @@ use super::config::ReplicaConfig;
 use super::error::{ProposeError, ReadError, ReplicaError};
 use super::event::{Delivery, Proposal, ReadRequest, ReplicaEvent};
 use super::members::{ChangeError, ChangeRequest, TransferError, TransferRequest};
+use super::pending::Admission;
 use super::shared::Shared;
 use super::snapshots::ReceiveChunk;
 use super::state_machine::StateMachine;
@@ -109,6 +110,8 @@ pub struct Replica<S: StateMachine> {
     pub(super) transport: Arc<dyn Transport>,
     /// Takes the spans of commands that are traced.
     pub(super) spans: Option<Arc<dyn SpanSink>>,
+    /// See [`Replica::with_forwarding`].
+    pub(super) forwards: bool,
     pub(super) _last: Arc<StopWhenDropped>,
 }
 
@@ -123,6 +126,7 @@ impl<S: StateMachine> Clone for Replica<S> {
             chunks: self.chunks.clone(),
             transport: self.transport.clone(),
             spans: self.spans.clone(),
+            forwards: self.forwards,
             _last: self._last.clone(),
         }
     }
@@ -140,7 +144,7 @@ impl Drop for StopWhenDropped {
 impl<S: StateMachine> Replica<S> {
     /// Appends commands, one entry each, in this order and without others between them, and waits
     /// until they are applied here. Wakes the caller once. The results are in the order of the
-    /// commands.
+    /// commands. This node must lead, unless the handle is [`Replica::with_forwarding`].
     ///
     /// # Errors
     /// [`ProposeError::is_not_appended`] says whether it is certain that none of them will ever be
@@ -162,12 +166,29 @@ impl<S: StateMachine> Replica<S> {
         if commands.is_empty() {
             return Ok((self.shared.applied(), Vec::new()));
         }
+        if self.forwards {
+            self.propose_anywhere(&commands, deadline)
+        } else {
+            self.propose_here(commands, deadline)
+        }
+    }
+
+    /// Checks the commands against the limits, and counts them as pending.
+    pub(super) fn admit(&self, commands: &[Bytes]) -> Result<Admission, ProposeError> {
         let limit = self.config.max_command_bytes;
         if let Some(bytes) = commands.iter().map(Bytes::len).find(|&bytes| bytes > limit) {
             return Err(ProposeError::TooLarge { bytes, limit });
         }
         let bytes = commands.iter().map(Bytes::len).sum();
-        let admission = self.shared.gauge.admit(commands.len(), bytes).ok_or(ProposeError::Overloaded)?;
+        self.shared.gauge.admit(commands.len(), bytes).ok_or(ProposeError::Overloaded)
+    }
+
+    pub(super) fn propose_here(
+        &self,
+        commands: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Result<(Index, Vec<S::Output>), ProposeError> {
+        let admission = self.admit(&commands)?;
         let (reply, client) = oneshot::channel();
         let proposal = Proposal { commands, deadline, reply, admission, span: self.span("raft propose") };
         match self.events.send_until(ReplicaEvent::Propose(proposal), deadline) {
@@ -175,36 +196,25 @@ impl<S: StateMachine> Replica<S> {
             Err(SendTimeoutError::Timeout(_)) => return Err(ProposeError::Overloaded),
             Err(SendTimeoutError::Closed(_)) => return Err(ProposeError::Stopped),
         }
-        match client.recv_until(deadline) {
-            Ok(result) => result,
-            Err(RecvTimeoutError::Timeout) => {
-                Err(ProposeError::OutcomeUnknown { reason: "the deadline passed" })
-            }
-            Err(RecvTimeoutError::Closed) => {
-                Err(ProposeError::OutcomeUnknown { reason: "the replica stopped" })
-            }
-        }
+        await_results(&client, deadline)
     }
 
     /// Waits until the local state machine may be read: its state then includes every command that
     /// was acknowledged anywhere before this call (thesis §6.4). Returns an index up to which it
-    /// has applied all entries.
+    /// has applied all entries. This node must lead, unless the handle is
+    /// [`Replica::with_forwarding`].
     ///
     /// # Errors
     /// A read may always be retried.
     pub fn read_barrier(&self, deadline: Instant) -> Result<Index, ReadError> {
+        if self.forwards { self.read_anywhere(deadline) } else { self.read_here(deadline) }
+    }
+
+    pub(super) fn read_here(&self, deadline: Instant) -> Result<Index, ReadError> {
         let _span = self.span("raft read");
         let (reply, client) = oneshot::channel();
-        match self.events.send_until(ReplicaEvent::Read(ReadRequest { deadline, reply }), deadline) {
-            Ok(()) => {}
-            Err(SendTimeoutError::Timeout(_)) => return Err(ReadError::Overloaded),
-            Err(SendTimeoutError::Closed(_)) => return Err(ReadError::Stopped),
-        }
-        match client.recv_until(deadline) {
-            Ok(result) => result,
-            Err(RecvTimeoutError::Timeout) => Err(ReadError::TimedOut),
-            Err(RecvTimeoutError::Closed) => Err(ReadError::Stopped),
-        }
+        let read = ReplicaEvent::Read(ReadRequest { deadline, reply });
+        await_read(self.events.send_until(read, deadline), &client, deadline)
     }
 
     /// The span of a step of the calling fiber, if that is traced.
@@ -449,6 +459,36 @@ impl<S: StateMachine> Replica<S> {
             tracing::warn!(id = %self.id(), "the disk does not answer; the replica stops without it");
         }
         is_closed
+    }
+}
+
+/// Waits for the results of commands that may have been appended.
+pub(super) fn await_results<T>(
+    client: &oneshot::Receiver<Result<T, ProposeError>>,
+    deadline: Instant,
+) -> Result<T, ProposeError> {
+    match client.recv_until(deadline) {
+        Ok(result) => result,
+        Err(RecvTimeoutError::Timeout) => Err(ProposeError::OutcomeUnknown { reason: "the deadline passed" }),
+        Err(RecvTimeoutError::Closed) => Err(ProposeError::OutcomeUnknown { reason: "the replica stopped" }),
+    }
+}
+
+/// Waits for the answer to a read, if its event was `queued`.
+pub(super) fn await_read<E>(
+    queued: Result<(), SendTimeoutError<E>>,
+    client: &oneshot::Receiver<Result<Index, ReadError>>,
+    deadline: Instant,
+) -> Result<Index, ReadError> {
+    match queued {
+        Ok(()) => {}
+        Err(SendTimeoutError::Timeout(_)) => return Err(ReadError::Overloaded),
+        Err(SendTimeoutError::Closed(_)) => return Err(ReadError::Stopped),
+    }
+    match client.recv_until(deadline) {
+        Ok(result) => result,
+        Err(RecvTimeoutError::Timeout) => Err(ReadError::TimedOut),
+        Err(RecvTimeoutError::Closed) => Err(ReadError::Stopped),
     }
 }
 

@@ -25,13 +25,16 @@ mod transport;
 
 mod apply;
 mod event;
+mod forward;
 mod group;
 mod handle;
+pub mod leader;
 mod members;
 mod owner;
 mod pending;
 mod preference;
 mod promoter;
+mod results;
 mod snapshots;
 mod start;
 mod stopped;
@@ -56,6 +59,7 @@ const WORKER: usize = 0;
 pub use config::ReplicaConfig;
 pub use error::{ProposeError, ReadError, ReplicaError};
 pub use handle::Replica;
+pub use leader::ForwardError;
 pub use members::{ChangeError, TransferError};
 pub use observer::Observer;
 pub use origin::Origin;
@@ -66,7 +70,7 @@ pub use state_machine::{FrozenState, StateMachine};
 pub use status::{ReplicaCounters, ReplicaStatus};
 pub use stopped::Stopped;
 pub use traces::EntryTrace;
-pub use transport::{Dropped, Transport, TransportError};
+pub use transport::{Dropped, Forwarded, Transport, TransportError};
 
 #[cfg(test)]
 mod tests;

@@ -257,6 +257,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             }
             ReplicaEvent::Propose(proposal) => self.proposals.push(proposal),
             ReplicaEvent::Read(request) => self.reads.push(request),
+            ReplicaEvent::Apply(job) => self.apply.push(job),
             ReplicaEvent::SnapshotSaved(meta) => {
                 self.counters.snapshots_saved += 1;
                 self.note_snapshot(&meta);

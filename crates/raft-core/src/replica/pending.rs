@@ -51,6 +51,12 @@ impl Gauge {
     }
 }
 
+impl Admission {
+    pub(super) fn commands(&self) -> usize {
+        self.commands
+    }
+}
+
 impl Drop for Admission {
     fn drop(&mut self) {
         self.gauge.commands.fetch_sub(self.commands, Ordering::Relaxed);
@@ -113,8 +119,9 @@ impl<O> Waiting<O> {
         self.began = Some(now);
     }
 
-    /// Called when the entry `id` was applied, with this output if it was a command.
-    pub(super) fn applied(&mut self, id: EntryId, output: Option<O>, leader: Option<NodeId>) {
+    /// Called when the entry `id` was applied, with this output if it was a command. Returns the
+    /// output if no batch waits for it.
+    pub(super) fn applied(&mut self, id: EntryId, output: Option<O>, leader: Option<NodeId>) -> Option<O> {
         if let Some(front) = self.current.front_mut()
             && front.next().index == id.index
         {
@@ -135,15 +142,13 @@ impl<O> Waiting<O> {
                     self.due.push((done.reply, Ok((done.first.index, done.outputs))));
                     drop(done.admission);
                 }
-                return;
+                return None;
             }
         }
-        if !self.earlier.is_empty() {
-            self.applied_earlier(id, output, leader);
-        }
+        if self.earlier.is_empty() { output } else { self.applied_earlier(id, output, leader) }
     }
 
-    fn applied_earlier(&mut self, id: EntryId, mut output: Option<O>, leader: Option<NodeId>) {
+    fn applied_earlier(&mut self, id: EntryId, mut output: Option<O>, leader: Option<NodeId>) -> Option<O> {
         let mut position = 0;
         while position < self.earlier.len() {
             let expectation = &mut self.earlier[position];
@@ -164,6 +169,7 @@ impl<O> Waiting<O> {
                 self.due.push(lose(decided, leader));
             }
         }
+        output
     }
 
     /// Called when the state was replaced by a snapshot up to `index`: the outcome of earlier

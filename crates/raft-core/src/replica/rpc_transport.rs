@@ -2,8 +2,8 @@
 //!
 //! Messages are sent one way. Messages that are sent together share a frame; the channel's writer
 //! fiber gathers frames into one write. If there is no connection or the outbox is full, a message
-//! is dropped and the core is notified: it falls back to probing. Chunks of snapshots are calls
-//! with a deadline.
+//! is dropped and the core is notified: it falls back to probing. Chunks of snapshots and
+//! forwarded requests are calls with a deadline.
 //!
 //! Peers are added and removed with the members ([`Transport::add_peers`]). An address in the list
 //! of members has precedence over that of the configuration, because it is newer. It may have a
@@ -23,22 +23,24 @@ use fiber_rpc::{
 use fiber_runtime::sync::Spin;
 use fiber_runtime::{Handle, time};
 
-use crate::core::{Body, Member, Membership, Message, NodeId, PROTOCOL};
+use crate::core::{Body, Index, Member, Membership, Message, NodeId, PROTOCOL};
 use crate::snapshot::{SnapshotAck, SnapshotChunk};
 use crate::wal::Identity;
 
 use super::WORKER;
 use super::codec;
 use super::handle::{Replica, entry_bytes};
+use super::leader::ForwardError;
 use super::sender::{self, Sender};
 use super::state_machine::StateMachine;
 use super::traces::{self, EntryTrace};
-use super::transport::{Dropped, Transport, TransportError};
+use super::transport::{Dropped, Forwarded, Transport, TransportError};
 
 /// Name of the service.
 const SERVICE: &str = "moon.Raft";
 const MESSAGES: &str = "Messages";
 const CHUNK: &str = "Chunk";
+const FORWARD: &str = "Forward";
 const VERSION: &str = "Protocol";
 
 /// Frames up to this size are copied out of the connection's read buffer: an entry lives as long as
@@ -51,6 +53,9 @@ const LARGE_BYTES: usize = 256 << 10;
 
 /// Most bytes of entries in a frame, whatever the channel would take.
 const MAX_FRAME_BYTES: usize = 4 << 20;
+
+/// How long a leader works on a forwarded request that has no deadline.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// While a peer is connected, its name is looked up at this interval: another node may have got the
 /// address.
@@ -294,6 +299,18 @@ impl Transport for RpcTransport {
         codec::decode_ack(self.cluster, answer.payload).map_err(|error| failed(error.to_string()))
     }
 
+    fn forward(&self, request: Forwarded, deadline: Instant) -> Result<Index, ForwardError> {
+        if request.commands.len() > codec::MAX_FORWARDED_COMMANDS {
+            return Err(ForwardError::Overloaded);
+        }
+        let channel = self.channel(request.to).ok_or(ForwardError::Unreachable)?;
+        let frame = codec::encode_forwarded(self.cluster, &request);
+        let answer = channel.unary(self.request(FORWARD, frame, deadline));
+        let answer = answer.map_err(|error| ForwardError::from(&error))?;
+        codec::decode_result(self.cluster, answer.payload)
+            .unwrap_or_else(|error| Err(ForwardError::OutcomeUnknown(error.to_string())))
+    }
+
     fn identify(&self, identity: &Identity, incarnation: u64) {
         let sender = Sender::new(identity, identity.members.cluster(), incarnation).encode();
         // A transport belongs to one replica, whose cluster gets one number.
@@ -343,6 +360,11 @@ fn recorded(member: &Member) -> Option<Target> {
     member.addresses.first()?.parse().ok()
 }
 
+/// Copies a small frame out of the read buffer, see [`COPIED_FRAME_BYTES`].
+fn detached(frame: Bytes) -> Bytes {
+    if frame.len() <= COPIED_FRAME_BYTES { Bytes::copy_from_slice(&frame) } else { frame }
+}
+
 fn is_append(message: &Message) -> bool {
     matches!(message.body, Body::AppendEntries(_))
 }
@@ -390,7 +412,7 @@ impl<S: StateMachine> RaftService<S> {
         if self.refused.fetch_add(1, Ordering::Relaxed).is_multiple_of(1024) {
             tracing::warn!(peer = %cx.peer(), %reason, "refused a raft frame");
         }
-        Status::invalid_argument(reason.to_string())
+        Status::not_executed(Code::InvalidArgument, reason.to_string())
     }
 
     /// Refuses a frame of another cluster. Returns the incarnation of the sender, or 0.
@@ -425,7 +447,7 @@ impl<S: StateMachine> Service for RaftService<S> {
     }
 
     fn dispatch(&self, method: &str) -> Dispatch {
-        // Delivering messages never blocks; storing a chunk does.
+        // Delivering messages never blocks; storing a chunk and proposing do.
         if method == MESSAGES { Dispatch::Inline } else { Dispatch::Fiber }
     }
 
@@ -433,10 +455,7 @@ impl<S: StateMachine> Service for RaftService<S> {
         let incarnation = self.check_sender(cx)?;
         match method {
             MESSAGES => {
-                let payload = match payload.len() {
-                    0..=COPIED_FRAME_BYTES => Bytes::copy_from_slice(&payload),
-                    _ => payload,
-                };
+                let payload = detached(payload);
                 let mut messages =
                     codec::decode_messages(self.cluster, payload).map_err(|error| self.refuse(cx, &error))?;
                 if let Some(first) = messages.first() {
@@ -455,6 +474,15 @@ impl<S: StateMachine> Service for RaftService<S> {
                 let (from, to) = (chunk.from, chunk.to);
                 let ack = self.replica.deliver_chunk(chunk);
                 Ok(codec::encode_ack(self.cluster, to, from, &ack))
+            }
+            FORWARD => {
+                let request = codec::decode_forwarded(self.cluster, detached(payload))
+                    .map_err(|error| self.refuse(cx, &error))?;
+                let (from, to) = (request.from, request.to);
+                self.check(cx, from, to)?;
+                let deadline = cx.deadline().unwrap_or_else(|| time::now() + FORWARD_TIMEOUT);
+                let result = self.replica.deliver_forwarded(request, deadline);
+                Ok(codec::encode_result(self.cluster, to, from, &result))
             }
             VERSION => {
                 let (from, to, _) =

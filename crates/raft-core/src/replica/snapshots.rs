@@ -12,7 +12,7 @@ use fiber_runtime::sync::Mutex;
 use fiber_runtime::sync::channel::Sender;
 use fiber_runtime::{offload, sim, time};
 
-use crate::core::{EntryId, Membership, NodeId, SnapshotMeta, Term};
+use crate::core::{EntryId, Index, Membership, NodeId, SnapshotMeta, Term};
 use crate::snapshot::{
     CHECKSUM_BYTES, ChunkRefusal, SnapshotAck, SnapshotChunk, SnapshotError, SnapshotStore, Spool,
 };
@@ -117,7 +117,12 @@ pub(super) fn restore<D: Disk, S: StateMachine>(
     store: &SnapshotStore<D>,
     id: EntryId,
     machine: &mut S,
+    durable: Index,
 ) -> Result<Membership, ReplicaError> {
+    if id.index <= durable {
+        // The state includes the snapshot already.
+        return Ok(store.file(id)?.members().clone());
+    }
     let mut reader = store.reader(id)?;
     let (meta, members) = (reader.meta().clone(), reader.members().clone());
     let mut buffered = io::BufReader::with_capacity(1 << 16, &mut reader);

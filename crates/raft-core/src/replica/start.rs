@@ -21,6 +21,7 @@ use super::handle::{Replica, StopWhenDropped};
 use super::origin::{self, Origin};
 use super::owner::{Owner, Parts};
 use super::pending::{Gauge, Readers, Waiting};
+use super::results::Results;
 use super::shared::{Shared, StopOnPanic};
 use super::snapshots::Receiving;
 use super::state_machine::StateMachine;
@@ -46,7 +47,8 @@ pub struct Prepared<S: StateMachine, D: Disk> {
 impl<S: StateMachine> Replica<S> {
     /// Opens the log and the newest snapshot in `config.dir`, or makes them, and starts the node.
     /// Must be called in a fiber. The state machine must be in its initial state: the snapshot is
-    /// loaded and all entries after it are applied again.
+    /// loaded and all entries after it are applied again. See [`StateMachine::durable_index`] for a
+    /// state on a disk.
     ///
     /// A new log begins with the voters of `config`. An existing log has its own list of members,
     /// and a warning in the log output says if `config` names others: see
@@ -152,7 +154,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
     /// As [`Replica::start`].
     pub fn start(self, transport: Arc<dyn Transport>) -> Result<Replica<S>, ReplicaError> {
         let Prepared { config, storage, asks_for_lease, incarnations, spans } = self;
-        let Storage { wal, recovered, store, machine, members, snapshot_bytes } = storage;
+        let Storage { wal, recovered, store, machine, durable, members, snapshot_bytes } = storage;
         let (mut identity, incarnation) = (wal.identity().cloned().unwrap_or_default(), wal.incarnation());
         if identity.members.cluster() == 0 {
             identity.members.set_cluster(storage::committed_cluster(&members, &recovered));
@@ -205,6 +207,8 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             store: store.clone(),
             events: events.clone(),
             waiting: Waiting::new(),
+            results: Results::new(config.max_pending_commands),
+            durable,
             has_traces: spans.is_some(),
             readers: Readers::default(),
             last,
@@ -237,7 +241,18 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             spool: Mutex::new(Some(Spool::new(store))),
         });
         let last = Arc::new(StopWhenDropped(shared.clone()));
-        Ok(Replica { shared, config, identity, incarnation, events, chunks, transport, spans, _last: last })
+        Ok(Replica {
+            shared,
+            config,
+            identity,
+            incarnation,
+            events,
+            chunks,
+            transport,
+            spans,
+            forwards: false,
+            _last: last,
+        })
     }
 }
 

@@ -11,11 +11,23 @@ use crate::core::{Entry, EntryId, Index};
 /// Equal commands in equal order must give equal states on every node, byte for byte: no clock, no
 /// randomness, no order of a hash map.
 ///
-/// The replica owns the state machine. To read the state, keep an `Arc` of a copy, and replace the
-/// copy in [`StateMachine::applied`].
+/// The replica owns the state machine. To read the state, share it with the readers through an
+/// `Arc` of a lock.
 pub trait StateMachine: Send + 'static {
     /// The result of a command, for the client that proposed it.
     type Output: Send + 'static;
+
+    /// For a state that survives a restart: the index up to which it includes all commands. Called
+    /// once, at the start. The replica then applies only later commands, and restores only later
+    /// snapshots. The default, 0, is for a state in memory.
+    ///
+    /// Store the index of [`applied`](StateMachine::applied) in one transaction with the changes
+    /// before it, also with those of [`restore`](StateMachine::restore). The transaction need not
+    /// be synced: after a crash the log or a snapshot brings an older state up to date. A state
+    /// that is ahead of the node's directory is refused.
+    fn durable_index(&self) -> Index {
+        0
+    }
 
     /// Applies one committed command. Must not block.
     fn apply(&mut self, id: EntryId, command: Bytes) -> Self::Output;
@@ -40,14 +52,14 @@ pub trait StateMachine: Send + 'static {
 
     /// Called after each batch and within long ones, before clients get their results: everything
     /// up to `index` is applied, entries that are not commands included. Also called after
-    /// [`restore`](StateMachine::restore). Publish the new state to readers here.
+    /// [`restore`](StateMachine::restore). Publish or store the changes here.
     fn applied(&mut self, index: Index) {
         let _ = index;
     }
 
-    /// Returns the current state, to be written while [`StateMachine::apply`] goes on. Should take
-    /// constant time: keep a large state in an `Arc`, change it through `Arc::make_mut`, and return
-    /// a clone of the `Arc`.
+    /// Returns the current state, to be written while [`StateMachine::apply`] goes on. No command
+    /// is applied meanwhile, so it should be quick: for a large state, return a clone of a
+    /// persistent map, or a read transaction of a database.
     fn freeze(&mut self) -> Box<dyn FrozenState>;
 
     /// Replaces the whole state by one that a [`FrozenState`] wrote, here or on another node. The

@@ -66,7 +66,7 @@ impl Stopped {
         if self.log.snapshot.is_some() {
             let config = SnapshotStoreConfig { max_bytes: u64::MAX, ..SnapshotStoreConfig::default() };
             let store = SnapshotStore::read_only(Arc::new(ReadOnly), self.dir.join("snapshots"), config);
-            let named = snapshots::restore(&store, self.snapshot(), machine)?;
+            let named = snapshots::restore(&store, self.snapshot(), machine, 0)?;
             members = if named.is_empty() { members } else { named };
             machine.applied(applied);
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use fiber_runtime::sim;
 
-use crate::core::{EntryKind, Membership};
+use crate::core::{EntryKind, Index, Membership};
 use crate::snapshot::SnapshotStore;
 use crate::wal::{Disk, Identity, Recovered, Wal, WalConfig, WalError, twice};
 
@@ -25,6 +25,8 @@ pub(super) struct Storage<S, D: Disk> {
     pub(super) recovered: Recovered,
     pub(super) store: Arc<SnapshotStore<D>>,
     pub(super) machine: S,
+    /// See [`StateMachine::durable_index`].
+    pub(super) durable: Index,
     /// The members at the newest snapshot, or at the beginning of the log.
     pub(super) members: Membership,
     /// Size of the newest snapshot.
@@ -51,15 +53,16 @@ pub(super) fn open<S: StateMachine, D: Disk>(
     // be the last copy.
     let store = SnapshotStore::read_only(disk.clone(), snapshot_dir, config.snapshots);
     let (mut members, mut snapshot_bytes) = (None, 0);
+    let durable = machine.durable_index();
     // Opens the log first: its lock protects the whole directory. A refused directory does not
     // change.
     let check = |identity: Option<&Identity>, recovered: &Recovered| {
         origin::check_cluster(&config.dir, origin, identity)?;
         let mut present = identity.map_or(origin.founders(), Identity::founders);
         if let Some(id) = recovered.snapshot.as_ref().map(|meta| meta.last) {
-            let named = snapshots::restore(&store, id, &mut machine)?;
+            let named = snapshots::restore(&store, id, &mut machine, durable)?;
             present = if named.is_empty() { present } else { named };
-            machine.applied(id.index);
+            machine.applied(id.index.max(durable));
             snapshot_bytes = store.file(id)?.bytes();
         }
         origin::check_members(&config.dir, config.core.id, origin, identity, &present, recovered)?;
@@ -69,6 +72,7 @@ pub(super) fn open<S: StateMachine, D: Disk>(
     let (mut wal, recovered) = Wal::open_checked(disk, wal_dir, wal_config, origin.beginning(), check)?;
     let members = members.unwrap_or_else(|| wal.identity().map_or(origin.founders(), Identity::founders));
     store.prepare()?;
+    refuse_state_ahead(durable, &recovered, &store)?;
     if wal.identity().is_none() {
         wal.identify(origin.identity_of_old_log())?;
     }
@@ -77,7 +81,26 @@ pub(super) fn open<S: StateMachine, D: Disk>(
         // disk needs the room.
         wal.compact(meta)?;
     }
-    Ok(Storage { wal, recovered, store: Arc::new(store), machine, members, snapshot_bytes })
+    Ok(Storage { wal, recovered, store: Arc::new(store), machine, durable, members, snapshot_bytes })
+}
+
+/// Refuses a state that this directory cannot have led to: new commands would be skipped as
+/// applied.
+fn refuse_state_ahead<D: Disk>(
+    durable: Index,
+    recovered: &Recovered,
+    store: &SnapshotStore<D>,
+) -> Result<(), ReplicaError> {
+    let snapshot = recovered.snapshot.as_ref().map_or(0, |meta| meta.last.index);
+    let last = recovered.entries.last().map_or(snapshot, |entry| entry.id.index);
+    // A snapshot from the leader may be restored before the log names it.
+    if durable <= last || store.list().is_ok_and(|files| files.iter().any(|id| id.index >= durable)) {
+        return Ok(());
+    }
+    Err(ReplicaError::Config(format!(
+        "the state machine has applied entry {durable}, but the log ends at entry {last}. Start with the \
+         directory that belongs to this state, or with an empty state"
+    )))
 }
 
 /// Returns the number of the cluster, if it got one after this log began. `members` are those at

@@ -2,10 +2,13 @@
 
 use std::time::Instant;
 
-use crate::core::{Member, Membership, Message, NodeId};
+use bytes::Bytes;
+
+use crate::core::{Index, Member, Membership, Message, NodeId};
 use crate::snapshot::{SnapshotAck, SnapshotChunk};
 use crate::wal::Identity;
 
+use super::leader::ForwardError;
 use super::traces::EntryTrace;
 
 /// Carries messages and snapshot chunks to other nodes. The receiving side passes them to
@@ -48,6 +51,18 @@ pub trait Transport: Send + Sync + 'static {
     /// If there is no answer until `deadline`.
     fn snapshot_chunk(&self, chunk: SnapshotChunk, deadline: Instant) -> Result<SnapshotAck, TransportError>;
 
+    /// Passes a request to [`Replica::deliver_forwarded`](super::Replica::deliver_forwarded) of
+    /// `request.to`, at most once, and waits for its answer. Blocks the calling fiber only.
+    ///
+    /// # Errors
+    /// That of the receiver; [`ForwardError::Unreachable`] if the request was not sent;
+    /// [`ForwardError::OutcomeUnknown`] if there is no answer until `deadline`. By default
+    /// [`ForwardError::Unsupported`].
+    fn forward(&self, request: Forwarded, deadline: Instant) -> Result<Index, ForwardError> {
+        let _ = (request, deadline);
+        Err(ForwardError::Unsupported)
+    }
+
     /// Sets the sender of the messages, before the first one is sent. A transport between processes
     /// should send it along, so that nodes of other clusters are refused. It may be called once
     /// more, when the cluster has got its number.
@@ -77,6 +92,18 @@ pub trait Transport: Send + Sync + 'static {
         let _ = (from, to, deadline);
         Ok(0)
     }
+}
+
+/// A request of a node that does not lead, see [`Transport::forward`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Forwarded {
+    /// The node whose client waits.
+    pub from: NodeId,
+    /// Its leader.
+    pub to: NodeId,
+    /// The commands to propose; the answer is the index of the first. Without commands, the answer
+    /// is a read index.
+    pub commands: Vec<Bytes>,
 }
 
 /// A message was dropped before it was sent: no connection, or its queue is full.

@@ -11,13 +11,13 @@
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fiber_runtime::sim::Group;
 use fiber_runtime::{Fiber, time};
 
 use crate::core::{Effect, Index, Message, NodeId, Restored, Role};
-use crate::replica::{Observer, Origin, Replica, ReplicaConfig, Transport};
+use crate::replica::{ForwardError, Forwarded, Observer, Origin, Replica, ReplicaConfig, Transport};
 use crate::snapshot::{SnapshotAck, SnapshotChunk};
 
 use super::SimDisk;
@@ -83,7 +83,7 @@ struct Life<M: SimMachine> {
 /// operation can end.
 #[derive(Clone)]
 pub struct Member<M: SimMachine> {
-    /// Its replica.
+    /// Its replica. Every node accepts requests of a handle [`Replica::with_forwarding`].
     pub replica: Replica<Watched<M>>,
     applied: Arc<AtomicU64>,
 }
@@ -317,7 +317,11 @@ impl<M: SimMachine> SimCluster<M> {
                 let slot = &mut state.slots[place(node)];
                 // Unless it has crashed again since.
                 if let Some(current) = slot.life.as_mut().filter(|_| slot.lives == life) {
-                    self.network.attach(node, group, Arc::new(Inlet { replica: replica.clone() }));
+                    self.network.attach(
+                        node,
+                        group,
+                        Arc::new(Inlet { replica: replica.clone().with_forwarding() }),
+                    );
                     current.replica = Some(replica);
                     slot.loss = None;
                 }
@@ -552,6 +556,10 @@ impl<M: SimMachine> Receiver for Inlet<M> {
 
     fn deliver_chunk(&self, chunk: SnapshotChunk) -> Option<SnapshotAck> {
         Some(self.replica.deliver_chunk(chunk))
+    }
+
+    fn deliver_forwarded(&self, request: Forwarded, deadline: Instant) -> Result<Index, ForwardError> {
+        self.replica.deliver_forwarded(request, deadline)
     }
 }
 

@@ -54,6 +54,10 @@ impl<M: SimMachine> StateMachine for Watched<M> {
         (id, self.machine.apply(id, command))
     }
 
+    fn durable_index(&self) -> Index {
+        self.machine.durable_index()
+    }
+
     fn look_ahead(&mut self, entries: &[crate::core::Entry]) {
         self.machine.look_ahead(entries);
     }

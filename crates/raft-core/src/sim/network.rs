@@ -18,8 +18,8 @@ use fiber_runtime::sim::Group;
 use fiber_runtime::sync::oneshot;
 use fiber_runtime::{Fiber, time};
 
-use crate::core::{Member, Message, NodeId, PROTOCOL};
-use crate::replica::{Dropped, Transport, TransportError};
+use crate::core::{Index, Member, Message, NodeId, PROTOCOL};
+use crate::replica::{Dropped, ForwardError, Forwarded, Transport, TransportError};
 use crate::snapshot::{SnapshotAck, SnapshotChunk};
 
 use super::faults::FaultOptions;
@@ -33,6 +33,15 @@ pub trait Receiver: Send + Sync + 'static {
 
     /// Takes a piece of a snapshot; may block. `None` if the node stops meanwhile.
     fn deliver_chunk(&self, chunk: SnapshotChunk) -> Option<SnapshotAck>;
+
+    /// Takes a forwarded request; may block. The default refuses it.
+    ///
+    /// # Errors
+    /// As [`Replica::deliver_forwarded`](crate::replica::Replica::deliver_forwarded).
+    fn deliver_forwarded(&self, request: Forwarded, deadline: Instant) -> Result<Index, ForwardError> {
+        let _ = (request, deadline);
+        Err(ForwardError::Unsupported)
+    }
 }
 
 /// Called to crash a node from inside the network.
@@ -183,10 +192,10 @@ impl SimNetwork {
         }
     }
 
-    /// Carries a piece of a snapshot one way, and waits for its arrival.
+    /// Carries a call or its answer one way, and waits for its arrival.
     ///
     /// # Errors
-    /// If the piece is lost: at `deadline`, as a loss is not reported earlier.
+    /// If it is lost: at `deadline`, as a loss is not reported earlier.
     fn trip(&self, from: NodeId, to: NodeId, deadline: Instant) -> Result<(), TransportError> {
         let (lost, delay) = {
             let mut state = self.state();
@@ -276,6 +285,21 @@ impl Transport for SimNetwork {
         let ack = answered.recv_until(deadline).map_err(gone)?;
         self.trip(to, from, deadline)?;
         Ok(ack)
+    }
+
+    fn forward(&self, request: Forwarded, deadline: Instant) -> Result<Index, ForwardError> {
+        let (from, to) = (request.from, request.to);
+        let lost = |error: TransportError| ForwardError::OutcomeUnknown(error.to_string());
+        self.trip(from, to, deadline).map_err(lost)?;
+        let port = self.state().ports.get(&to).cloned();
+        let Port { group, receiver } = port.ok_or(ForwardError::Unreachable)?;
+        let (answer, answered) = oneshot::channel();
+        // The sender may have given up.
+        group.spawn(move || drop(answer.send(receiver.deliver_forwarded(request, deadline)))).detach();
+        let gone = |_| ForwardError::OutcomeUnknown("no answer".to_owned());
+        let result = answered.recv_until(deadline).map_err(gone)?;
+        self.trip(to, from, deadline).map_err(lost)?;
+        result
     }
 
     fn protocol(&self, _: NodeId, _: &Member, _: Instant) -> Result<u16, TransportError> {

@@ -153,8 +153,9 @@ fn check_lists(cluster: &SimCluster<ListMachine>, lists: &Lists) {
     }
 }
 
-/// Runs one client: one operation at a time, mostly sent to the leader. After the faults have ended
-/// (`calm`) it counts itself as served at its next acknowledged write, and ends.
+/// Runs one client: one operation at a time, mostly sent to the leader. The last client asks any
+/// node, which forwards. After the faults have ended (`calm`) a client counts itself as served at
+/// its next acknowledged write, and ends.
 fn serve_client(
     cluster: &Arc<SimCluster<ListMachine>>,
     client: u64,
@@ -165,8 +166,13 @@ fn serve_client(
     let mut number = 0;
     loop {
         time::sleep(rng.duration(&(Duration::from_millis(1)..Duration::from_millis(25))));
-        let node = cluster.leader().filter(|_| rng.chance(0.8)).unwrap_or(*rng.pick(cluster.ids()));
-        let Some(member) = cluster.member(node) else { continue };
+        let forwards = client == CLIENTS - 1;
+        let node =
+            cluster.leader().filter(|_| !forwards && rng.chance(0.8)).unwrap_or(*rng.pick(cluster.ids()));
+        let Some(mut member) = cluster.member(node) else { continue };
+        if forwards {
+            member.replica = member.replica.with_forwarding();
+        }
         let is_calm = calm.load(Ordering::SeqCst);
         let deadline = time::now() + PATIENCE;
         let floor = cluster.with_oracle(|oracle| oracle.start());

@@ -165,3 +165,20 @@ fn a_question_for_the_protocol_comes_out_as_it_went_in() {
     assert!(matches!(decode_protocol(1, frame.clone()), Err(CodecError::WrongCluster { .. })));
     assert!(decode_messages(CLUSTER, frame).is_err());
 }
+
+#[test]
+fn forwarded_requests_and_their_results_survive_the_wire_and_no_part_of_them_does() {
+    let (from, to) = (NodeId(1), NodeId(2));
+    let request = Forwarded { from, to, commands: vec![Bytes::from("one"), Bytes::new()] };
+    let frame = encode_forwarded(7, &request);
+    assert_eq!(decode_forwarded(7, frame.clone()), Ok(request));
+    for length in HEAD_BYTES..frame.len() {
+        assert!(decode_forwarded(7, finish(frame[..length].into())).is_err(), "{length} bytes");
+    }
+    use ForwardError::{OutcomeUnknown, Overloaded, TimedOut, TooLarge, Unreachable, Unsupported};
+    let unknown = OutcomeUnknown("node 2 does not know the outcome".to_owned());
+    let errors = [Unreachable, Overloaded, TimedOut, TooLarge { bytes: 5, limit: 4 }, Unsupported, unknown];
+    for result in errors.map(Err).into_iter().chain([Ok(9)]) {
+        assert_eq!(decode_result(7, encode_result(7, to, from, &result)), Ok(result));
+    }
+}

@@ -2,7 +2,9 @@
 //! in memory.
 
 mod cluster;
+mod durable;
 mod faults;
+mod forwarding;
 mod members;
 mod real;
 mod snapshots;
@@ -113,6 +115,8 @@ struct Net {
     deaf: Spin<Option<NodeId>>,
     /// Nodes that report not to know changes of the members.
     old_programs: Spin<Vec<NodeId>>,
+    /// How long the answer to a forwarded request takes.
+    answer_time: Spin<Duration>,
 }
 
 impl Net {
@@ -156,6 +160,14 @@ impl Transport for End {
         let (from, to) = (chunk.from, chunk.to);
         let ack = replica.deliver_chunk(chunk.clone());
         self.0.reach(from, to).map(|_| ack).ok_or(lost("unreachable"))
+    }
+
+    fn forward(&self, request: Forwarded, deadline: Instant) -> Result<Index, ForwardError> {
+        let leader = self.0.reach(request.from, request.to).ok_or(ForwardError::Unreachable)?;
+        let answer = leader.with_forwarding().deliver_forwarded(request, deadline);
+        let arrival = time::now() + self.0.answer_time.lock(|time| *time);
+        time::sleep_until(arrival.min(deadline));
+        if arrival < deadline { answer } else { Err(ForwardError::OutcomeUnknown("timed out".to_owned())) }
     }
 
     fn protocol(&self, from: NodeId, to: &crate::core::Member, _: Instant) -> Result<u16, TransportError> {

@@ -187,8 +187,10 @@ impl RpcNode {
         let shown = ledger.shown.clone();
         let replica = Replica::start(config, ledger, Arc::new(disk), transport.clone()).unwrap();
         let received = Arc::new(AtomicU64::new(0));
-        let service =
-            Counted { service: RaftService::new(replica.clone(), CLUSTER), bytes: Arc::clone(&received) };
+        let service = Counted {
+            service: RaftService::new(replica.clone().with_forwarding(), CLUSTER),
+            bytes: Arc::clone(&received),
+        };
         let server =
             fiber_rpc::Server::builder().service(service).bind(addresses[&NodeId(id)]).unwrap().spawn();
         RpcNode { received, replica, shown, server, transport }
@@ -409,5 +411,24 @@ fn transport_reaches_a_name_then_further_places_and_keeps_those_of_a_node_that_i
         reaches(&further);
         transport.set_further_places(id, None);
         assert!(transport.channel(id).is_none());
+    });
+}
+
+#[test]
+fn every_node_takes_commands_and_reads_over_sockets() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().to_owned();
+    crate::testing::start(Runtime::builder().workers(2)).unwrap().block_on(move || {
+        let addresses: BTreeMap<NodeId, _> = (0..3).map(|id| (NodeId(id), free_address())).collect();
+        let nodes: Vec<_> = (0..3).map(|id| RpcNode::start(&addresses, id, RealDisk, &dir, |_| {})).collect();
+        let deadline = time::now() + Duration::from_secs(60);
+        for (before, node) in nodes.iter().enumerate() {
+            let replica = node.replica.clone().with_forwarding();
+            replica.read_barrier(deadline).unwrap();
+            assert_eq!(node.shown.lock(|shown| shown.len()), before);
+            let indices = replica.propose(vec![command(1)], deadline).unwrap();
+            assert_eq!(indices, [node.shown.lock(|shown| shown[before].0.index)]);
+        }
+        nodes.into_iter().for_each(RpcNode::stop);
     });
 }
