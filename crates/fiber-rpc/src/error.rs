@@ -7,9 +7,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
 
-use crate::status::Status;
+use crate::status::{Code, Status};
 
 /// The peer of a call that was sent to no peer: 0.0.0.0:0.
 pub(crate) const NO_PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
@@ -69,7 +68,7 @@ impl CallError {
         match self {
             CallError::NotSent { reason, .. } => *reason == NotSent::DeadlineExceeded,
             CallError::OutcomeUnknown { reason, .. } => *reason == Unknown::DeadlineExceeded,
-            CallError::Remote(status) => status.code() == crate::Code::DeadlineExceeded,
+            CallError::Remote(status) => status.code() == Code::DeadlineExceeded,
         }
     }
 }
@@ -176,43 +175,4 @@ pub enum Unknown {
     /// The channel was closed by its owner.
     #[error("the channel was closed")]
     Closed,
-}
-
-/// Why a connection ended; part of [`NotSent`] and [`Unknown`] as text, and of the logs.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Disconnect {
-    #[error("connect failed: {0}")]
-    Connect(std::io::Error),
-    #[error("the peer closed the connection")]
-    Eof,
-    #[error("the peer closed the connection inside a frame")]
-    EofInFrame,
-    #[error("read failed: {0}")]
-    Read(std::io::Error),
-    #[error("write failed: {0}")]
-    Write(std::io::Error),
-    #[error("{0}")]
-    Frame(#[from] crate::frame::FrameError),
-    #[error("the peer speaks {0}, not this protocol")]
-    OtherProtocol(&'static str),
-    #[error("{0}")]
-    Rejected(#[from] crate::handshake::Rejection),
-    #[error("the peer sent more than the window of call {call_id} allows")]
-    Window { call_id: u64 },
-    #[error("the peer gave a new call the number {call_id}, which is that of a running one")]
-    NumberInUse { call_id: u64 },
-    #[error("{0} pings in a row were not answered")]
-    Unanswered(u32),
-    #[error("a frame was not complete after {0:?}")]
-    SlowFrame(Duration),
-    #[error("nothing was received for {0:?}")]
-    Idle(Duration),
-    #[error("the peer went away: {0}")]
-    WentAway(Status),
-    #[error("the peer has another address now")]
-    Moved,
-    #[error("closed by this side")]
-    Closed,
-    #[error("its fiber has ended, as all do when their runtime stops")]
-    FiberEnded,
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::sync::Mutex;
 use fiber_runtime::{time, yield_last, yield_now};
 
-use crate::error::Disconnect;
+use crate::disconnect::Disconnect;
 use crate::frame::{Decoded, Decoder, FrameLimits, SendQueue};
 use crate::outbox::{Outbox, Taken};
 use crate::transport::Transport;

@@ -25,14 +25,11 @@
 //!
 //! A side ignores fields and compressions that it does not know.
 
-use std::io;
-
 use bytes::Bytes;
 use prost::Message;
 
 use crate::compress::Compression;
-use crate::error::Disconnect;
-use crate::frame::{Frame, FrameError, FrameLimits, HeaderRef, Kind};
+use crate::frame::{Frame, FrameLimits, HeaderRef, Kind};
 use crate::status::{Code, Status};
 
 /// The newest version of the protocol.
@@ -169,37 +166,6 @@ fn size(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-/// Guesses which protocol a peer speaks whose first bytes are not a frame; `None` without a guess.
-pub(crate) fn guess(first: &[u8]) -> Option<&'static str> {
-    const METHODS: [&[u8]; 7] = [b"GET ", b"POST", b"PUT ", b"HEAD", b"HTTP", b"OPTI", b"PRI "];
-    if first.starts_with(&[0x16, 3]) || first.starts_with(&[0x15, 3]) {
-        Some("TLS")
-    } else if METHODS.iter().any(|method| first.starts_with(method)) {
-        Some("HTTP")
-    } else if first.starts_with(b"*") && first.get(1).is_some_and(u8::is_ascii_digit) {
-        Some("RESP (a Redis client)")
-    } else {
-        None
-    }
-}
-
-/// Returns why a connection ended whose first bytes were not a frame.
-pub(crate) fn not_a_frame(error: FrameError, first: &[u8]) -> Disconnect {
-    match guess(first) {
-        Some(protocol) => Disconnect::OtherProtocol(protocol),
-        None => Disconnect::Frame(error),
-    }
-}
-
-/// Converts the lack of a greeting into an error of connecting.
-pub(crate) fn no_answer(cause: &Disconnect) -> io::Error {
-    let kind = match cause {
-        Disconnect::Idle(_) | Disconnect::SlowFrame(_) => io::ErrorKind::TimedOut,
-        _ => io::ErrorKind::ConnectionAborted,
-    };
-    io::Error::new(kind, format!("the peer accepted the connection but did not greet: {cause}"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -245,13 +211,5 @@ mod tests {
         assert_eq!(accept(&frame(Bytes::from_static(b"\xff"))), Err(Rejection::Malformed));
         let request = Frame { header: Header::default(), payload: Bytes::new() };
         assert_eq!(accept(&request), Err(Rejection::NoGreeting));
-    }
-
-    #[test]
-    fn other_protocols_are_told_by_their_first_bytes() {
-        assert_eq!(guess(&[0x16, 3, 1, 0, 200]), Some("TLS"));
-        assert_eq!(guess(b"GET / HTTP/1.1\r\n"), Some("HTTP"));
-        assert_eq!(guess(b"*1\r\n$4\r\nPING\r\n"), Some("RESP (a Redis client)"));
-        assert_eq!(guess(b"\x04\x18\x02\x40\x02"), None);
     }
 }

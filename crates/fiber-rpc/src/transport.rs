@@ -46,14 +46,14 @@ impl Transport {
             return Ok((Transport::Plain(stream), peer));
         };
         let (config, name) = tls.session(host, peer.ip());
-        let tls = TlsStream::client(stream, config, name).map_err(tls_failed)?;
+        let tls = TlsStream::client(stream, config, name)?;
         match tls.handshake(Some(deadline)) {
             Ok(()) => Ok((Transport::Tls(Box::new(tls)), peer)),
             Err(HandshakeError::NotTls { first }) => {
                 let said = tls.read_foreign(first, time::now() + FOREIGN_PATIENCE);
                 Err(not_tls(&said))
             }
-            Err(error) => Err(tls_failed(error)),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -62,7 +62,7 @@ impl Transport {
         Ok(match tls {
             None => Transport::Plain(stream),
             Some(tls) => {
-                let tls = TlsStream::server(stream, tls.session()).map_err(tls_failed)?;
+                let tls = TlsStream::server(stream, tls.session())?;
                 Transport::Tls(Box::new(tls))
             }
         })
@@ -100,16 +100,6 @@ impl Transport {
 pub(crate) fn send_soon(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     stream.set_unsent_limit(MAX_UNSENT)
-}
-
-pub(crate) fn tls_failed(error: HandshakeError) -> io::Error {
-    let kind = match &error {
-        HandshakeError::TimedOut => ErrorKind::TimedOut,
-        HandshakeError::Closed => ErrorKind::UnexpectedEof,
-        HandshakeError::Io(error) => error.kind(),
-        HandshakeError::NotTls { .. } | HandshakeError::Tls(_) => ErrorKind::InvalidData,
-    };
-    io::Error::new(kind, format!("TLS handshake failed: {error}"))
 }
 
 /// Makes the error for a peer that answered without TLS. A server of this crate that has no room

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::call::{CallOptions, Caller, Reply, Request};
-use crate::client::PendingMessage;
-use crate::error::{CallError, Unknown};
+use crate::channel::pending::PendingMessage;
+use crate::error::CallError;
 use crate::status::Status;
 
 pub use self::typed_stream::{
@@ -27,7 +27,7 @@ pub fn call<R: Message + Default>(
     request: &impl Message,
     options: impl Into<CallOptions>,
 ) -> Result<R, CallError> {
-    caller.unary(Request::new(service, method, request.encode_to_vec(), options)).and_then(decode)
+    caller.unary(Request::new(service, method, request.encode_to_vec(), options)).and_then(Reply::decode)
 }
 
 /// As [`call`], without waiting. The handle is waited on later; dropping it cancels the call.
@@ -39,17 +39,6 @@ pub fn call_async<R: Message + Default>(
     options: impl Into<CallOptions>,
 ) -> PendingMessage<R> {
     PendingMessage::new(caller.call_async(Request::new(service, method, request.encode_to_vec(), options)))
-}
-
-/// Decodes the message in a reply.
-///
-/// # Errors
-/// [`Unknown::BadReply`], since the call was executed.
-pub(crate) fn decode<R: Message + Default>(reply: Reply) -> Result<R, CallError> {
-    R::decode(reply.payload).map_err(|error| CallError::OutcomeUnknown {
-        peer: reply.peer,
-        reason: Unknown::BadReply { cause: error.to_string().into() },
-    })
 }
 
 /// Decodes the arguments, runs the method and encodes its reply.

@@ -6,22 +6,51 @@ use super::{Source, assert_none, files};
 
 /// For each crate its modules, from the lowest layer to the highest. A module imports only from
 /// lower layers, and names what it imports by the module that defines it.
-const LAYERS: [(&str, &[&[&str]]); 1] = [(
-    "fiber-runtime",
-    &[
-        &["metrics", "primitive", "random", "sys"],
-        &["spin"],
-        &["engine", "exposition"],
-        &["panic_hook", "profile", "signal", "time", "trace"],
-        &["sync"],
-        &["spawning"],
-        &["diagnostics", "fs", "net"],
-        &["hook", "pipe"],
-        &["fd", "forked", "sim"],
-        &["process", "runtime"],
-        &["io_manager"],
-    ],
-)];
+const LAYERS: [(&str, &[&[&str]]); 2] = [
+    (
+        "fiber-runtime",
+        &[
+            &["metrics", "primitive", "random", "sys"],
+            &["spin"],
+            &["engine", "exposition"],
+            &["panic_hook", "profile", "signal", "time", "trace"],
+            &["sync"],
+            &["spawning"],
+            &["diagnostics", "fs", "net"],
+            &["hook", "pipe"],
+            &["fd", "forked", "sim"],
+            &["process", "runtime"],
+            &["io_manager"],
+        ],
+    ),
+    (
+        "fiber-rpc",
+        &[
+            &[
+                "backoff",
+                "compress",
+                "deadline",
+                "health",
+                "metadata",
+                "reflection",
+                "signalled",
+                "tls",
+                "traffic",
+            ],
+            &["frame", "outbox", "trace_context"],
+            &["message", "status"],
+            &["error", "handshake", "service", "transport"],
+            &["disconnect", "flow", "metrics", "request", "target"],
+            &["frame_io"],
+            &["channel"],
+            &["call", "stream"],
+            &["balance", "client", "intercept", "pool", "typed"],
+            &["server", "trace"],
+            &["builtin"],
+            &["diagnostics"],
+        ],
+    ),
+];
 
 #[test]
 fn modules_import_only_from_lower_layers() {

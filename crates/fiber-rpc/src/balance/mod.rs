@@ -38,8 +38,8 @@ use self::peer::{Load, Peer, Rank};
 use crate::backoff::{SplitMix64, random_seed};
 use crate::call::{Caller, Readiness, Reply, Request};
 use crate::channel::{Channel, ChannelConfig, ClientStream};
-use crate::client::Tried;
 use crate::error::{CallError, NO_PEER, NotSent};
+use crate::request::Tried;
 
 /// How a balancer chooses among peers that are equally ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

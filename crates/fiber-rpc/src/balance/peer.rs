@@ -12,8 +12,8 @@ use super::ewma::PeakEwma;
 use super::outlier::Record;
 use super::{BalanceConfig, Policy};
 use crate::call::{Caller, Readiness, Reply};
-use crate::client::Tried;
 use crate::error::{CallError, NotSent, Unknown};
+use crate::request::Tried;
 use crate::status::Code;
 
 /// # Invariants

@@ -15,11 +15,11 @@ use std::time::Instant;
 use fiber_runtime::sync::{Spin, oneshot};
 use rustc_hash::FxHashMap;
 
-use crate::call::{Reply, Request};
 use crate::error::{CallError, Unknown};
+use crate::flow::StreamCore;
 use crate::message::Message;
 use crate::metadata::Metadata;
-use crate::stream::core::StreamCore;
+use crate::request::{Reply, Request};
 
 /// A result as it arrived. The fiber that waits for it decompresses it, not the reader.
 #[derive(Debug, PartialEq, Eq)]

@@ -11,13 +11,14 @@ use fiber_runtime::sync::Spin;
 use super::call_table::{GaveUp, StreamCall, Unsent};
 use super::session::{Connection, Outbound};
 use super::{Counters, Failure, Shared};
-use crate::call::Request;
 use crate::compress::Compression;
 use crate::error::{CallError, NotSent, Unknown};
+use crate::flow::{Received, Spent, StreamCore};
+use crate::frame::credit::cost;
 use crate::message::Message;
 use crate::metadata::Metadata;
-use crate::stream::Traffic;
-use crate::stream::core::{Received, Spent, StreamCore, cost};
+use crate::request::Request;
+use crate::traffic::Traffic;
 
 /// A call with streams of messages in both directions, as its client sees it.
 ///

@@ -13,7 +13,8 @@ use super::names::{self, Names};
 use super::session::{Connection, Events, Outbound};
 use super::{Counters, Shared};
 use crate::backoff::{Backoff, random_seed};
-use crate::error::{Disconnect, NotSent};
+use crate::disconnect::{self, Disconnect};
+use crate::error::NotSent;
 use crate::frame::{Decoded, Kind, SendQueue};
 use crate::frame_io::{FrameReader, ReadPace};
 use crate::handshake::{self, Peer};
@@ -90,7 +91,7 @@ fn connect(shared: &Shared, place: &Place, addresses: &[SocketAddr]) -> io::Resu
         ReadPace { frame_timeout: config.frame_timeout, min_bytes_per_second: config.min_bytes_per_second };
     let mut reader = FrameReader::new(config.frame, pace);
     let server =
-        greet(shared, &stream, &mut reader, deadline).map_err(|cause| handshake::no_answer(&cause))?;
+        greet(shared, &stream, &mut reader, deadline).map_err(|cause| disconnect::no_answer(&cause))?;
     super::login::run(shared, &stream, &mut reader)?;
     Counters::add(&shared.counters.connects);
     Ok(Box::new(Greeted { stream, place: place.clone(), peer, server, reader }))
@@ -116,7 +117,9 @@ fn greet(
             }
             Ok(Some(Decoded::Frame(frame))) => return Ok(handshake::accept(&frame)?),
             Ok(Some(_)) => return Err(handshake::Rejection::NoGreeting.into()),
-            Err(Disconnect::Frame(error)) => return Err(handshake::not_a_frame(error, reader.first_bytes())),
+            Err(Disconnect::Frame(error)) => {
+                return Err(disconnect::not_a_frame(error, reader.first_bytes()));
+            }
             Err(cause) => return Err(cause),
         }
         if time::now() >= deadline {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use fiber_runtime::time;
 
 use super::{Channel, Shared};
-use crate::error::Disconnect;
+use crate::disconnect::Disconnect;
 use crate::frame::{Decoded, HeaderRef, Kind, SendQueue};
 use crate::frame_io::FrameReader;
 use crate::status::{Code, Status};

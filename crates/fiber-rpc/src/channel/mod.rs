@@ -12,12 +12,14 @@
 //! handle is dropped.
 
 mod call_table;
+pub(crate) mod caller;
 mod changes;
 mod client_stream;
 mod config;
 mod driver;
 mod login;
 mod names;
+pub(crate) mod pending;
 mod ping;
 mod queued;
 mod session;
@@ -36,27 +38,26 @@ use bytes::Bytes;
 use fiber_runtime::sync::{Spin, oneshot};
 use fiber_runtime::{Handle, time};
 
-pub(crate) use self::call_table::{Arrived, Outcome};
 pub use self::changes::{StateChange, StateChanges};
 pub use self::client_stream::{ClientStream, StreamEnd, StreamReceiver, StreamSender};
 pub use self::config::ChannelConfig;
 pub use self::login::{Login, LoginCalls};
-pub(crate) use self::queued::QueuedCall;
 pub use self::stats::ChannelStats;
 
-use self::call_table::{GaveUp, Unsent};
+use self::call_table::{GaveUp, Outcome, Unsent};
+use self::caller::{Caller, Readiness};
 use self::changes::History;
+use self::pending::PendingCall;
 use self::session::{Connection, Outbound};
 use self::state::{Phase, State};
 use self::stats::Counters;
-use crate::call::{CallOptions, Caller, Readiness, Reply, Request};
-use crate::client::PendingCall;
 use crate::compress::Compression;
 use crate::error::{CallError, NotSent, Unknown};
 use crate::frame::{HeaderRef, Kind};
 use crate::health::ChannelState;
 use crate::message::Message;
 use crate::outbox;
+use crate::request::{CallOptions, Reply, Request};
 use crate::signalled::Signalled;
 use crate::target::Target;
 

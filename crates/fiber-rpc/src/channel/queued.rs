@@ -16,12 +16,12 @@ use fiber_runtime::sync::oneshot;
 use fiber_runtime::time;
 
 use super::call_table::Outcome;
+use super::pending::PendingCall;
 use super::session::{Connection, Outbound};
 use super::state::Phase;
 use super::{Channel, Counters, OpenCall, check_peer};
-use crate::call::{Reply, Request};
-use crate::client::PendingCall;
 use crate::error::{CallError, NotSent};
+use crate::request::{Reply, Request};
 
 /// An open call that no fiber waits for yet. Dropping it cancels the call.
 ///

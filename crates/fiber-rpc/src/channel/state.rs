@@ -14,7 +14,8 @@ use fiber_runtime::{Fiber, FiberBuilder, time};
 use super::changes::History;
 use super::session::Connection;
 use super::{Counters, Shared, driver};
-use crate::error::{Disconnect, NotSent};
+use crate::disconnect::Disconnect;
+use crate::error::NotSent;
 use crate::health::ChannelState;
 use crate::target::Target;
 

@@ -8,7 +8,7 @@ use fiber_runtime::{FiberBuilder, Handle, JoinSet};
 
 use crate::call::{Caller, Reply, Request};
 use crate::error::CallError;
-use crate::trace::carry;
+use crate::trace_context::carry;
 
 /// Makes many calls together. A few fibers share the calls: this bounds how many run at a time, and
 /// a slow call does not hold up those behind it.

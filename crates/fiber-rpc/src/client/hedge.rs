@@ -21,13 +21,13 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::{Handle, time};
 
 use super::budget::{Budget, BudgetConfig};
-use super::pending::PendingCall;
 use super::quantile::Latencies;
 use super::retry::{ATTEMPT_METADATA, is_transient};
-use super::tried::Tried;
 use crate::call::{Caller, Readiness, Reply, Request};
 use crate::channel::ClientStream;
+use crate::channel::pending::PendingCall;
 use crate::error::CallError;
+use crate::request::Tried;
 
 /// When the second attempt of a call starts.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -20,16 +20,14 @@
 mod batch;
 mod budget;
 mod hedge;
-mod pending;
 mod quantile;
 mod retry;
 #[cfg(test)]
 pub(crate) mod testing;
-mod tried;
 
 pub use self::batch::{Batch, BatchError};
 pub use self::budget::BudgetConfig;
 pub use self::hedge::{Hedge, HedgeConfig, HedgeDelay, HedgeStats};
-pub use self::pending::{PendingCall, PendingMessage};
 pub use self::retry::{ATTEMPT_METADATA, Retry, RetryConfig, RetryStats};
-pub use self::tried::Tried;
+pub use crate::channel::pending::{PendingCall, PendingMessage};
+pub use crate::request::Tried;

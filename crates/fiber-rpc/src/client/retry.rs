@@ -22,11 +22,11 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::{Handle, time};
 
 use super::budget::{Budget, BudgetConfig};
-use super::tried::Tried;
 use crate::backoff::{Backoff, BackoffConfig, SplitMix64, random_seed};
 use crate::call::{Caller, Readiness, Reply, Request};
 use crate::channel::ClientStream;
 use crate::error::{CallError, NotSent, Unknown};
+use crate::request::Tried;
 use crate::status::Code;
 
 /// Name of the metadata with the number of the attempt, in decimal: "2" for the first repetition.

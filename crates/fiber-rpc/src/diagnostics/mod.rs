@@ -22,9 +22,7 @@ use std::sync::{Arc, OnceLock};
 use fiber_runtime::exposition::{Text, labels};
 use fiber_runtime::sync::Spin;
 
-pub(crate) use self::figures::server_figures;
-
-use self::figures::{Named, channel_figures, pool_figures};
+use self::figures::{Named, channel_figures, pool_figures, server_figures};
 use crate::channel::Channel;
 use crate::health::ChannelState;
 use crate::metrics::{CallMetrics, Side};
@@ -87,11 +85,6 @@ impl Diagnostics {
         self
     }
 
-    /// Registers the server that serves this, so that its figures are shown, too.
-    pub(crate) fn shown_by(&self, server: WeakServer) {
-        assert!(self.server.set(server).is_ok(), "diagnostics are served by one server");
-    }
-
     /// The server that serves this, as long as it exists.
     fn server(&self) -> Option<ServerHandle> {
         self.server.get().and_then(WeakServer::upgrade)
@@ -137,8 +130,19 @@ impl Diagnostics {
     }
 }
 
+impl ServerHandle {
+    /// Appends the figures of the server and of its methods in the text format of Prometheus, with
+    /// names that begin with `fiber_rpc_server_`.
+    pub fn write_prometheus(&self, out: &mut String) {
+        write_families("fiber_rpc_server_", &[String::new()], &[server_figures(&self.stats())], out);
+        if let Some(metrics) = self.metrics() {
+            metrics.write_prometheus(Side::Server, out);
+        }
+    }
+}
+
 /// Writes the same figures of several objects, with one metric family for each figure.
-pub(crate) fn write_families(prefix: &str, names: &[String], figures: &[Vec<Named>], out: &mut String) {
+fn write_families(prefix: &str, names: &[String], figures: &[Vec<Named>], out: &mut String) {
     let mut text = Text::prefixed(out, prefix);
     let Some(first) = figures.first() else { return };
     for (at, figure) in first.iter().enumerate() {

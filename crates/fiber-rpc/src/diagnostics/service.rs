@@ -1,15 +1,37 @@
 //! The built-in service `moon.rpc.Diagnostics`.
 
+use std::sync::Arc;
+
 use super::figures::{Named, channel_figures, pool_figures};
 use super::{Diagnostics, Everything};
 use crate::builtin::{
-    ChannelFigures, Diagnostics as Served, Figure, GetMetricsReply, GetMetricsRequest, GetServerReply,
-    GetServerRequest, ListChannelsReply, ListChannelsRequest, ListMethodsReply, ListMethodsRequest,
-    MethodFigures, PoolFigures,
+    ChannelFigures, Diagnostics as Served, DiagnosticsServer, Figure, GetMetricsReply, GetMetricsRequest,
+    GetServerReply, GetServerRequest, ListChannelsReply, ListChannelsRequest, ListMethodsReply,
+    ListMethodsRequest, MethodFigures, PoolFigures,
 };
 use crate::metrics::MethodReport;
-use crate::service::{CallContext, Dispatch};
+use crate::server::{OwnService, ServerBuilder, WeakServer};
+use crate::service::{CallContext, Dispatch, Service};
 use crate::status::{Code, Status};
+
+impl ServerBuilder {
+    /// Serves `moon.rpc.Diagnostics`: the figures of this server, and everything else that
+    /// `diagnostics` shows. Default: no.
+    pub fn diagnostics(mut self, diagnostics: Diagnostics) -> ServerBuilder {
+        self.own_service = Some(Arc::new(diagnostics));
+        self
+    }
+}
+
+impl OwnService for Diagnostics {
+    fn service(&self) -> Arc<dyn Service> {
+        Arc::new(DiagnosticsServer::new(self.clone()))
+    }
+
+    fn served_by(&self, server: WeakServer) {
+        assert!(self.server.set(server).is_ok(), "diagnostics are served by one server");
+    }
+}
 
 fn gone() -> Status {
     Status::new(Code::Unavailable, "the server is gone")

@@ -21,6 +21,7 @@
 //! A size is checked against [`FrameLimits`] before memory is taken for it. Memory grows with the
 //! bytes that have arrived, never to the size that a header announces.
 
+pub(crate) mod credit;
 mod decode;
 mod encode;
 mod header;

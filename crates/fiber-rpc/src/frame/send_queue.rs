@@ -15,10 +15,10 @@ use std::io;
 
 use bytes::{Bytes, BytesMut};
 
+use super::credit::cost;
 use super::encode::{Batch, encode_head};
 use super::header::{HeaderRef, Kind, flags};
 use super::{LONG, MAX_PART};
-use crate::stream::core::cost;
 
 /// Bytes of transfers in one send. A small frame waits for these, and for the rest of a frame that
 /// began within them.

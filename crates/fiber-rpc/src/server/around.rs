@@ -11,7 +11,7 @@ use crate::metrics::{Outcome, Running};
 use crate::reflection::MethodKind;
 use crate::service::CallContext;
 use crate::status::{Code, Status};
-use crate::stream::Traffic;
+use crate::traffic::Traffic;
 
 /// Runs `body`, which runs the method, on the calling fiber. A panic of the method unwinds through
 /// this function. `traffic` counts the bytes of its stream.

@@ -14,14 +14,14 @@ use super::Shared;
 use super::around::around;
 use super::server_stream::{OpenStream, deadline_passed};
 use super::session::{Connection, Outbound};
-use crate::cancellation::Cancellation;
 use crate::deadline;
-use crate::error::Disconnect;
+use crate::disconnect::Disconnect;
 use crate::frame::{Frame, Header, SendQueue, flags};
 use crate::message::Message;
 use crate::metadata::Metadata;
 use crate::reflection::MethodKind;
-use crate::service::{CallContext, Dispatch, Service};
+use crate::service::cancellation::Cancellation;
+use crate::service::{CallContext, Dispatch, Service, streams};
 use crate::status::{Code, Status};
 
 /// A call that has been admitted to run in a fiber of its own.
@@ -395,7 +395,7 @@ fn streaming(
     check_deadline(shared, service, cx, method, now)?;
     let names = (service.name(), method, service.method_kind(method));
     around(shared, cx, names, now, 0, Some(&stream.traffic), |cx| {
-        let (incoming, outgoing) = stream.ends();
+        let (incoming, outgoing) = streams::ends(stream.clone());
         service.stream(cx, method, incoming, outgoing).map(|()| Bytes::new())
     })
 }

@@ -16,7 +16,6 @@ mod dispatch;
 mod fairness;
 mod limits;
 mod overflow;
-mod own_services;
 mod reserved;
 mod running;
 mod server_stream;
@@ -26,8 +25,8 @@ mod turns;
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::net::TcpListener;
@@ -35,15 +34,13 @@ use fiber_runtime::{FiberBuilder, time};
 use rustc_hash::FxHashMap;
 
 pub use self::limits::ServerLimits;
-pub(crate) use self::own_services::WeakServer;
-pub use self::server_stream::{Incoming, Outgoing};
+pub use crate::service::{Incoming, Outgoing};
 
 use self::dispatch::StartableCall;
 use self::fairness::Peers;
 use self::overflow::Overflow;
 use self::session::Connection;
 use self::turns::Turns;
-use crate::diagnostics::Diagnostics;
 use crate::intercept::Interceptor;
 use crate::metrics::CallMetrics;
 use crate::service::Service;
@@ -60,10 +57,31 @@ pub struct ServerBuilder {
     overflow: Option<Overflow>,
     interceptors: Vec<Box<dyn Interceptor>>,
     metrics: Option<CallMetrics>,
-    reflection: bool,
-    diagnostics: Option<Diagnostics>,
+    /// Makes a service that describes all the others.
+    pub(crate) last_service: Option<Describe>,
+    /// A service that shows the server itself.
+    pub(crate) own_service: Option<Arc<dyn OwnService>>,
     tls: Option<ServerTls>,
     plaintext: Plaintext,
+}
+
+type Describe = fn(&[Arc<dyn Service>]) -> Arc<dyn Service>;
+
+/// A service that needs a handle on its server.
+pub(crate) trait OwnService: Send + Sync {
+    fn service(&self) -> Arc<dyn Service>;
+
+    /// Called once the server is bound.
+    fn served_by(&self, server: WeakServer);
+}
+
+/// A weak handle on a server, held by its own services.
+pub(crate) struct WeakServer(Weak<Shared>);
+
+impl WeakServer {
+    pub(crate) fn upgrade(&self) -> Option<ServerHandle> {
+        self.0.upgrade().map(|shared| ServerHandle { shared })
+    }
 }
 
 impl Default for ServerBuilder {
@@ -74,8 +92,8 @@ impl Default for ServerBuilder {
             overflow: None,
             interceptors: Vec::new(),
             metrics: Some(CallMetrics::new()),
-            reflection: false,
-            diagnostics: None,
+            last_service: None,
+            own_service: None,
             tls: None,
             plaintext: Plaintext::default(),
         }
@@ -88,10 +106,14 @@ impl ServerBuilder {
     /// # Panics
     /// If there is a service of that name already.
     pub fn service(mut self, service: impl Service) -> ServerBuilder {
-        let name = service.name().to_owned();
-        let before = self.services.insert(name.as_bytes().into(), Arc::new(service));
-        assert!(before.is_none(), "service {name} is added twice");
+        self.add(Arc::new(service));
         self
+    }
+
+    fn add(&mut self, service: Arc<dyn Service>) {
+        let name = service.name().to_owned();
+        let before = self.services.insert(name.as_bytes().into(), service);
+        assert!(before.is_none(), "service {name} is added twice");
     }
 
     /// Replaces the default limits.
@@ -150,7 +172,13 @@ impl ServerBuilder {
         }
         let listener = TcpListener::bind(address)?;
         let local_addr = listener.local_addr()?;
-        let builder = self.add_built_in();
+        let mut builder = self;
+        if let Some(own) = &builder.own_service {
+            builder.add(own.service());
+        }
+        if let Some(describe) = builder.last_service {
+            builder.add(describe(&Vec::from_iter(builder.services.values().cloned())));
+        }
         if let Some(metrics) = &builder.metrics {
             for service in builder.services.values() {
                 let methods = service.descriptor().map_or(&[][..], |descriptor| descriptor.methods);
@@ -179,8 +207,8 @@ impl ServerBuilder {
             counters: Counters::default(),
         };
         let shared = Arc::new(shared);
-        if let Some(diagnostics) = builder.diagnostics {
-            diagnostics.shown_by(WeakServer::new(&shared));
+        if let Some(own) = builder.own_service {
+            own.served_by(WeakServer(Arc::downgrade(&shared)));
         }
         Ok(Server { shared })
     }

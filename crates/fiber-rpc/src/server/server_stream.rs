@@ -10,27 +10,12 @@ use fiber_runtime::time;
 use super::Shared;
 use super::session::{Connection, Outbound};
 use crate::compress::Compression;
+use crate::flow::{Delivered, Received, Spent, StreamCore};
+use crate::frame::credit::cost;
 use crate::message::Message;
+use crate::service::streams::ServerStream;
 use crate::status::{Code, Status};
-use crate::stream::Traffic;
-use crate::stream::core::{Delivered, Received, Spent, StreamCore, cost};
-
-/// The messages of a stream's client, for [`Service::stream`](crate::Service::stream).
-///
-/// Dropping it before the end discards the messages that still arrive.
-#[derive(Debug)]
-pub struct Incoming {
-    open: Arc<OpenStream>,
-}
-
-/// Sends messages to the client of a stream, for [`Service::stream`](crate::Service::stream).
-///
-/// The call ends when [`Service::stream`](crate::Service::stream) returns. Sends after that, from
-/// another fiber that still holds this, fail.
-#[derive(Clone, Debug)]
-pub struct Outgoing {
-    open: Arc<OpenStream>,
-}
+use crate::traffic::Traffic;
 
 /// State that both directions and the server's table of calls share.
 pub(super) struct OpenStream {
@@ -47,39 +32,6 @@ pub(super) struct OpenStream {
     /// counted far fewer.
     unpacked: AtomicUsize,
     pub(super) traffic: Traffic,
-}
-
-impl Incoming {
-    /// Waits for the next message; `None` once the client has sent its last one.
-    ///
-    /// # Errors
-    /// [`Code::Cancelled`] if the client cancelled the call or is gone, [`Code::DeadlineExceeded`]
-    /// at the call's deadline, [`Code::InvalidArgument`] for a message that cannot be decompressed,
-    /// [`Code::Overloaded`] if it would take more memory than the calls of this client may hold.
-    pub fn recv(&mut self) -> Result<Option<Bytes>, Status> {
-        self.open.receive()
-    }
-}
-
-impl Drop for Incoming {
-    fn drop(&mut self) {
-        self.open.give_unpacked();
-        let (held, grant) = self.open.core.close();
-        self.open.connection.return_credit(held);
-        self.open.grant(grant);
-    }
-}
-
-impl Outgoing {
-    /// Sends a message. Waits while the window of the stream or of the connection is used up.
-    ///
-    /// # Errors
-    /// [`Code::Cancelled`] if the client cancelled the call or is gone, or the call has ended;
-    /// [`Code::DeadlineExceeded`] at its deadline; [`Code::InvalidArgument`] for a message larger
-    /// than the client accepts: the message is lost, and the call goes on.
-    pub fn send(&self, payload: impl Into<Bytes>) -> Result<(), Status> {
-        self.open.send(payload.into())
-    }
 }
 
 impl Drop for OpenStream {
@@ -112,11 +64,6 @@ impl OpenStream {
             unpacked: AtomicUsize::new(0),
             traffic: Traffic::default(),
         })
-    }
-
-    /// Returns the two ends for the service.
-    pub(super) fn ends(self: &Arc<Self>) -> (Incoming, Outgoing) {
-        (Incoming { open: Arc::clone(self) }, Outgoing { open: Arc::clone(self) })
     }
 
     /// Whether this side takes a message of so many bytes.
@@ -185,6 +132,25 @@ impl OpenStream {
         Ok(())
     }
 
+    /// Returns why a sender's wait failed.
+    fn why_not(&self) -> Status {
+        match self.core.outcome() {
+            Some(Err(status)) => status,
+            Some(Ok(())) => call_ended(),
+            _ if self.connection.outbox().is_closed() => Status::cancelled(),
+            _ => deadline_passed(),
+        }
+    }
+}
+
+impl ServerStream for OpenStream {
+    fn stop_receiving(&self) {
+        self.give_unpacked();
+        let (held, grant) = self.core.close();
+        self.connection.return_credit(held);
+        self.grant(grant);
+    }
+
     fn receive(&self) -> Result<Option<Bytes>, Status> {
         self.give_unpacked();
         match self.core.receive(self.deadline) {
@@ -234,16 +200,6 @@ impl OpenStream {
         connection.push(Outbound::Message { call_id: self.call_id, message });
         self.traffic.sent(bytes);
         Ok(())
-    }
-
-    /// Returns why a sender's wait failed.
-    fn why_not(&self) -> Status {
-        match self.core.outcome() {
-            Some(Err(status)) => status,
-            Some(Ok(())) => call_ended(),
-            _ if self.connection.outbox().is_closed() => Status::cancelled(),
-            _ => deadline_passed(),
-        }
     }
 }
 

@@ -18,7 +18,6 @@ use super::reload::{ReloadStatus, Reloading};
 use super::source::{Identity, IdentitySource, Reader, Source};
 use super::trial::{Assessment, Trial, assess};
 use super::{TlsError, TlsStream};
-use crate::transport;
 
 /// Default interval between checks of the files.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
@@ -120,8 +119,8 @@ impl ClientTls {
     /// The handshake failed.
     pub fn connect(&self, stream: TcpStream, deadline: Option<Instant>) -> io::Result<TlsStream> {
         let (config, name) = self.session(None, stream.peer_addr()?.ip());
-        let stream = TlsStream::client(stream, config, name).map_err(transport::tls_failed)?;
-        stream.handshake(deadline).map_err(transport::tls_failed)?;
+        let stream = TlsStream::client(stream, config, name)?;
+        stream.handshake(deadline)?;
         Ok(stream)
     }
 
@@ -305,8 +304,8 @@ impl ServerTls {
     /// # Errors
     /// The handshake failed.
     pub fn accept(&self, stream: TcpStream, deadline: Option<Instant>) -> io::Result<TlsStream> {
-        let stream = TlsStream::server(stream, self.session()).map_err(transport::tls_failed)?;
-        stream.handshake(deadline).map_err(transport::tls_failed)?;
+        let stream = TlsStream::server(stream, self.session())?;
+        stream.handshake(deadline)?;
         Ok(stream)
     }
 

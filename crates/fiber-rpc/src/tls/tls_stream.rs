@@ -58,6 +58,18 @@ pub(crate) enum HandshakeError {
     Io(io::Error),
 }
 
+impl From<HandshakeError> for io::Error {
+    fn from(error: HandshakeError) -> io::Error {
+        let kind = match &error {
+            HandshakeError::TimedOut => ErrorKind::TimedOut,
+            HandshakeError::Closed => ErrorKind::UnexpectedEof,
+            HandshakeError::Io(error) => error.kind(),
+            HandshakeError::NotTls { .. } | HandshakeError::Tls(_) => ErrorKind::InvalidData,
+        };
+        io::Error::new(kind, format!("TLS handshake failed: {error}"))
+    }
+}
+
 impl From<io::Error> for HandshakeError {
     fn from(error: io::Error) -> HandshakeError {
         match error.kind() {

@@ -29,32 +29,9 @@
 //!   [`FiberSubscriber`](fiber_runtime::trace::FiberSubscriber). A new fiber has neither span nor
 //!   context; [`carry`] copies both.
 
-mod context;
 mod sink;
 mod spans;
 
-pub use context::{MAX_STATE_BYTES, MAX_STATE_MEMBERS, MalformedContext, TraceContext};
+pub use crate::trace_context::{MAX_STATE_BYTES, MAX_STATE_MEMBERS, MalformedContext, TraceContext, carry};
 pub use sink::{EndedSpan, OpenSpan, SpanKind, SpanSink, SpanValue};
 pub use spans::{ClientTracing, PassContext, ServerTracing};
-
-/// Copies the current span and [`TraceContext`] to the fiber or thread that runs `work`.
-///
-/// ```
-/// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap();
-/// use fiber_rpc::trace::{TraceContext, carry};
-///
-/// # runtime.block_on(|| {
-/// let context = TraceContext::root(true);
-/// let found = context.in_scope(|| fiber_runtime::spawn(carry(TraceContext::current)));
-/// assert_eq!(found.join().unwrap(), Some(context));
-/// # });
-/// ```
-pub fn carry<R>(work: impl FnOnce() -> R) -> impl FnOnce() -> R {
-    let (span, context) = (tracing::Span::current(), TraceContext::current());
-    move || {
-        span.in_scope(|| match context {
-            Some(context) => context.in_scope(work),
-            None => work(),
-        })
-    }
-}

@@ -13,11 +13,11 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::call::{CallOptions, Caller, Request};
+use crate::channel::{ClientStream, StreamReceiver, StreamSender};
 use crate::error::{CallError, Unknown};
 use crate::metadata::Metadata;
-use crate::server::{Incoming, Outgoing};
+use crate::service::{Incoming, Outgoing};
 use crate::status::Status;
-use crate::stream::{ClientStream, StreamReceiver, StreamSender};
 
 /// Opens a call and sends its one request; the replies come one by one.
 ///

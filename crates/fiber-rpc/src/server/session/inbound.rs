@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use fiber_runtime::{time, yield_now};
 
 use super::{Connection, Outbound};
-use crate::error::Disconnect;
+use crate::disconnect::{self, Disconnect};
+use crate::flow::ConnectionFlow;
+use crate::frame::credit::{cost, cost_of};
 use crate::frame::{Decoded, Frame, Header, Kind, flags};
 use crate::frame_io::{FrameReader, ReadPace};
 use crate::handshake::{self, Rejection};
@@ -16,7 +18,6 @@ use crate::server::Shared;
 use crate::server::dispatch::Call;
 use crate::server::reserved::Reserved;
 use crate::status::{Code, Status};
-use crate::stream::core::{ConnectionFlow, cost, cost_of};
 
 /// Payloads above the limit are skipped up to this many times the limit; beyond that the connection
 /// is closed.
@@ -59,7 +60,7 @@ impl Connection {
                     Ok(Some(Decoded::Frame(frame))) => self.greet(&frame),
                     Ok(Some(_)) => Err(Rejection::NoGreeting.into()),
                     Err(Disconnect::Frame(error)) if self.client.get().is_none() => {
-                        Err(handshake::not_a_frame(error, reader.first_bytes()))
+                        Err(disconnect::not_a_frame(error, reader.first_bytes()))
                     }
                     Err(cause) => Err(cause),
                 };

@@ -5,29 +5,34 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::Descriptor;
-use crate::builtin::{
+use super::{
     DescribeServiceReply, DescribeServiceRequest, ListServicesReply, ListServicesRequest, MethodInfo,
-    Reflection, ServiceInfo,
+    Reflection, ReflectionServer, ServiceInfo,
 };
+use crate::reflection::Descriptor;
+use crate::server::ServerBuilder;
 use crate::service::{CallContext, Dispatch, Service};
 use crate::status::Status;
 
-/// The services of a server at the time when it was bound.
-pub(crate) struct Directory {
-    services: BTreeMap<String, Option<&'static Descriptor>>,
+impl ServerBuilder {
+    /// Serves `moon.rpc.Reflection`, which publishes the names and the schemas of all services to
+    /// every client that may call it. Default: no.
+    pub fn reflection(mut self, reflection: bool) -> ServerBuilder {
+        self.last_service = reflection.then_some(describe);
+        self
+    }
 }
 
-impl Directory {
-    pub(crate) fn new<'a>(services: impl Iterator<Item = &'a Arc<dyn Service>>) -> Directory {
-        let described = services.map(|service| (service.name().to_owned(), service.descriptor()));
-        Directory { services: described.collect() }
-    }
+/// Makes the service that describes `services` and itself.
+fn describe(services: &[Arc<dyn Service>]) -> Arc<dyn Service> {
+    let itself: Arc<dyn Service> = Arc::new(ReflectionServer::new(Directory { services: BTreeMap::new() }));
+    let described = services.iter().chain([&itself]).map(|it| (it.name().to_owned(), it.descriptor()));
+    Arc::new(ReflectionServer::new(Directory { services: described.collect() }))
+}
 
-    /// Adds a built-in service.
-    pub(crate) fn add(&mut self, service: &dyn Service) {
-        self.services.insert(service.name().to_owned(), service.descriptor());
-    }
+/// The services of a server at the time when it was bound.
+struct Directory {
+    services: BTreeMap<String, Option<&'static Descriptor>>,
 }
 
 fn info(name: &str, descriptor: Option<&'static Descriptor>) -> ServiceInfo {

@@ -5,10 +5,6 @@
 //! service `moon.rpc.Reflection` ([`ReflectionClient`](crate::builtin::ReflectionClient)). A
 //! program that was built without the .proto files, such as `rpcctl`, can then call its methods.
 
-mod service;
-
-pub(crate) use service::Directory;
-
 /// The schema of a service, as fiber-rpc-build puts it into generated code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Descriptor {

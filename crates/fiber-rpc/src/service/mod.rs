@@ -1,5 +1,8 @@
 //! Services: named sets of methods that a server offers.
 
+pub(crate) mod cancellation;
+pub(crate) mod streams;
+
 use std::any::Any;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -9,11 +12,12 @@ use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 use fiber_runtime::{CancelToken, time};
 
-use crate::cancellation::Cancellation;
+pub use self::streams::{Incoming, Outgoing};
+
+use self::cancellation::Cancellation;
 use crate::metadata::Metadata;
 use crate::reflection::Descriptor;
 use crate::reflection::MethodKind;
-use crate::server::{Incoming, Outgoing};
 use crate::status::Status;
 use crate::tls::PeerIdentity;
 

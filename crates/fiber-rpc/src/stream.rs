@@ -16,10 +16,6 @@
 //! bounds the memory of both sides, and slows down its own stream only. A stream that is not read
 //! holds at most its window and one message.
 
-pub(crate) mod core;
-mod traffic;
-
 pub use crate::channel::{ClientStream, StreamEnd, StreamReceiver, StreamSender};
 pub use crate::handshake::Windows;
-pub use crate::server::{Incoming, Outgoing};
-pub(crate) use traffic::Traffic;
+pub use crate::service::{Incoming, Outgoing};

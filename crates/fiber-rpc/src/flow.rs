@@ -4,36 +4,20 @@
 //!  reader fiber ── deliver, grant, finish, fail ──►  StreamCore  ◄── receive, spend ── the user's fibers
 //! ```
 //!
-//! A message costs its bytes on the wire plus [`MESSAGE_COST`], so that empty messages are bounded,
-//! too. A sender may begin a message while it has any credit, and pays afterwards. So credit can
-//! fall below zero by one message, and a message larger than the window needs no rule of its own. A
-//! receiver grants credit again for messages that its user took or refused, once it amounts to half
-//! a window.
+//! A message costs its bytes on the wire plus [`MESSAGE_COST`](crate::frame::credit::MESSAGE_COST),
+//! so that empty messages are bounded, too. A sender may begin a message while it has any credit,
+//! and pays afterwards. So credit can fall below zero by one message, and a message larger than the
+//! window needs no rule of its own. A receiver grants credit again for messages that its user took
+//! or refused, once it amounts to half a window.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
+use crate::frame::credit::cost;
 use crate::handshake::Windows;
 use crate::message::Message;
 use crate::signalled::Signalled;
-
-/// Cost of a message besides its bytes.
-pub(crate) const MESSAGE_COST: u64 = 64;
-
-/// Returns the cost of a message of so many bytes.
-pub(crate) const fn cost(bytes: usize) -> u64 {
-    cost_of(bytes as u64)
-}
-
-/// As [`cost`], for a size that a peer announces.
-pub(crate) const fn cost_of(bytes: u64) -> u64 {
-    (if bytes < MAX_ANNOUNCED { bytes } else { MAX_ANNOUNCED }) + MESSAGE_COST
-}
-
-/// No message is as long as this. Larger announced sizes are reduced to it, so that sums cannot
-/// overflow.
-const MAX_ANNOUNCED: u64 = 1 << 48;
 
 /// The end of a stream's incoming direction: success, or an error that both directions see.
 type End<E> = Result<(), E>;
@@ -325,6 +309,7 @@ impl ConnectionFlow {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::frame::credit::MESSAGE_COST;
 
     fn message(bytes: usize) -> Message {
         Message { payload: vec![0; bytes].into(), compression: 0, original_size: 0 }

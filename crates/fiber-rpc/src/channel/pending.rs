@@ -15,11 +15,12 @@ use fiber_runtime::sync::select::{self, Operation, Order, Selectable};
 use fiber_runtime::{FiberBuilder, Handle, JoinError, JoinHandle, time};
 use prost::Message;
 
-use crate::call::{Caller, Reply, Request};
-use crate::channel::{self, Arrived, QueuedCall};
+use super::call_table::{self, Arrived};
+use super::caller::Caller;
+use super::queued::QueuedCall;
 use crate::error::{CallError, NO_PEER, Unknown};
-use crate::trace::carry;
-use crate::typed;
+use crate::request::{Reply, Request};
+use crate::trace_context::carry;
 
 type Outcome = Result<Reply, CallError>;
 
@@ -57,7 +58,7 @@ const LONG: Duration = Duration::from_secs(3600);
 /// ```
 #[must_use = "dropping a PendingCall cancels the call"]
 pub struct PendingCall {
-    reply: oneshot::Receiver<channel::Outcome>,
+    reply: oneshot::Receiver<call_table::Outcome>,
     /// The outcome, if it was received before [`wait`](Self::wait).
     outcome: Option<Outcome>,
     work: Work,
@@ -107,7 +108,7 @@ impl PendingCall {
         PendingCall { reply, outcome: None, work: Work::Fiber(Cancelling(Some(fiber))) }
     }
 
-    pub(crate) fn queued(call: QueuedCall, reply: oneshot::Receiver<channel::Outcome>) -> PendingCall {
+    pub(crate) fn queued(call: QueuedCall, reply: oneshot::Receiver<call_table::Outcome>) -> PendingCall {
         PendingCall { reply, outcome: None, work: Work::Queued(call) }
     }
 
@@ -178,7 +179,7 @@ impl PendingCall {
         }
     }
 
-    fn received(&self, outcome: channel::Outcome) -> Outcome {
+    fn received(&self, outcome: call_table::Outcome) -> Outcome {
         match &self.work {
             Work::Queued(call) => call.reply(outcome),
             // The fiber's caller has decompressed it already.
@@ -270,7 +271,7 @@ impl<R: Message + Default> PendingMessage<R> {
     /// # Panics
     /// As [`PendingCall::wait`].
     pub fn wait(self) -> Result<R, CallError> {
-        self.call.wait().and_then(typed::decode)
+        self.call.wait().and_then(Reply::decode)
     }
 
     /// Waits until the call is finished (`true`) or until the time `until` (`false`).

@@ -2,4 +2,6 @@
 //! [`Diagnostics`](crate::diagnostics), as their .proto files define them.
 #![allow(missing_docs)]
 
+mod reflection;
+
 crate::include_proto!("moon.rpc");

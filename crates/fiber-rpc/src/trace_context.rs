@@ -164,7 +164,7 @@ impl TraceContext {
     /// Runs `work` in this context: calls made by it become children of this span. Afterwards, also
     /// after a panic, the earlier context is restored.
     ///
-    /// A new fiber has no context; [`carry`](super::carry) copies it there.
+    /// A new fiber has no context; [`carry`] copies it there.
     pub fn in_scope<R>(&self, work: impl FnOnce() -> R) -> R {
         let _scope = Scope { before: replace_current(Some(self.clone())) };
         work()
@@ -277,6 +277,28 @@ fn new_trace_id() -> NonZeroU128 {
 fn new_span_id() -> NonZeroU64 {
     let [id, _] = random_pair();
     NonZeroU64::new(id).unwrap_or(NonZeroU64::MIN)
+}
+
+/// Copies the current span and [`TraceContext`] to the fiber or thread that runs `work`.
+///
+/// ```
+/// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap();
+/// use fiber_rpc::trace::{TraceContext, carry};
+///
+/// # runtime.block_on(|| {
+/// let context = TraceContext::root(true);
+/// let found = context.in_scope(|| fiber_runtime::spawn(carry(TraceContext::current)));
+/// assert_eq!(found.join().unwrap(), Some(context));
+/// # });
+/// ```
+pub fn carry<R>(work: impl FnOnce() -> R) -> impl FnOnce() -> R {
+    let (span, context) = (tracing::Span::current(), TraceContext::current());
+    move || {
+        span.in_scope(|| match context {
+            Some(context) => context.in_scope(work),
+            None => work(),
+        })
+    }
 }
 
 #[cfg(test)]
