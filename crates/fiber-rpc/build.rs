@@ -1,8 +1,14 @@
-//! Generates the built-in services (reflection, diagnostics), and the stubs that the examples and
-//! tests use.
+//! Generates the stubs that the examples and tests use. The library itself needs no protobuf compiler:
+//! the code of its built-in services is in `src/builtin/generated/`, and a test compares it with this.
 
+#[cfg(feature = "example-protos")]
 fn main() -> Result<(), fiber_rpc_build::Error> {
     let examples = ["proto/chat.proto", "proto/echo.proto", "proto/files.proto", "proto/friend.proto"];
     let built_in = ["proto/diagnostics.proto", "proto/reflection.proto"];
     fiber_rpc_build::compile(&[&examples[..], &built_in].concat(), &["proto"])
+}
+
+#[cfg(not(feature = "example-protos"))]
+fn main() {
+    println!("cargo::rerun-if-changed=build.rs");
 }

@@ -65,8 +65,8 @@ fn files(folder: &str, extension: &str) -> Vec<Source> {
 }
 
 fn sources() -> Vec<Source> {
-    let found: Vec<Source> =
-        ["crates", "bench", "tests"].iter().flat_map(|folder| files(folder, "rs")).collect();
+    let all = ["crates", "bench", "tests"].iter().flat_map(|folder| files(folder, "rs"));
+    let found: Vec<Source> = all.filter(|source| !source.path.contains("/generated/")).collect();
     assert!(found.len() > 10, "found only {} source files", found.len());
     found
 }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 pub const MIN_COMPRESSED: usize = 1 << 10;
 
 /// Level of Zstandard: the default of its library.
+#[cfg(feature = "zstd")]
 const ZSTD_LEVEL: i32 = 3;
 
 /// How a payload is compressed. The numbers are part of the protocol.
@@ -22,13 +23,18 @@ pub enum Compression {
     None,
     /// LZ4 block format: fast, about half the size for text.
     Lz4,
-    /// Zstandard: slower, smaller.
+    /// Zstandard: slower, smaller. Without the feature `zstd` nothing is compressed instead.
     Zstd,
 }
 
 impl Compression {
     /// All methods, none included.
     pub const ALL: [Compression; 3] = [Compression::None, Compression::Lz4, Compression::Zstd];
+
+    /// Whether this program was built with the method.
+    pub(crate) const fn is_built_in(self) -> bool {
+        cfg!(feature = "zstd") || !matches!(self, Compression::Zstd)
+    }
 
     /// The number in the frame header.
     pub const fn to_wire(self) -> u32 {
@@ -69,7 +75,10 @@ pub(crate) fn pack(way: Compression, payload: &[u8]) -> Option<Bytes> {
     let packed = match way {
         Compression::None => return None,
         Compression::Lz4 => lz4_flex::block::compress(payload),
+        #[cfg(feature = "zstd")]
         Compression::Zstd => zstd::bulk::compress(payload, ZSTD_LEVEL).ok()?,
+        #[cfg(not(feature = "zstd"))]
+        Compression::Zstd => return None,
     };
     (packed.len() < payload.len()).then(|| packed.into())
 }
@@ -91,7 +100,10 @@ pub(crate) fn unpack(number: u32, packed: &[u8], size: u64, limit: usize) -> Res
                 lz4_flex::block::decompress(packed, expected).map_err(|error| Cow::from(error.to_string()))
             }
         }
+        #[cfg(feature = "zstd")]
         Compression::Zstd => unpack_zstd(packed, expected),
+        #[cfg(not(feature = "zstd"))]
+        Compression::Zstd => return Err(UnpackError::Unknown { number }),
     };
     match payload.map_err(UnpackError::Damaged)? {
         payload if payload.len() == expected => Ok(payload.into()),
@@ -101,6 +113,7 @@ pub(crate) fn unpack(number: u32, packed: &[u8], size: u64, limit: usize) -> Res
 
 /// A few bytes of Zstandard can decompress to any size, so memory grows with the output, not to the
 /// announced size.
+#[cfg(feature = "zstd")]
 fn unpack_zstd(packed: &[u8], expected: usize) -> Result<Vec<u8>, Cow<'static, str>> {
     use std::io::Read;
 

@@ -129,7 +129,10 @@ pub fn greeting(limits: FrameLimits, windows: Windows) -> Bytes {
         max_message: limits.max_payload as u64,
         stream_window: windows.stream,
         connection_window: windows.connection,
-        compressions: Compression::ALL.iter().fold(0, |bits, way| bits | 1 << way.to_wire()),
+        compressions: Compression::ALL
+            .iter()
+            .filter(|way| way.is_built_in())
+            .fold(0, |bits, way| bits | 1 << way.to_wire()),
         software: Bytes::from_static(SOFTWARE.as_bytes()),
     };
     hello.encode_to_vec().into()

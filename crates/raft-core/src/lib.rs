@@ -6,12 +6,19 @@
 //! - [`replica`] is a node: the fibers that drive the core, and the [`replica::StateMachine`] trait
 //!   that an application implements.
 //! - [`sim`] simulates clusters for tests.
+//!
+//! Without default features only [`core`] is built. The feature `replica` adds a whole node, and `sim`
+//! the simulator.
 #![cfg_attr(not(test), forbid(unsafe_code))]
 
 pub mod core;
+#[cfg(feature = "replica")]
 pub mod replica;
+#[cfg(feature = "sim")]
 pub mod sim;
+#[cfg(feature = "replica")]
 pub mod snapshot;
-#[cfg(test)]
+#[cfg(all(test, feature = "replica"))]
 mod testing;
+#[cfg(feature = "replica")]
 pub mod wal;

@@ -4,4 +4,4 @@
 
 mod reflection;
 
-crate::include_proto!("moon.rpc");
+include!("generated/moon.rpc.rs");

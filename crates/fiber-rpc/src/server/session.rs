@@ -1,6 +1,8 @@
 //! One accepted connection: its admission, its fibers, and its state.
 
 mod close;
+#[cfg(feature = "tls")]
+mod encrypted;
 mod inbound;
 mod outbound;
 
@@ -11,13 +13,13 @@ use std::time::Duration;
 
 use fiber_runtime::net::TcpStream;
 use fiber_runtime::sync::OnceCell;
-use fiber_runtime::{CancelToken, FiberBuilder, time};
+use fiber_runtime::{CancelToken, FiberBuilder};
 
 pub(super) use self::outbound::Outbound;
 
 use super::fairness::{PeerKey, Share, is_fair};
 use super::running::Running;
-use super::{ServerLimits, Shared, Stage, accept};
+use super::{ServerLimits, Shared, Stage};
 use crate::disconnect::Disconnect;
 use crate::flow::ConnectionFlow;
 use crate::frame::{FrameLimits, LONG};
@@ -27,8 +29,8 @@ use crate::outbox::Outbox;
 use crate::service::ConnectionState;
 use crate::service::cancellation::OpenCalls;
 use crate::signalled::Signalled;
-use crate::status::{Code, Status};
-use crate::tls::{HandshakeError, PeerIdentity};
+use crate::status::Status;
+use crate::tls::PeerIdentity;
 use crate::transport::{Transport, send_soon};
 
 /// TCP probes a peer that has been silent for the idle timeout, but at most for this time. It then
@@ -154,6 +156,7 @@ impl Admitted {
     /// Body of the connection's reader fiber.
     pub(super) fn run(self) {
         let (shared, connection) = (&self.shared, &self.connection);
+        #[cfg(feature = "tls")]
         if let Err(error) = connection.tls_handshake(shared) {
             shared.counters.handshakes_failed.fetch_add(1, Ordering::Relaxed);
             tracing::warn!(server = %shared.local_addr, peer = %connection.peer, %error, "a TLS handshake failed");
@@ -194,29 +197,6 @@ impl Admitted {
 impl Connection {
     pub(super) fn outbox(&self) -> &Outbox<Outbound> {
         &self.sending.outbox
-    }
-
-    /// Before the first frame: makes the TLS session, if TLS is configured.
-    fn tls_handshake(&self, shared: &Shared) -> Result<(), HandshakeError> {
-        let Transport::Tls(tls) = &self.stream else {
-            return Ok(());
-        };
-        let outcome = tls.handshake(Some(time::now() + shared.limits.handshake_timeout));
-        match &outcome {
-            Ok(()) => {
-                if let Some(identity) = tls.peer_identity() {
-                    // No other fiber sets it.
-                    let _ = self.identity.set(Arc::new(identity));
-                }
-            }
-            // The answer is not encrypted, because the peer does not speak TLS.
-            Err(HandshakeError::NotTls { .. }) => {
-                accept::turn_away(tls.tcp(), Code::InvalidArgument, "this server speaks TLS only");
-                self.drain_input(&mut tls.tcp());
-            }
-            Err(_) => {}
-        }
-        outcome
     }
 
     /// The identity that the peer has proved.

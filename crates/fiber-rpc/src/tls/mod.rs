@@ -87,21 +87,40 @@
 //! });
 //! ```
 
+#[cfg(not(feature = "tls"))]
+mod absent;
+#[cfg(feature = "tls")]
 mod config;
+#[cfg(feature = "tls")]
 mod error;
+#[cfg(feature = "tls")]
 mod explain;
+#[cfg(feature = "tls")]
 mod identity;
+#[cfg(feature = "tls")]
 mod reload;
+#[cfg(feature = "tls")]
 mod source;
+#[cfg(feature = "tls")]
 mod tls_stream;
+#[cfg(feature = "tls")]
 mod trial;
 
+#[cfg(not(feature = "tls"))]
+pub use self::absent::{ClientTls, PeerIdentity, ServerTls};
+#[cfg(feature = "tls")]
 pub use self::config::{ClientAuth, ClientTls, ClientTlsBuilder, ServerTls, ServerTlsBuilder};
+#[cfg(feature = "tls")]
 pub use self::error::TlsError;
+#[cfg(feature = "tls")]
 pub use self::identity::{PeerIdentity, PeerName};
+#[cfg(feature = "tls")]
 pub use self::reload::ReloadStatus;
+#[cfg(feature = "tls")]
 pub(crate) use self::tls_stream::HandshakeError;
+#[cfg(feature = "tls")]
 pub use self::tls_stream::TlsStream;
+#[cfg(feature = "tls")]
 pub use self::trial::Trial;
 
 use std::io;

@@ -3,19 +3,17 @@
 //! One fiber reads and another writes at the same time, so all methods take `&self`. A read waits
 //! at most until the read deadline, a write at most for the write timeout.
 
-use std::io::{self, ErrorKind, IoSlice, Read, Write};
+#[cfg(feature = "tls")]
+mod encrypted;
+
+use std::io::{self, IoSlice, Read, Write};
 use std::net::{Shutdown, SocketAddr};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::net::TcpStream;
-use fiber_runtime::time;
 
-use crate::frame::{Decoded, Decoder, FrameLimits, Kind, Source, Zeroed};
-use crate::status::Status;
-use crate::tls::{ClientTls, HandshakeError, ServerTls, TlsStream};
-
-/// How long a client reads from a peer that does not speak TLS, to get its message.
-const FOREIGN_PATIENCE: Duration = Duration::from_millis(200);
+use crate::frame::Source;
+use crate::tls::{ClientTls, ServerTls};
 
 /// Most unsent bytes in the kernel: a small call beside a large one waits for these. Ten small
 /// calls beside one of 100 MB take 1.8 ms (median) with this limit and 5.1 ms without it. The large
@@ -27,7 +25,8 @@ pub(crate) enum Transport {
     /// Unencrypted TCP.
     Plain(TcpStream),
     /// TLS over TCP.
-    Tls(Box<TlsStream>),
+    #[cfg(feature = "tls")]
+    Tls(Box<crate::tls::TlsStream>),
 }
 
 impl Transport {
@@ -42,36 +41,31 @@ impl Transport {
         let stream = TcpStream::connect_until(addresses, Some(deadline))?;
         let peer = if let [only] = addresses { *only } else { stream.peer_addr()? };
         send_soon(&stream)?;
-        let Some(tls) = tls else {
-            return Ok((Transport::Plain(stream), peer));
-        };
-        let (config, name) = tls.session(host, peer.ip());
-        let tls = TlsStream::client(stream, config, name)?;
-        match tls.handshake(Some(deadline)) {
-            Ok(()) => Ok((Transport::Tls(Box::new(tls)), peer)),
-            Err(HandshakeError::NotTls { first }) => {
-                let said = tls.read_foreign(first, time::now() + FOREIGN_PATIENCE);
-                Err(not_tls(&said))
-            }
-            Err(error) => Err(error.into()),
+        match tls {
+            None => Ok((Transport::Plain(stream), peer)),
+            #[cfg(feature = "tls")]
+            Some(tls) => Ok((encrypted::connect(stream, tls, host, peer.ip(), deadline)?, peer)),
+            #[cfg(not(feature = "tls"))]
+            Some(tls) => match (tls.clone(), host) {},
         }
     }
 
     /// Makes the server's end of a connection. With TLS, a handshake comes first.
     pub(crate) fn accepted(stream: TcpStream, tls: Option<&ServerTls>) -> io::Result<Transport> {
-        Ok(match tls {
-            None => Transport::Plain(stream),
-            Some(tls) => {
-                let tls = TlsStream::server(stream, tls.session())?;
-                Transport::Tls(Box::new(tls))
-            }
-        })
+        match tls {
+            None => Ok(Transport::Plain(stream)),
+            #[cfg(feature = "tls")]
+            Some(tls) => Ok(Transport::Tls(Box::new(crate::tls::TlsStream::server(stream, tls.session())?))),
+            #[cfg(not(feature = "tls"))]
+            Some(tls) => match *tls {},
+        }
     }
 
     /// The TCP connection below.
     pub(crate) fn tcp(&self) -> &TcpStream {
         match self {
             Transport::Plain(stream) => stream,
+            #[cfg(feature = "tls")]
             Transport::Tls(tls) => tls.tcp(),
         }
     }
@@ -90,6 +84,7 @@ impl Transport {
     pub(crate) fn shutdown(&self, how: Shutdown) -> io::Result<()> {
         match self {
             Transport::Plain(stream) => stream.shutdown(how),
+            #[cfg(feature = "tls")]
             Transport::Tls(tls) => tls.shutdown(how),
         }
     }
@@ -102,31 +97,13 @@ pub(crate) fn send_soon(stream: &TcpStream) -> io::Result<()> {
     stream.set_unsent_limit(MAX_UNSENT)
 }
 
-/// Makes the error for a peer that answered without TLS. A server of this crate that has no room
-/// sends its reason in a plain frame, to save the cost of a handshake. This text is not
-/// authenticated, but it only explains a failure.
-fn not_tls(said: &[u8]) -> io::Error {
-    let mut decoder = Decoder::new(FrameLimits::default());
-    decoder.extend(said);
-    let text = match decoder.next_frame() {
-        Ok(Some(Decoded::Frame(frame))) if frame.header.kind() == Some(Kind::GoAway) => {
-            match Status::from_wire(&frame.header) {
-                Some(status) => format!("the peer refused it, unencrypted: {status}"),
-                None => "the peer refused it, unencrypted".to_owned(),
-            }
-        }
-        Ok(Some(_)) => "the peer speaks this protocol, but without TLS".to_owned(),
-        _ => "the peer does not speak TLS".to_owned(),
-    };
-    io::Error::new(ErrorKind::InvalidData, format!("TLS handshake failed: {text}"))
-}
-
 impl Transport {
     /// Writes as much as fits at once, without waiting. An encrypted transport writes nothing here:
     /// a fiber that may wait sends the bytes.
     pub(crate) fn try_write_vectored(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         match self {
             Transport::Plain(stream) => stream.try_write_vectored(slices),
+            #[cfg(feature = "tls")]
             Transport::Tls(_) => Err(io::ErrorKind::WouldBlock.into()),
         }
     }
@@ -136,7 +113,8 @@ impl Source for &Transport {
     fn append(&mut self, buffer: &mut Vec<u8>, max: usize, rest: &mut [u8]) -> io::Result<usize> {
         match self {
             Transport::Plain(stream) => stream.read_append_and(buffer, max, rest),
-            Transport::Tls(_) => Zeroed(self).append(buffer, max, rest),
+            #[cfg(feature = "tls")]
+            Transport::Tls(_) => crate::frame::Zeroed(self).append(buffer, max, rest),
         }
     }
 }
@@ -145,6 +123,7 @@ impl Read for &Transport {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
             Transport::Plain(stream) => (&mut &*stream).read(buffer),
+            #[cfg(feature = "tls")]
             Transport::Tls(tls) => tls.read(buffer),
         }
     }
@@ -154,6 +133,7 @@ impl Write for &Transport {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Transport::Plain(stream) => (&mut &*stream).write(bytes),
+            #[cfg(feature = "tls")]
             Transport::Tls(tls) => tls.write_vectored(&[IoSlice::new(bytes)]),
         }
     }
@@ -161,6 +141,7 @@ impl Write for &Transport {
     fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         match self {
             Transport::Plain(stream) => (&mut &*stream).write_vectored(slices),
+            #[cfg(feature = "tls")]
             Transport::Tls(tls) => tls.write_vectored(slices),
         }
     }
