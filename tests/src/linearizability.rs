@@ -106,7 +106,11 @@ impl Display for Verdict {
     }
 }
 
-/// Checks `history` against the model `M`, key by key.
+/// Steps for each operation of a key in the first round of [`check`].
+const FIRST_BUDGET: u64 = 256;
+
+/// Checks `history` against the model `M`. It goes round the keys with growing budgets, so that a
+/// hard key does not hide a violation in another.
 pub fn check<M: Model>(history: &History<M::Input, M::Output>, limits: Limits) -> Verdict {
     let deadline = Instant::now() + limits.time;
     let mut keys: BTreeMap<M::Key, Vec<&Recorded<M>>> = BTreeMap::new();
@@ -118,13 +122,20 @@ pub fn check<M: Model>(history: &History<M::Input, M::Output>, limits: Limits) -
         }
         keys.entry(M::key(&operation.input)).or_default().push(operation);
     }
-    let mut unknown = None;
-    for (key, operations) in keys {
-        match Search::<M>::new(operations).run(deadline, limits) {
-            Found::Linearization => {}
-            Found::None(report) => return Verdict::NotLinearizable(format!("key {key}\n{report}")),
-            Found::Limit(limit) => unknown = unknown.or(Some(format!("key {key}: {limit}"))),
+    let (mut unknown, mut budget) = (None, FIRST_BUDGET);
+    while !keys.is_empty() {
+        // A search begins again in each round, so that only one cache takes memory.
+        let is_alone = keys.len() == 1;
+        for (key, operations) in std::mem::take(&mut keys) {
+            let steps = if is_alone { u64::MAX } else { budget.saturating_mul(operations.len() as u64) };
+            match Search::<M>::new(operations.clone()).run(deadline, steps, limits) {
+                Found::Linearization => {}
+                Found::None(report) => return Verdict::NotLinearizable(format!("key {key}\n{report}")),
+                Found::Limit(limit) => unknown = unknown.or(Some(format!("key {key}: {limit}"))),
+                Found::OverBudget => drop(keys.insert(key, operations)),
+            }
         }
+        budget = budget.saturating_mul(4);
     }
     unknown.map_or(Verdict::Linearizable, Verdict::Unknown)
 }
@@ -136,6 +147,8 @@ enum Found {
     Linearization,
     None(String),
     Limit(String),
+    /// The steps of this round are used up.
+    OverBudget,
 }
 
 /// Index into [`Search::nodes`].
@@ -212,7 +225,7 @@ impl<'h, M: Model> Search<'h, M> {
         }
     }
 
-    fn run(mut self, deadline: Instant, limits: Limits) -> Found {
+    fn run(mut self, deadline: Instant, budget: u64, limits: Limits) -> Found {
         let mut state = M::initial();
         let mut at = self.nodes[SENTINEL].next;
         let mut steps = 0u64;
@@ -220,6 +233,9 @@ impl<'h, M: Model> Search<'h, M> {
             steps += 1;
             if steps.is_multiple_of(4096) && Instant::now() >= deadline {
                 return Found::Limit(format!("no time left after {steps} steps, limit {:?}", limits.time));
+            }
+            if steps > budget {
+                return Found::OverBudget;
             }
             if self.seen.len() >= limits.cached_states {
                 return Found::Limit(format!("{} cached states", limits.cached_states));

@@ -185,10 +185,8 @@ fn keys_are_checked_apart() {
     assert!(report.contains("Get"), "{report}");
 }
 
-#[test]
-fn a_limit_gives_an_unknown_verdict() {
-    // Thirty concurrent appends and a read that matches none of their orders: too many orders to
-    // try.
+/// Thirty concurrent appends and a read that matches none of their orders: too many orders to try.
+fn hard_story() -> Story {
     let mut story = Story::default();
     for client in 0..30 {
         story = story.call(client, append(&format!("{client},")));
@@ -196,7 +194,24 @@ fn a_limit_gives_an_unknown_verdict() {
     for client in 0..30 {
         story = story.ok(client, DONE);
     }
-    let story = story.call(99, GET).ok(99, value("nonsense"));
+    story.call(99, GET).ok(99, value("nonsense"))
+}
+
+#[test]
+fn a_hard_key_does_not_hide_a_violation_in_a_later_one() {
+    let mut history = hard_story().history;
+    // Enough steps that a search after the deadline would give up.
+    for number in 0..=5000 {
+        let read = history.invoke(0, KvInput { key: "later".into(), action: GET });
+        history.end(read, End::Returned(if number < 5000 { MISSING } else { value("nonsense") }));
+    }
+    let verdict = check::<Kv>(&history, Limits { cached_states: usize::MAX, ..Limits::default() });
+    assert!(matches!(verdict, Verdict::NotLinearizable(_)), "{verdict}");
+}
+
+#[test]
+fn a_limit_gives_an_unknown_verdict() {
+    let story = hard_story();
     let limits = Limits { cached_states: 1000, ..Limits::default() };
     let verdict = check::<Kv>(&story.history, limits);
     assert!(matches!(verdict, Verdict::Unknown(_)), "{verdict}");

@@ -1,7 +1,7 @@
 //! Replays the scripts of etcd-io/raft that change a configuration against [`Membership`].
 //!
 //! The input of a command is a list of operations: `v1` makes a voter, `l2` a learner, `r3`
-//! removes.
+//! removes; see [`after`].
 //!
 //! The test compares the configuration, the error, and the list of members with the learners among
 //! them. It does not compare `match` and `next` of each member: here they belong to the leader that
@@ -9,35 +9,19 @@
 
 use std::path::Path;
 
-use raft_core::core::{Member, Membership, MembershipError, NodeId, Standing};
+use raft_core::core::{Member, Membership, MembershipError, Standing};
 
-use super::etcd_script::{Command, parse, scripts};
-
-/// Returns the members after `operations`.
-fn target<'a>(now: &Membership, operations: impl Iterator<Item = &'a str>) -> Membership {
-    let mut target = now.clone();
-    for operation in operations {
-        let (kind, id) = operation.split_at(1);
-        let id = NodeId(id.parse().expect("a node"));
-        match kind {
-            "v" => target.set(Member::new(id).with(Standing::Voter)),
-            "l" => target.set(Member::new(id)),
-            "r" => target.remove(id),
-            _ => panic!("unknown operation {operation}"),
-        }
-    }
-    target
-}
+use super::etcd_script::{Command, after, parse, scripts};
 
 fn run(now: &Membership, command: &Command) -> Result<Membership, MembershipError> {
     match command.name.as_str() {
         "leave-joint" => now.leave(),
         // Operations on a joint list are refused whatever they are.
         "simple" | "enter-joint" if now.is_joint() => now.simple(now),
-        "simple" => now.simple(&target(now, command.operations())),
+        "simple" => now.simple(&after(now, command.operations())),
         "enter-joint" => {
             let auto_leave = command.arguments.iter().any(|argument| argument == "autoleave=true");
-            now.enter(&target(now, command.operations()), auto_leave)
+            now.enter(&after(now, command.operations()), auto_leave)
         }
         name => panic!("line {}: unknown command {name}", command.line),
     }
@@ -91,6 +75,7 @@ fn replay(path: &Path, script: &str) -> usize {
         let expected: Vec<String> = command.output.iter().map(|line| comparable(line)).collect();
         assert_eq!(found, expected, "{}:{}", path.display(), command.line);
     }
+    assert!(!commands.is_empty(), "{}: nothing is compared", path.display());
     commands.len()
 }
 
@@ -99,7 +84,6 @@ fn members_change_as_in_the_scripts_of_etcd() {
     let Some(scripts) = scripts("confchange") else { return };
     let count: usize = scripts.iter().map(|(path, script)| replay(path, script)).sum();
     println!("{count} commands");
-    assert!(count > 0, "no commands");
 }
 
 #[test]
@@ -110,4 +94,11 @@ fn a_script_of_changes_is_replayed_line_by_line() {
                   1: StateProbe match=0 next=1\n2: StateProbe match=0 next=1\n3: StateProbe match=0 next=1\n\n\
                   simple\n----\ncan't apply simple config change in joint config\n";
     assert_eq!(replay(Path::new("here"), script), 3);
+}
+
+#[test]
+fn updates_and_operations_on_node_0_change_nothing() {
+    let step =
+        |operations| format!("simple\n{operations}\n----\nvoters=(1)\n1: StateProbe match=0 next=1\n\n");
+    assert_eq!(replay(Path::new("here"), &["v1", "u1 u2", "v0 l0 r0"].map(step).concat()), 3);
 }

@@ -7,6 +7,8 @@
 
 use std::path::{Path, PathBuf};
 
+use raft_core::core::{Member, Membership, NodeId, PROTOCOL, Standing};
+
 const DASHES: &str = "----";
 
 /// One command of a script.
@@ -46,6 +48,29 @@ impl Command {
     pub(crate) fn number(&self, text: &str) -> u64 {
         text.parse().unwrap_or_else(|_| panic!("line {}: {text:?} is no number", self.line))
     }
+}
+
+pub(crate) fn member(id: u64, standing: Standing) -> Member {
+    let mut member = Member::new(NodeId(id)).with(standing);
+    member.protocol = PROTOCOL;
+    member
+}
+
+/// Returns the members after operations such as `v1` (voter), `l2` (learner), `r3` (remove) and `u4`
+/// (no change). Node 0 means "none" in etcd, so its operations change nothing.
+pub(crate) fn after<'a>(now: &Membership, operations: impl Iterator<Item = &'a str>) -> Membership {
+    let mut target = now.clone();
+    for operation in operations {
+        let (kind, id) = operation.split_at(1);
+        match (kind, id.parse().expect("a node")) {
+            ("u", _) | ("v" | "l" | "r", 0) => {}
+            ("v", id) => target.set(member(id, Standing::Voter)),
+            ("l", id) => target.set(member(id, Standing::Learner)),
+            ("r", id) => target.remove(NodeId(id)),
+            _ => panic!("unknown operation {operation}"),
+        }
+    }
+    target
 }
 
 pub(crate) fn parse(script: &str) -> Vec<Command> {

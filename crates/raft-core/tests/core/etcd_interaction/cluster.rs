@@ -10,8 +10,8 @@ use raft_core::core::{
     Body, Config, EntryId, Event, Membership, Message, NodeId, Role, SnapshotMeta, Standing, Term,
 };
 
-use super::super::etcd_script::Command;
-use super::node::{Node, TICKS, Transition, member};
+use super::super::etcd_script::{Command, member};
+use super::node::{Node, TICKS, Transition};
 
 /// An election timeout, in ticks of a script.
 const ELECTION_TICKS: u32 = 3;

@@ -69,11 +69,19 @@ impl Expected {
         }
     }
 
-    /// Compares every node with its expected facts. Returns how many facts there were.
-    pub(super) fn compare(&self, cluster: &Cluster) -> Result<usize, String> {
+    /// Compares the nodes that `command` names, or all, with their expected facts. Returns how many
+    /// facts there were.
+    pub(super) fn compare(&self, cluster: &Cluster, command: &Command) -> Result<usize, String> {
+        let named = command.numbers();
         let mut count = 0;
-        for (id, facts) in &self.nodes {
+        for (id, facts) in self.nodes.iter().filter(|(id, _)| named.is_empty() || named.contains(id)) {
             let Some(node) = cluster.find(*id) else { continue };
+            // A change counts here before etcd has applied it, so the node may be ahead until the
+            // others have run.
+            let is_ahead = facts.applied.is_some_and(|applied| node.core.members_index() > applied);
+            if is_ahead && !cluster.is_for_all(command) {
+                continue;
+            }
             let status = node.core.status();
             let term = facts.term.map(|term| same_term(term, status.term));
             let found = [

@@ -3,7 +3,7 @@
 //!
 //! | compared | when |
 //! |---|---|
-//! | term, leader, configuration, commit index, applied index of each node | after each `stabilize` of all nodes |
+//! | term, leader, configuration, commit index, applied index | after each `stabilize`, of the nodes that it names |
 //! | role, term, leader, and who votes | at `raft-state` |
 //! | the log of a node | at `raft-log` |
 //! | how far each member's log agrees with the leader's | at `status` |
@@ -35,8 +35,15 @@ struct Outcome {
 /// Runs a script.
 ///
 /// # Errors
-/// The first fact that differs.
+/// The first fact that differs, or that no fact was compared.
 fn play(script: &str) -> Result<Outcome, String> {
+    match play_commands(script)? {
+        Outcome { facts: 0, stop } => Err(format!("no fact was compared (stop: {stop:?})")),
+        outcome => Ok(outcome),
+    }
+}
+
+fn play_commands(script: &str) -> Result<Outcome, String> {
     let mut cluster = Cluster::default();
     let mut expected = Expected::default();
     let mut facts = 0;
@@ -55,11 +62,13 @@ fn play(script: &str) -> Result<Outcome, String> {
                 let found = format!("the proposal is {}", if done { "taken" } else { "dropped" });
                 if is_dropped == done { Err(found) } else { Ok(1) }
             }
-            "stabilize" if cluster.is_for_all(command) => expected.compare(&cluster),
+            "stabilize" => expected.compare(&cluster, command),
             _ => Ok(0),
         };
         facts += match (compared, cluster.difference()) {
             (Ok(count), _) => count,
+            // The difference may end when the other nodes have run.
+            (Err(_), Some(_)) if command.name == "stabilize" && !cluster.is_for_all(command) => 0,
             (Err(_), Some(stop)) => return Ok(Outcome { facts, stop: Some((command.line, stop)) }),
             (Err(found), None) => return Err(format!("line {}, {}: {found}", command.line, command.name)),
         };
@@ -149,4 +158,34 @@ fn a_script_is_compared_fact_by_fact() {
     }
     let removed = ELECTION.replace("propose 2 hello", "propose-conf-change 2\nr2");
     assert_eq!(play(&removed).unwrap().stop, Some((26, Stop::HandOver)));
+}
+
+#[test]
+fn a_script_without_a_compared_fact_fails() {
+    let (silent, _) = ELECTION.split_once("stabilize").unwrap();
+    assert!(play(silent).unwrap_err().contains("no fact"));
+}
+
+#[test]
+fn the_nodes_that_stabilize_names_are_compared() {
+    let (election, _) = ELECTION.split_once("propose 2").unwrap();
+    let majority = election.replace("stabilize", "stabilize 2 3");
+    assert!(play(&majority).is_ok());
+    assert!(play(&majority.replace("Commit:5", "Commit:6")).unwrap_err().contains("commit index"));
+}
+
+#[test]
+fn an_asynchronous_disk_changes_when_its_write_ends_and_a_candidate_does_not_wait_for_it() {
+    let steps = [
+        "add-nodes 2 voters=(1,2) index=4 async-storage-writes=true",
+        "campaign 1",
+        "process-ready 1",
+        "stabilize 2",
+        "deliver-msgs 1",
+        "process-ready 1",
+        "raft-log 1",
+        "stabilize 1",
+    ];
+    let script = steps.map(|step| format!("{step}\n----\nok\n\n")).concat();
+    assert_eq!(play(&format!("{script}raft-log 1\n----\n1/5 EntryNormal \"\"\n")).map(|it| it.facts), Ok(1));
 }

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use raft_core::core::{
     Body, ChangeRefused, ConfState, Config, Core, Effect, Entry, EntryId, EntryKind, Event, HardState, Index,
-    Member, Membership, Message, NodeId, PROTOCOL, Restored, Role, SnapshotMeta, Standing, Ticket,
+    Membership, Message, NodeId, Restored, Role, SnapshotMeta,
 };
 
+use super::super::etcd_script::after;
 use super::cluster::{Letter, Stop};
 
 /// Ticks of the core for each tick of a script. Between two ticks of a script a leader sends its
@@ -30,8 +31,8 @@ pub(super) struct Node {
     /// The effects of the core that were not carried out yet.
     ready: Vec<Effect>,
     is_asynchronous: bool,
-    /// Writes that are under way: the last ticket of each.
-    pub(super) writes: VecDeque<Ticket>,
+    /// Writes in flight, each with its [`Effect::Persist`]s. The disk changes when a write ends.
+    pub(super) writes: VecDeque<Vec<Effect>>,
     /// Entries that are being applied: the last of each batch.
     pub(super) batches: VecDeque<Index>,
     /// Changes of the members that the core accepts as soon as its first entry is committed.
@@ -171,20 +172,10 @@ impl Node {
     pub(super) fn process_ready(&mut self) -> Result<Vec<Letter>, Stop> {
         self.announce_commit();
         let mut letters = Vec::new();
-        let (mut ticket, mut applied) = (None, None);
+        let (mut write, mut applied) = (Vec::new(), None);
         for effect in std::mem::take(&mut self.ready) {
             match effect {
-                Effect::Persist { ticket: next, hard_state, entries, snapshot, .. } => {
-                    self.hard_state = hard_state.unwrap_or(self.hard_state);
-                    if let Some(meta) = snapshot {
-                        self.begin_after(meta);
-                    }
-                    if let Some(first) = entries.first() {
-                        self.log.retain(|entry| entry.id.index < first.id.index);
-                    }
-                    self.log.extend(entries);
-                    ticket = Some(next);
-                }
+                Effect::Persist { .. } => write.push(effect),
                 Effect::Apply { entries } => {
                     for entry in entries {
                         if entry.kind == EntryKind::ConfChange {
@@ -209,11 +200,18 @@ impl Node {
                 | Effect::RoleChanged { .. } => {}
             }
         }
-        self.writes.extend(ticket);
+        self.writes.extend(Some(write).filter(|write| !write.is_empty()));
         self.batches.extend(applied);
         if !self.is_asynchronous {
             letters.extend(self.finish_write()?);
             self.finish_batch();
+        } else if self.core.role() == Role::Candidate {
+            // etcd asks for votes at once, and the core when its own vote is durable. So these
+            // writes end now, and leave nothing to do when the script ends them.
+            for _ in 0..self.writes.len() {
+                letters.extend(self.finish_write()?);
+                self.writes.push_back(Vec::new());
+            }
         }
         Ok(letters)
     }
@@ -227,8 +225,20 @@ impl Node {
 
     /// Completes the oldest write. Returns the messages that the core sends because of that.
     pub(super) fn finish_write(&mut self) -> Result<Vec<Letter>, Stop> {
-        let Some(ticket) = self.writes.pop_front() else { return Ok(Vec::new()) };
-        self.core.step(Event::Persisted { ticket });
+        for effect in self.writes.pop_front().unwrap_or_default() {
+            let Effect::Persist { ticket, hard_state, entries, snapshot, .. } = effect else {
+                unreachable!("a write has no {effect:?}")
+            };
+            self.hard_state = hard_state.unwrap_or(self.hard_state);
+            if let Some(meta) = snapshot {
+                self.begin_after(meta);
+            }
+            if let Some(first) = entries.first() {
+                self.log.retain(|entry| entry.id.index < first.id.index);
+            }
+            self.log.extend(entries);
+            self.core.step(Event::Persisted { ticket });
+        }
         let mut letters = Vec::new();
         let effects: Vec<Effect> = self.core.take_effects().collect();
         for effect in effects {
@@ -293,30 +303,13 @@ impl Node {
     }
 }
 
-pub(super) fn member(id: u64, standing: Standing) -> Member {
-    let mut member = Member::new(NodeId(id)).with(standing);
-    member.protocol = PROTOCOL;
-    member
-}
-
-/// Returns the members after operations such as `v1` (voter), `l2` (learner), `r3` (remove) and
-/// `u4` (no change). None of them leaves a joint membership. `None` if the change is refused.
+/// Returns the members after the operations. An empty list of them leaves a joint membership. `None`
+/// if the change is refused.
 fn next_members(now: &Membership, operations: &[String], transition: Transition) -> Option<Membership> {
     if operations.is_empty() || now.is_joint() {
         return now.leave().ok().filter(|_| operations.is_empty());
     }
-    let mut target = now.clone();
-    for operation in operations {
-        let (kind, id) = operation.split_at(1);
-        let id = id.parse().expect("a node");
-        match kind {
-            "v" => target.set(member(id, Standing::Voter)),
-            "l" => target.set(member(id, Standing::Learner)),
-            "r" => target.remove(NodeId(id)),
-            "u" => {}
-            _ => panic!("unknown operation {operation}"),
-        }
-    }
+    let target = after(now, operations.iter().map(String::as_str));
     match transition {
         Transition::Auto if operations.len() == 1 => now.simple(&target),
         Transition::Auto | Transition::Implicit => now.enter(&target, true),
