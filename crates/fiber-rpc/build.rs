@@ -1,5 +1,6 @@
-//! Generates the stubs that the examples and tests use. The library itself needs no protobuf compiler:
-//! the code of its built-in services is in `src/builtin/generated/`, and a test compares it with this.
+//! Generates the stubs that the examples and tests use. The library itself needs no protobuf
+//! compiler: the code of its built-in services is in `src/builtin/generated/`, and a test compares
+//! it with this.
 
 #[cfg(feature = "example-protos")]
 fn main() -> Result<(), fiber_rpc_build::Error> {

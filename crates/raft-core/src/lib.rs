@@ -7,8 +7,8 @@
 //!   that an application implements.
 //! - [`sim`] simulates clusters for tests.
 //!
-//! Without default features only [`core`] is built. The feature `replica` adds a whole node, and `sim`
-//! the simulator.
+//! Without default features only [`core`] is built. The feature `replica` adds a whole node, and
+//! `sim` the simulator.
 #![cfg_attr(not(test), forbid(unsafe_code))]
 
 pub mod core;

@@ -17,6 +17,7 @@ mod changes;
 mod client_stream;
 mod config;
 mod driver;
+pub(crate) mod future;
 mod login;
 mod names;
 pub(crate) mod pending;

@@ -30,7 +30,7 @@ const LONG: Duration = Duration::from_secs(3600);
 /// A call that was started; its reply can be waited for.
 ///
 /// Dropping it cancels the call; whether the call was executed is not known then. The methods work
-/// in fibers and in plain threads.
+/// in fibers and in plain threads, and an async task can `.await` it.
 ///
 /// ```
 /// use std::time::Duration;
@@ -68,7 +68,7 @@ pub struct PendingCall {
 enum Work {
     /// The channel's reader. The waiting fiber checks the call's deadline.
     Queued(QueuedCall),
-    Fiber(Cancelling),
+    Fiber(Cancelling, Handle),
     /// None: the call failed at once.
     Done,
 }
@@ -105,7 +105,7 @@ impl PendingCall {
             // If the handle was dropped, the outcome is not needed.
             let _ = sender.send(call().map(Arrived::plain));
         });
-        PendingCall { reply, outcome: None, work: Work::Fiber(Cancelling(Some(fiber))) }
+        PendingCall { reply, outcome: None, work: Work::Fiber(Cancelling(Some(fiber)), runtime.clone()) }
     }
 
     pub(crate) fn queued(call: QueuedCall, reply: oneshot::Receiver<call_table::Outcome>) -> PendingCall {
@@ -155,6 +155,15 @@ impl PendingCall {
     /// Cancels the call, as dropping it does.
     pub fn cancel(self) {}
 
+    /// The runtime that works on the call; `None` if the call failed at once.
+    pub(super) fn runtime(&self) -> Option<Handle> {
+        match &self.work {
+            Work::Queued(call) => Some(call.runtime()),
+            Work::Fiber(_, runtime) => Some(runtime.clone()),
+            Work::Done => None,
+        }
+    }
+
     /// Waits until one of `calls` is finished, and returns its index.
     pub(crate) fn first_finished(calls: &mut [PendingCall]) -> usize {
         loop {
@@ -183,7 +192,7 @@ impl PendingCall {
         match &self.work {
             Work::Queued(call) => call.reply(outcome),
             // The fiber's caller has decompressed it already.
-            Work::Fiber(_) | Work::Done => outcome.and_then(|arrived| arrived.reply(usize::MAX)),
+            Work::Fiber(..) | Work::Done => outcome.and_then(|arrived| arrived.reply(usize::MAX)),
         }
     }
 
@@ -191,7 +200,7 @@ impl PendingCall {
     fn deadline(&self) -> Option<Instant> {
         match &self.work {
             Work::Queued(call) => Some(call.deadline()),
-            Work::Fiber(_) | Work::Done => None,
+            Work::Fiber(..) | Work::Done => None,
         }
     }
 
@@ -222,7 +231,7 @@ impl PendingCall {
 
     /// Returns the outcome when its sender is gone.
     fn lost(&mut self) -> Outcome {
-        if let Work::Fiber(Cancelling(fiber)) = &mut self.work
+        if let Work::Fiber(Cancelling(fiber), _) = &mut self.work
             && let Some(fiber) = fiber.take()
             && let Err(error @ JoinError::Panicked(_)) = fiber.join()
         {
@@ -231,7 +240,7 @@ impl PendingCall {
         // The runtime of the call stopped.
         let peer = match &self.work {
             Work::Queued(call) => call.peer(),
-            Work::Fiber(_) | Work::Done => NO_PEER,
+            Work::Fiber(..) | Work::Done => NO_PEER,
         };
         Err(CallError::OutcomeUnknown { peer, reason: Unknown::Closed })
     }
@@ -241,7 +250,7 @@ impl fmt::Debug for PendingCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = match &self.work {
             Work::Queued(_) => "queued",
-            Work::Fiber(_) => "in a fiber",
+            Work::Fiber(..) => "in a fiber",
             Work::Done => "ended",
         };
         f.debug_struct("PendingCall").field("work", &kind).finish_non_exhaustive()
@@ -250,10 +259,10 @@ impl fmt::Debug for PendingCall {
 
 /// A [`PendingCall`] whose reply is a message: what generated clients return.
 ///
-/// Dropping it cancels the call.
+/// Dropping it cancels the call. An async task can `.await` it.
 #[must_use = "dropping a PendingMessage cancels the call"]
 pub struct PendingMessage<R> {
-    call: PendingCall,
+    pub(super) call: PendingCall,
     message: PhantomData<fn() -> R>,
 }
 

@@ -43,6 +43,10 @@ impl QueuedCall {
         self.open.connection.peer
     }
 
+    pub(crate) fn runtime(&self) -> fiber_runtime::Handle {
+        self.channel.shared().runtime.clone()
+    }
+
     /// The reply of a call that has ended.
     pub(crate) fn reply(&self, outcome: Outcome) -> Result<Reply, CallError> {
         self.channel.shared().reply(outcome).map_err(|failure| failure.at(self.peer()))

@@ -9,6 +9,7 @@
 //! | type | what it owns | what passes through |
 //! |---|---|---|
 //! | [`PendingCall`] | one call that was started; dropping it cancels the call | the reply |
+//! | [`CallFuture`] | such a call, for an async task | the reply |
 //! | [`Batch`] | the fibers that share many calls | requests and outcomes, in order |
 //! | [`Retry`] | attempts of each call, budget of all | everything except transient failures |
 //! | [`Hedge`] | the two attempts of a slow call, latencies, a budget | requests that are not idempotent |
@@ -29,5 +30,6 @@ pub use self::batch::{Batch, BatchError};
 pub use self::budget::BudgetConfig;
 pub use self::hedge::{Hedge, HedgeConfig, HedgeDelay, HedgeStats};
 pub use self::retry::{ATTEMPT_METADATA, Retry, RetryConfig, RetryStats};
+pub use crate::channel::future::CallFuture;
 pub use crate::channel::pending::{PendingCall, PendingMessage};
 pub use crate::request::Tried;

@@ -1,5 +1,5 @@
-//! The types of TLS in a program without the feature `tls`. They have no values, so every `Option` of
-//! them is `None`, and settings have the same fields with and without the feature.
+//! The types of TLS in a program without the feature `tls`. They have no values, so every `Option`
+//! of them is `None`, and settings have the same fields with and without the feature.
 
 /// TLS for a channel. Needs the feature `tls`.
 #[derive(Clone, Debug)]

@@ -14,6 +14,7 @@ mod calls;
 mod channel;
 mod defects;
 mod examples;
+mod futures;
 mod fuzz_corpus;
 mod generated;
 mod gone_callers;

@@ -56,8 +56,8 @@ pub(crate) fn member(id: u64, standing: Standing) -> Member {
     member
 }
 
-/// Returns the members after operations such as `v1` (voter), `l2` (learner), `r3` (remove) and `u4`
-/// (no change). Node 0 means "none" in etcd, so its operations change nothing.
+/// Returns the members after operations such as `v1` (voter), `l2` (learner), `r3` (remove) and
+/// `u4` (no change). Node 0 means "none" in etcd, so its operations change nothing.
 pub(crate) fn after<'a>(now: &Membership, operations: impl Iterator<Item = &'a str>) -> Membership {
     let mut target = now.clone();
     for operation in operations {

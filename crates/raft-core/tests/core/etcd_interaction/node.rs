@@ -303,8 +303,8 @@ impl Node {
     }
 }
 
-/// Returns the members after the operations. An empty list of them leaves a joint membership. `None`
-/// if the change is refused.
+/// Returns the members after the operations. An empty list of them leaves a joint membership.
+/// `None` if the change is refused.
 fn next_members(now: &Membership, operations: &[String], transition: Transition) -> Option<Membership> {
     if operations.is_empty() || now.is_joint() {
         return now.leave().ok().filter(|_| operations.is_empty());
