@@ -103,30 +103,29 @@ fn any_child_of_a_group_and_stops_are_reported() {
     on_fibers(1, || {
         let mut child = Command::new("sleep").arg("30").process_group(0).spawn().unwrap();
         let pid = child.id() as libc::pid_t;
-        let stopping = spawn_local(move || {
-            for signal in [libc::SIGSTOP, libc::SIGCONT, libc::SIGTERM] {
-                time::sleep(Duration::from_millis(30));
-                // SAFETY: a child that has not been collected.
-                assert_eq!(unsafe { libc::kill(pid, signal) }, 0);
-            }
-        });
-        let ((), ticks) = beside_a_ticker(|| {
-            let mut status = 0;
-            // SAFETY: the status lives through the call, here and below.
-            let waited = unsafe { libc::waitpid(-pid, &raw mut status, libc::WUNTRACED) };
-            assert_eq!((waited, libc::WIFSTOPPED(status)), (pid, true));
-            // SAFETY: as above.
-            let waited = unsafe { libc::waitpid(pid, &raw mut status, libc::WCONTINUED) };
-            assert_eq!((waited, libc::WIFCONTINUED(status)), (pid, true));
-            // SAFETY: a structure of zeros is valid.
-            let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
-            // SAFETY: as above.
-            let waited = unsafe { libc::wait4(-pid, &raw mut status, 0, &raw mut usage) };
-            assert_eq!((waited, libc::WTERMSIG(status)), (pid, libc::SIGTERM));
-            assert!(usage.ru_maxrss > 0);
-        });
-        assert!(ticks > 10, "{ticks}");
-        stopping.join().unwrap();
+        // The fiber that sends the signal runs only if the wait leaves the one worker free.
+        let send = |signal| {
+            // SAFETY: a child that has not been collected.
+            spawn_local(move || assert_eq!(unsafe { libc::kill(pid, signal) }, 0))
+        };
+        let (mut status, stopping) = (0, send(libc::SIGSTOP));
+        // SAFETY: the status lives through the call, here and below.
+        let waited = unsafe { libc::waitpid(-pid, &raw mut status, libc::WUNTRACED) };
+        assert_eq!((waited, libc::WIFSTOPPED(status)), (pid, true));
+        let continuing = send(libc::SIGCONT);
+        // SAFETY: as above.
+        let waited = unsafe { libc::waitpid(pid, &raw mut status, libc::WCONTINUED) };
+        assert_eq!((waited, libc::WIFCONTINUED(status)), (pid, true));
+        let ending = send(libc::SIGTERM);
+        // SAFETY: a structure of zeros is valid.
+        let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
+        // SAFETY: as above.
+        let waited = unsafe { libc::wait4(-pid, &raw mut status, 0, &raw mut usage) };
+        assert_eq!((waited, libc::WTERMSIG(status)), (pid, libc::SIGTERM));
+        assert!(usage.ru_maxrss > 0);
+        for sender in [stopping, continuing, ending] {
+            sender.join().unwrap();
+        }
         assert_eq!(child.wait().unwrap_err().raw_os_error(), Some(libc::ECHILD));
     });
 }

@@ -1,8 +1,10 @@
 //! `kvctl`: what it prints, and its exit status.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use fiber_rpc::{CallContext, Server, Status};
 use fiber_runtime::Runtime;
-use kvserver::command::{Outcome, Request, Response, Write, decode_requests, encode_answers};
+use kvserver::command::{CommandError, Outcome, Request, Response, Write, decode_requests, encode_answers};
 use kvserver::service::proto::{
     ExecuteRequest, ExecuteResponse, Kv, KvServer, StatusRequest, StatusResponse,
 };
@@ -139,17 +141,23 @@ fn kvctl_has_deadlines_batches_transactions_and_watches() {
     Lines::of(all.0.stdout.take().unwrap()).wait_for(&expected);
 }
 
-/// Opens sessions, and loses every write and read.
-struct Lossy;
+/// Opens sessions and loses every read. It loses the reply to a write, and has lost the session
+/// when the write comes again.
+#[derive(Default)]
+struct Lossy {
+    has_lost_reply: AtomicBool,
+}
 
 impl Kv for Lossy {
     fn execute(&self, _: &CallContext, request: ExecuteRequest) -> Result<ExecuteResponse, Status> {
-        let batch = decode_requests(request.batch).unwrap();
-        let opens = |request: &Request| matches!(request, Request::Write(c) if c.write == Write::OpenSession);
-        if !batch.iter().all(opens) {
-            return Err(Status::application("lost"));
-        }
-        let answers = [Ok(Response::Written(Outcome::Done { revision: 1 }))];
+        let outcome = match &decode_requests(request.batch).unwrap()[0] {
+            Request::Write(command) if command.write == Write::OpenSession => Outcome::Done { revision: 1 },
+            Request::Write(_) if self.has_lost_reply.fetch_not(Ordering::SeqCst) => {
+                Outcome::Failed(CommandError::UnknownSession)
+            }
+            _ => return Err(Status::application("lost")),
+        };
+        let answers = [Ok(Response::Written(outcome))];
         Ok(ExecuteResponse { answers: encode_answers(&answers), leader: String::new() })
     }
 
@@ -163,18 +171,18 @@ fn a_write_that_may_have_happened_ends_with_status_3() {
     // SAFETY: no fiber waits while it uses a thread-local.
     let runtime = unsafe { Runtime::builder().workers(1).start() }.unwrap();
     let server = runtime.block_on(|| {
-        let server = Server::builder().service(KvServer::new(Lossy));
+        let server = Server::builder().service(KvServer::new(Lossy::default()));
         server.bind("127.0.0.1:0".parse().unwrap()).unwrap().spawn()
     });
     let endpoint = server.local_addr().to_string();
     let kvctl = |arguments: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kvctl"));
-        command.args(["-e", &endpoint, "--timeout-ms", "200"]).args(arguments).output().unwrap()
+        command.args(["-e", &endpoint]).args(arguments).output().unwrap()
     };
     assert_fails(&kvctl(&["put", "k", "v"]), 3, "kvctl: outcome unknown: ");
     assert_fails(&kvctl(&["--json", "append", "k", "v"]), 3, r#"{"error":"outcome_unknown","message":"#);
     // Reading again is always safe, so a lost read is only not done.
-    assert_fails(&kvctl(&["get", "k"]), 1, "kvctl: not done: ");
+    assert_fails(&kvctl(&["--timeout-ms", "200", "get", "k"]), 1, "kvctl: not done: ");
     drop(server);
     runtime.stop(Duration::ZERO);
 }

@@ -6,13 +6,13 @@ use super::*;
 fn a_node_whose_disk_hangs_stops_in_time() {
     in_runtime(|| {
         let mut cluster = Cluster::start(1, &[]);
-        execute_one(cluster.node(0), put("key", "before")).unwrap();
+        let before = execute_one(cluster.node(0), put("key", "before"));
+        let Ok(Response::Written(Outcome::Done { revision })) = before else { panic!("{before:?}") };
         let hang = Hang::new(&cluster.config.settings.data);
         let node = cluster.node(0).clone();
         let write = fiber_runtime::spawn(move || execute_one(&node, put("key", "v")));
         wait("a write that is not durable", || {
-            let status = cluster.node(0).status();
-            (status.last_log_index > status.applied_index).then_some(())
+            (cluster.node(0).status().last_log_index > revision).then_some(())
         });
         let (stopped, stops) = fiber_runtime::sync::channel::bounded(1);
         let running = cluster.nodes[0].take().expect("the node runs");
