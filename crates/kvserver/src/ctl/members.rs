@@ -45,6 +45,9 @@ pub(super) fn run(session: &Session, action: &MemberCommand) -> Result<u8, Failu
                 output.error("is_member", &message);
                 return Ok(FAILED);
             }
+            if members.iter().any(|member| member.id == *node && member.votes) {
+                eprintln!("kvctl: warning: node {node} is a voter already, so this only removes node {old}");
+            }
             if !change_member(session, MemberChange::Add, voter(*node, rpc, resp, http), false, end)? {
                 return Ok(FAILED);
             }
