@@ -22,8 +22,9 @@ impl Connection {
     pub(crate) fn new(target: &Target) -> Result<Connection, Failure> {
         let address = resolve(&target.address, target.deadline)?;
         let tls = tls(target)?;
-        // Leaves some time for the call to report why there is no connection.
-        let connect_timeout = target.deadline.mul_f64(0.9);
+        // The attempt must end before the call does, or the call cannot report its cause. On a busy
+        // machine the attempt begins late, by a time that does not depend on the deadline.
+        let connect_timeout = target.deadline - (target.deadline / 2).min(Duration::from_secs(1));
         let config = ChannelConfig { tls, connect_timeout, ..ChannelConfig::default() };
         Ok(Connection {
             channel: Channel::new(address, config),
