@@ -54,7 +54,7 @@ fn a_cluster_goes_on_without_node_0_and_with_a_conf_file_that_does_not_name_it()
         let all = cluster.config.clone();
         cluster.config = only(&all, &[0, 1, 2]);
         (0..3).for_each(|id| cluster.restart(id));
-        execute_one(cluster.node(0), put("k", "v")).unwrap();
+        execute_one(cluster.node(cluster.leader()), put("k", "v")).unwrap();
         let clerk = cluster.add_node_3(&all);
         clerk.change_member(&change(MemberChange::Remove, 0, &all)).unwrap();
         (0..4).for_each(|id| cluster.stop(id));
