@@ -351,13 +351,15 @@ fn minimum_is_made_at_first_use_and_kept_when_idle() {
                 lease
             })
             .collect();
-        assert_eq!(pool.stats().channels, 4);
+        // A channel of the minimum that was still connecting may have been passed over.
+        eventually("only the leased ones are left", || pool.stats().channels == 4);
         time::sleep(millis(200));
         assert_eq!(pool.stats().channels, 4, "what is leased is not idle");
+        let created = pool.stats().created;
         drop(leases);
         eventually("what is beyond the minimum is closed", || server.stats().connections == 2);
         time::sleep(millis(200));
-        assert_eq!((server.stats().connections, pool.stats().discarded), (2, 2), "the minimum stays");
+        assert_eq!((server.stats().connections, pool.stats().created), (2, created), "the minimum stays");
         pool.remove(address);
         eventually("until the peer is given up", || server.stats().connections == 0);
         assert_eq!(pool.stats().peers, 0);
