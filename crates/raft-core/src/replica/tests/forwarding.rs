@@ -79,11 +79,17 @@ fn a_follower_keeps_a_limited_number_of_results_for_a_late_answer() {
 }
 
 #[test]
-fn a_leader_that_did_not_ask_for_forwarding_refuses_it() {
+fn a_leader_that_does_not_take_forwarded_requests_is_named_to_the_client() {
     simulate(35, plain, |cluster| {
-        let leader = cluster.replica(cluster.leader());
-        let request = Forwarded { from: NodeId(9), to: leader.id(), commands: vec![command(1)] };
-        assert_eq!(leader.deliver_forwarded(request, soon()), Err(ForwardError::Unsupported));
+        let leader = cluster.leader();
+        let id = cluster.replica(leader).id();
+        cluster.net.old_programs.lock(|old| old.push(id));
+        let replica = forwarding(&cluster, (leader + 1) % 3);
+        let refused = replica.propose(vec![command(1)], soon());
+        assert_eq!(refused, Err(ProposeError::NotLeader { leader: Some(id) }));
+        assert_eq!(replica.read_barrier(soon()), Err(ReadError::NotLeader { leader: Some(id) }));
+        cluster.propose(leader, &[2]).unwrap();
+        cluster.wait_equal(Some(&[2]));
         cluster.end();
     });
 }

@@ -132,6 +132,41 @@ fn a_cluster_grows_shrinks_and_moves_to_new_nodes_while_clients_write() {
 }
 
 #[test]
+fn a_new_member_forwards_each_command_once_while_the_leaders_change() {
+    for seed in 1..=4 {
+        simulate_with(seed, 1, 4, |cluster| {
+            // It begins before its node is a member.
+            let replica = cluster.replica(3).clone().with_forwarding();
+            let stop = Arc::new(AtomicBool::new(false));
+            let stopped = stop.clone();
+            let client = fiber_runtime::spawn(move || {
+                let write = |value: &u64| {
+                    let indices = replica.propose(vec![command(*value)], soon()).unwrap();
+                    assert!(replica.read_barrier(soon()).unwrap() >= indices[0]);
+                };
+                (0..).take_while(|_| !stopped.load(Ordering::SeqCst)).inspect(write).collect::<Vec<_>>()
+            });
+            let goes_on = || {
+                let before = cluster.lines(3).len();
+                cluster.wait("more writes", |cluster| (cluster.lines(3).len() > before + 3).then_some(()));
+            };
+            become_members(&cluster, &[0, 1, 2, 3]);
+            goes_on();
+            for heir in [3, 1] {
+                cluster.replica(cluster.leader()).transfer_to(NodeId(heir), soon()).unwrap();
+                goes_on();
+            }
+            become_members(&cluster, &[0, 2, 3]);
+            goes_on();
+            stop.store(true, Ordering::SeqCst);
+            let written = client.join().unwrap();
+            assert_eq!(cluster.lines(3), written);
+            cluster.end();
+        });
+    }
+}
+
+#[test]
 fn members_outlive_snapshots_and_restarts() {
     simulate_with(5, 1, 3, |mut cluster| {
         cluster.leader();

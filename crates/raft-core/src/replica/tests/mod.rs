@@ -113,7 +113,7 @@ struct Net {
     chunks: Spin<u64>,
     /// A node that never receives the request to take over.
     deaf: Spin<Option<NodeId>>,
-    /// Nodes that report not to know changes of the members.
+    /// Nodes that know neither changes of the members nor forwarded requests.
     old_programs: Spin<Vec<NodeId>>,
     /// How long the answer to a forwarded request takes.
     answer_time: Spin<Duration>,
@@ -164,7 +164,9 @@ impl Transport for End {
 
     fn forward(&self, request: Forwarded, deadline: Instant) -> Result<Index, ForwardError> {
         let leader = self.0.reach(request.from, request.to).ok_or(ForwardError::Unreachable)?;
-        let answer = leader.with_forwarding().deliver_forwarded(request, deadline);
+        let is_old = self.0.old_programs.lock(|old| old.contains(&request.to));
+        let leader = if is_old { leader } else { leader.with_forwarding() };
+        let answer = leader.deliver_forwarded(request, deadline);
         let arrival = time::now() + self.0.answer_time.lock(|time| *time);
         time::sleep_until(arrival.min(deadline));
         if arrival < deadline { answer } else { Err(ForwardError::OutcomeUnknown("timed out".to_owned())) }

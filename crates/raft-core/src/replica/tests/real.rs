@@ -432,3 +432,34 @@ fn every_node_takes_commands_and_reads_over_sockets() {
         nodes.into_iter().for_each(RpcNode::stop);
     });
 }
+
+#[test]
+fn a_leader_of_a_release_without_forwarding_is_reported_as_such() {
+    /// Answers a method that it does not know as `RaftService` of 0.2.0 does.
+    struct Released;
+
+    impl fiber_rpc::Service for Released {
+        fn name(&self) -> &str {
+            "moon.Raft"
+        }
+
+        fn call(
+            &self,
+            _: &fiber_rpc::CallContext,
+            method: &str,
+            _: Bytes,
+        ) -> Result<Bytes, fiber_rpc::Status> {
+            Err(fiber_rpc::Status::unknown_method(self.name(), method))
+        }
+    }
+
+    crate::testing::start(Runtime::builder().workers(1)).unwrap().block_on(|| {
+        let server = fiber_rpc::Server::builder().service(Released);
+        let server = server.bind(([127, 0, 0, 1], 0).into()).unwrap().spawn();
+        let peers = BTreeMap::from([(NodeId(1), server.local_addr())]);
+        let transport = RpcTransport::new(CLUSTER, &peers, &fiber_rpc::ChannelConfig::default());
+        let request = Forwarded { from: NodeId(0), to: NodeId(1), commands: vec![command(1)] };
+        let deadline = time::now() + Duration::from_secs(60);
+        assert_eq!(transport.forward(request, deadline), Err(ForwardError::Unsupported));
+    });
+}
