@@ -28,8 +28,10 @@ mod header;
 mod placement;
 mod send_queue;
 
+pub(crate) use decode::Source;
+#[cfg(feature = "tls")]
+pub(crate) use decode::Zeroed;
 pub use decode::{Decoded, Decoder};
-pub(crate) use decode::{Source, Zeroed};
 pub(crate) use encode::Batch;
 pub use encode::encode;
 pub use header::{Header, HeaderRef, Kind, flags};

@@ -32,6 +32,7 @@ pub(crate) enum Transport {
 impl Transport {
     /// Connects to the first of `addresses` that answers, and makes the TLS session if TLS is
     /// configured, all before `deadline`. `host` is their name. Also returns the address.
+    #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "only TLS needs `host`"))]
     pub(crate) fn connect(
         addresses: &[SocketAddr],
         host: Option<&str>,
@@ -46,7 +47,7 @@ impl Transport {
             #[cfg(feature = "tls")]
             Some(tls) => Ok((encrypted::connect(stream, tls, host, peer.ip(), deadline)?, peer)),
             #[cfg(not(feature = "tls"))]
-            Some(tls) => match (tls.clone(), host) {},
+            Some(tls) => match *tls {},
         }
     }
 

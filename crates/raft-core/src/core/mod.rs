@@ -123,6 +123,7 @@ mod types;
 pub use config::{Config, ConfigError};
 pub use effect::{Effect, Invariant};
 pub use event::{ChangeRefused, Event, RejectReason, TransferRefused};
+#[cfg(feature = "replica")]
 pub(crate) use membership::MAX_MEMBERSHIP_BYTES;
 pub use membership::{
     MAX_MEMBERS, Member, Membership, MembershipDecodeError, MembershipError, PROTOCOL, Standing,

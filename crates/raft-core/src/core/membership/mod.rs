@@ -41,6 +41,7 @@ mod tracker;
 use super::quorum::{Joint, Majority};
 use super::types::{ConfState, NodeId};
 
+#[cfg(feature = "replica")]
 pub(crate) use encoding::MAX_BYTES as MAX_MEMBERSHIP_BYTES;
 pub use encoding::MembershipDecodeError;
 pub(super) use tracker::Tracker;

@@ -390,12 +390,14 @@ impl Core {
     }
 
     /// Up to where the log is durable on this node.
+    #[cfg(feature = "replica")]
     pub(crate) fn persisted_index(&self) -> Index {
         self.log.persisted()
     }
 
     /// Whether anything depends on the progress of the state machine. If not, [`Event::Applied`]
     /// may be stepped together with the next [`Event::Tick`].
+    #[cfg(feature = "replica")]
     pub(crate) fn awaits_applied(&self) -> bool {
         let is_new = match &self.role {
             RoleState::Leader(leader) => self.log.applied() < leader.first_index,
