@@ -91,7 +91,7 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    /// Whether the other side can decompress this format.
+    /// Whether both sides can decompress this format.
     pub(crate) fn can_undo(&self, compression: Compression) -> bool {
         compression == Compression::None || self.compressions & (1 << compression.to_wire()) != 0
     }
@@ -129,10 +129,7 @@ pub fn greeting(limits: FrameLimits, windows: Windows) -> Bytes {
         max_message: limits.max_payload as u64,
         stream_window: windows.stream,
         connection_window: windows.connection,
-        compressions: Compression::ALL
-            .iter()
-            .filter(|way| way.is_built_in())
-            .fold(0, |bits, way| bits | 1 << way.to_wire()),
+        compressions: own_compressions(),
         software: Bytes::from_static(SOFTWARE.as_bytes()),
     };
     hello.encode_to_vec().into()
@@ -161,8 +158,14 @@ pub(crate) fn accept(frame: &Frame) -> Result<Peer, Rejection> {
         max_header: size(hello.max_header),
         max_message: size(hello.max_message),
         windows: Windows { stream: hello.stream_window, connection: hello.connection_window },
-        compressions: hello.compressions,
+        // A request that names a compression also asks for it in the replies.
+        compressions: hello.compressions & own_compressions(),
     })
+}
+
+/// Returns a bit for each compression that this program was built with.
+fn own_compressions() -> u32 {
+    Compression::ALL.iter().filter(|way| way.is_built_in()).fold(0, |bits, way| bits | 1 << way.to_wire())
 }
 
 fn size(bytes: u64) -> usize {

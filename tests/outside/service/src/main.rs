@@ -1,8 +1,10 @@
 //! Uses all four packages: a generated client calls a generated server, with a type of Raft.
+//! Arguments are a command, which is run with the address of the server as its last argument.
 
+use std::process::Command;
 use std::time::Duration;
 
-use fiber_rpc::{CallContext, Channel, ChannelConfig, Server, Status};
+use fiber_rpc::{Bytes, CallContext, Channel, ChannelConfig, Server, Service, Status};
 use fiber_runtime::{Runtime, time};
 use raft_core::core::HardState;
 
@@ -20,17 +22,34 @@ impl Check for Doubler {
     }
 }
 
+struct Echo;
+
+impl Service for Echo {
+    fn name(&self) -> &str {
+        "check.Echo"
+    }
+
+    fn call(&self, _: &CallContext, _: &str, payload: Bytes) -> Result<Bytes, Status> {
+        Ok(payload)
+    }
+}
+
 fn main() -> std::io::Result<()> {
     // SAFETY: no fiber waits while it uses a thread-local.
     let runtime = unsafe { Runtime::builder().workers(1).start() }?;
-    runtime.block_on(|| {
-        let server = Server::builder().service(CheckServer::new(Doubler));
+    let server = runtime.block_on(|| {
+        let server = Server::builder().service(CheckServer::new(Doubler)).service(Echo);
         let server = server.bind(([127, 0, 0, 1], 0).into()).expect("a port is free").spawn();
         let client = CheckClient::new(Channel::new(server.local_addr(), ChannelConfig::default()));
         let state = HardState { term: 21, ..HardState::default() };
         let reply = client.double(&Number { value: state.term }, time::now() + Duration::from_secs(30));
         assert_eq!(reply.expect("the server answers").value, 42);
+        server
     });
+    if let [_, program, arguments @ ..] = &std::env::args().collect::<Vec<_>>()[..] {
+        let output = Command::new(program).args(arguments).arg(server.local_addr().to_string()).output()?;
+        assert!(output.status.success(), "{output:?}");
+    }
     println!("done");
     Ok(())
 }
