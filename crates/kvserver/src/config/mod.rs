@@ -38,7 +38,9 @@ pub(crate) use nodes::is_place;
 pub use nodes::{Advertised, MAX_NODE_ID, NodeAddresses, look_up};
 pub use password::Password;
 pub use secret::ClusterSecret;
-pub use settings::{LeaseUse, LogFormat, Settings, SyncMode, node_lines, reference, reference_for};
+pub use settings::{
+    LaterSettings, LeaseUse, LogFormat, Settings, SyncMode, node_lines, reference, reference_for,
+};
 pub use tls::{NodeTls, TlsClients};
 pub(crate) use written::is_quote;
 pub use written::quote;

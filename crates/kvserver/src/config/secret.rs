@@ -103,9 +103,11 @@ impl Settings {
     /// # Errors
     /// As [`ClusterSecret::from_file`].
     pub fn read_cluster_secret(&self) -> io::Result<ClusterSecret> {
-        self.cluster_secret_file
+        let later = self.later();
+        later
+            .cluster_secret_file
             .as_deref()
-            .map_or_else(|| Ok(self.cluster_secret.clone()), ClusterSecret::from_file)
+            .map_or_else(|| Ok(later.cluster_secret.clone()), ClusterSecret::from_file)
     }
 }
 

@@ -61,9 +61,15 @@ pub struct Key {
     pub why: &'static str,
 }
 
+/// Makes the types and the list of keys from one table. A row that begins with `+` is a field of
+/// [`LaterSettings`], and every new key needs that mark.
 macro_rules! settings {
-    ($( $field:ident : $type:ty = $default:literal, $unit:literal, $parse:expr, $why:literal; )*) => {
+    ($(
+        $field:ident : $type:ty = $default:literal, $unit:literal, $parse:expr, $why:literal;
+        $( + $later:ident : $later_type:ty = $later_default:literal, $later_unit:literal, $later_parse:expr, $later_why:literal; )*
+    )*) => {
         /// Everything in a configuration but the nodes' addresses. Fields are named as their keys.
+        /// Keys that 0.2.0 did not have are in [`Settings::later`].
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub struct Settings {
             $( #[doc = $why] pub $field: $type, )*
@@ -72,10 +78,19 @@ macro_rules! settings {
             pub advertised: BTreeMap<u64, Advertised>,
         }
 
+        /// The keys that were added after 0.2.0. They are no fields of [`Settings`], because
+        /// programs may construct that with all its fields.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub struct LaterSettings {
+            $($( #[doc = $later_why] pub $later: $later_type, )*)*
+        }
+
         /// All keys but those of nodes, in the order of the reference.
-        pub const KEYS: &[Key] = &[
-            $( Key { name: stringify!($field), default: $default, unit: $unit, why: $why }, )*
-        ];
+        pub const KEYS: &[Key] = &[$(
+            Key { name: stringify!($field), default: $default, unit: $unit, why: $why },
+            $( Key { name: stringify!($later), default: $later_default, unit: $later_unit, why: $later_why }, )*
+        )*];
 
         impl Default for Settings {
             fn default() -> Settings {
@@ -86,13 +101,25 @@ macro_rules! settings {
             }
         }
 
+        impl Default for LaterSettings {
+            fn default() -> LaterSettings {
+                LaterSettings {
+                    $($( $later: $later_parse($later_default).expect("the default of a key fits it"), )*)*
+                }
+            }
+        }
+
         impl Settings {
             /// Sets one key; nothing if there is no such key.
             pub(super) fn set(&mut self, key: &str, value: &str) -> Option<Result<(), String>> {
-                match key {
-                    $( stringify!($field) => Some($parse(value).map(|value| self.$field = value)), )*
-                    _ => None,
-                }
+                let mut later = self.later().clone();
+                let result = match key {
+                    $( stringify!($field) => $parse(value).map(|value| self.$field = value), )*
+                    $($( stringify!($later) => $later_parse(value).map(|value| later.$later = value), )*)*
+                    _ => return None,
+                };
+                self.set_later(later);
+                Some(result)
             }
         }
     };
@@ -125,9 +152,9 @@ settings! {
         "Redis clients must give this password, with AUTH or in their URL. It belongs to the user default. Equal on all nodes. Other users of the machine may see the environment and the flags of a program, so password_file is the better place.";
     password_file: Option<PathBuf> = "", "file", file,
         "A file whose first line is the password, as it stands: quotes, # and $ belong to it. It is read when the node starts, and when it reads its settings again.";
-    cluster_secret: ClusterSecret = "", "text, or up to four separated by commas", ClusterSecret::read,
+    + cluster_secret: ClusterSecret = "", "text, or up to four separated by commas", ClusterSecret::read,
         "Locks the peer port. Nodes prove it to each other without sending it, kvctl with this file is an administrator, and other clerks log in as users. Equal on all nodes, and at least 16 random characters. To turn it on node by node, restart each with NEW,none and then with NEW. To rotate it, restart each with OLD,NEW and then with NEW.";
-    cluster_secret_file: Option<PathBuf> = "", "file", file,
+    + cluster_secret_file: Option<PathBuf> = "", "file", file,
         "A file with the cluster secret; one a line if there are several. It is read when the node starts.";
     protected_mode: bool = "off", "on or off", switch,
         "Whether a node without a password refuses Redis clients of other machines. Conf files of 0.1.0, which do not have this key, go on working as with off.";
@@ -235,7 +262,7 @@ impl Settings {
         if self.password.reveal().is_some() && self.password_file.is_some() {
             return Err(("password", "password_file is given as well".to_owned()));
         }
-        if !self.cluster_secret.reveal().is_empty() && self.cluster_secret_file.is_some() {
+        if !self.later().cluster_secret.reveal().is_empty() && self.later().cluster_secret_file.is_some() {
             return Err(("cluster_secret", "cluster_secret_file is given as well".to_owned()));
         }
         let below_data = self.backup_dir.as_ref().and_then(|dir| dir.strip_prefix(&self.data).ok());

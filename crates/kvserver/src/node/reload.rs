@@ -49,7 +49,7 @@ impl Reload {
         }
         match offload(|| settings.client_password()) {
             Ok(password) => {
-                self.settings.password.clone_from(&settings.password);
+                self.settings.set_password(&settings.password);
                 self.settings.password_file.clone_from(&settings.password_file);
                 self.node.note_password(&password);
                 if let Some(resp) = &self.resp {
@@ -63,12 +63,12 @@ impl Reload {
         if offload(|| settings.read_cluster_secret()).ok().as_ref() != Some(self.node.cluster_secret()) {
             tracing::warn!("the cluster secret has changed: it takes effect after a restart");
         }
-        let others = Settings {
+        let mut others = Settings {
             log_level: settings.log_level.clone(),
-            password: settings.password.clone(),
             password_file: settings.password_file.clone(),
             ..self.settings.clone()
         };
+        others.set_password(&settings.password);
         if others != settings {
             tracing::warn!("other keys of the configuration have changed: they take effect after a restart");
         }
