@@ -23,11 +23,6 @@ pub(crate) struct Cancellation {
     token: OnceLock<CancelToken>,
 }
 
-// A panic leaves neither part half changed: the table changes under a lock that runs no foreign
-// code.
-impl std::panic::UnwindSafe for Cancellation {}
-impl std::panic::RefUnwindSafe for Cancellation {}
-
 impl Cancellation {
     /// Follows call `call_id` of `calls` from now on.
     pub(crate) fn follow(&mut self, calls: Arc<dyn OpenCalls>, call_id: u64) {

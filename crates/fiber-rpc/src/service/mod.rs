@@ -144,6 +144,10 @@ pub struct CallContext {
     pub(crate) cancellation: Cancellation,
 }
 
+// A panic leaves nothing half changed that a context shares: the state of the connection is set
+// once, and its table of calls changes under a lock that runs no foreign code.
+impl std::panic::UnwindSafe for CallContext {}
+
 impl CallContext {
     /// Makes a context to call a service without a connection, for tests.
     pub fn new(peer: SocketAddr, deadline: Option<Instant>) -> CallContext {

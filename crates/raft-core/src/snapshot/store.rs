@@ -453,14 +453,15 @@ pub struct SnapshotReader<D: Disk> {
     file: SnapshotFile<D>,
     next: u64,
     end: u64,
-    damage: Option<SnapshotError>,
+    /// The text of the last read error, if that means damage.
+    damage: Option<String>,
 }
 
 impl<D: Disk> SnapshotReader<D> {
     /// The damage that a read has met after the file was verified. The state machine reports it in
     /// its own words.
     pub(crate) fn take_damage(&mut self) -> Option<SnapshotError> {
-        self.damage.take()
+        self.damage.take().map(|found| SnapshotError::corrupt(&self.file.path, "readable data", found))
     }
 
     /// The position of the snapshot.
@@ -484,8 +485,7 @@ impl<D: Disk> Read for SnapshotReader<D> {
         let length = buffer.len().min((self.end - self.next) as usize);
         let read =
             twice(|| self.file.file.read_at(&mut buffer[..length], self.next)).inspect_err(|error| {
-                let damage = || SnapshotError::corrupt(&self.file.path, "readable data", error.to_string());
-                self.damage = is_damage(error).then(damage);
+                self.damage = is_damage(error).then(|| error.to_string());
             })?;
         if read == 0 && length > 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());

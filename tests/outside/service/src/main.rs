@@ -53,3 +53,10 @@ fn main() -> std::io::Result<()> {
     println!("done");
     Ok(())
 }
+
+/// Programs for 0.2.0 may move these into `catch_unwind`.
+const _: fn() = || {
+    fn is_unwind_safe<T: std::panic::UnwindSafe>() {}
+    is_unwind_safe::<CallContext>();
+    is_unwind_safe::<raft_core::snapshot::SnapshotReader<raft_core::wal::RealDisk>>();
+};
