@@ -13,7 +13,7 @@ pub(crate) enum Failure {
     Address { address: String, source: io::Error },
     #[error("cannot set up TLS: {0}")]
     Tls(fiber_rpc::tls::TlsError),
-    #[error("{0}")]
+    #[error("{0}{hint}", hint = hint(.0))]
     Call(#[from] CallError),
     #[error("the server offers no {service}: it was built without `{option}`")]
     NotOffered { service: &'static str, option: &'static str },
@@ -62,5 +62,12 @@ impl Failure {
             Some(Code::UnknownService) => Failure::NotOffered { service, option },
             _ => Failure::Call(error),
         }
+    }
+}
+
+fn hint(error: &CallError) -> &'static str {
+    match error.status().map(|status| status.code()) {
+        Some(Code::Unauthenticated) => ". rpcctl cannot log in; it sends credentials only as metadata (-m)",
+        _ => "",
     }
 }

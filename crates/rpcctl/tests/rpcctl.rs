@@ -347,7 +347,10 @@ fn token_goes_along_as_metadata() {
         |builder| builder.reflection(true).interceptor(BearerAuth::new(["s3cret"])),
         |address| {
             let (status, text) = failed(rpcctl(address, &["list"]));
-            assert!(status == 1 && text.contains("unauthenticated"), "{text}");
+            assert!(
+                status == 1 && text.contains("unauthenticated") && text.contains("cannot log in"),
+                "{text}"
+            );
             let text = done(rpcctl(address, &["-m", "authorization=Bearer s3cret", "list"]));
             assert!(text.contains("test.shelf.Shelf"), "{text}");
         },
