@@ -17,13 +17,12 @@ use raft_core::replica::{Origin, Prepared, Replica, ReplicaError, StateMachine, 
 use raft_core::wal::{Disk, is_damage, is_full};
 
 use super::facts::{
-    Answer, Facts, Introduction, Question, Reply, StandIn, ids, numbers, recency, recorded_place,
-    voting_directory,
+    Answer, DIRECTORIES_SINCE, Facts, Introduction, Question, Reply, StandIn, ids, numbers, recorded_place,
 };
 use super::gate::Votes;
 use super::notes::{self, Notes, Start};
 use super::roster::Roster;
-use super::rules::{LISTENING, Loss, PATIENCE, Service, Step, decide};
+use super::rules::{LISTENING, Loss, PATIENCE, Service, Step, accepts, decide};
 use super::upkeep::{Upkeep, process};
 
 /// How long a node may take to answer.
@@ -36,6 +35,9 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const PAUSE_WITHOUT_LEADER: Duration = Duration::from_millis(200);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+
+/// A leader makes a round so often in any case: a member may have become part of another cluster.
+const LEADER_PAUSE: Duration = Duration::from_secs(2);
 
 /// Most places that one round asks. Those of the own log and conf file are always asked.
 const MAX_PLACES: usize = 2048;
@@ -170,7 +172,10 @@ impl<H: Host> Agent<H> {
         let mut pause = FIRST_PAUSE;
         while !self.roster().is_stopping() {
             let has_news = self.has_news();
-            if has_news || !self.is_settled {
+            let leads =
+                self.seen.as_ref().is_some_and(|(_, leader, _)| *leader == Some(self.roster().conf.id));
+            self.is_settled &= self.roster().replica.get().is_some_and(Replica::caught_up);
+            if has_news || !self.is_settled || leads && self.led_at + LEADER_PAUSE <= time::now() {
                 let is_done = matches!(
                     self.round()?,
                     Step::Found(_) | Step::Enter { .. } | Step::Join(_) | Step::StandIn(_)
@@ -325,12 +330,9 @@ impl<H: Host> Agent<H> {
             if let Some(start) = peer.data.start {
                 roster.note_start(start, &peer.data.earlier_starts)?;
             }
-            for claim in peer.data.stand_ins.iter().filter(|claim| claim.node != own.id) {
-                let is_current = recency(data.last) <= recency(claim.last).max(recency(peer.data.last));
+            for claim in &peer.data.stand_ins {
                 roster.change_notes(true, |notes| {
-                    let listed = voting_directory(&data.members, &notes.stand_ins, claim.node);
-                    if is_current && listed == claim.former && listed != 0 && !notes.stand_ins.contains(claim)
-                    {
+                    if accepts(own.id, data, &notes.stand_ins, peer, claim) {
                         notes.add_stand_in(*claim);
                     }
                 })?;
@@ -508,7 +510,8 @@ impl<H: Host> Agent<H> {
             .iter()
             .filter(|claim| (claim.node, claim.incarnation) == (conf.id, own))
             .map(|claim| claim.former);
-        let replica = self.host.start(prepared.campaigns_only_as(formers.chain([own]).collect()), start)?;
+        let prepared = prepared.campaigns_only_as(formers.chain([own]).collect(), DIRECTORIES_SINCE);
+        let replica = self.host.start(prepared, start)?;
         assert!(roster.replica.set(replica).is_ok(), "a node starts one replica");
         roster.state.lock(|state| state.note.clear());
         Ok(())

@@ -4,13 +4,14 @@
 //! The first added member makes the cluster record the addresses of all members, so that new ones
 //! learn where the others are.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
 use raft_core::core::{ChangeRefused, Member, Membership, NodeId, Standing};
 use raft_core::replica::{ChangeError, Replica, StateMachine};
 
-use super::facts::{Introduction, is_majority, numbers, recorded_place};
+use super::facts::{Introduction, is_majority, is_recorded, numbers, recorded_place};
 use super::roster::Roster;
 use super::upkeep::lowest_version;
 use crate::command::FIRST_APPLICATION_VERSION;
@@ -21,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// How long a node that is to be added may take to answer. It may be about to start.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
-type Ask<'a> = dyn Fn(&str, Instant) -> Result<Introduction, String> + 'a;
+type Ask<'a> = dyn Fn(NodeId, &str, Instant) -> Result<Introduction, String> + 'a;
 
 /// A change of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +47,7 @@ pub(crate) enum Failure {
 }
 
 /// Changes member `id` at the leader. Unless `is_forced`, the voters that answer must be a majority
-/// afterwards. `ask` asks the process at an address, until a deadline.
+/// afterwards. `ask` asks for a node at an address, until a deadline.
 pub(crate) fn change<S: StateMachine>(
     roster: &Roster<S>,
     ask: &Ask<'_>,
@@ -80,7 +81,7 @@ pub(crate) fn change<S: StateMachine>(
     let is_addition = matches!(change, Change::Add { .. });
     let edit = move |members: &mut Membership| edit(members, id, &change, newcomer.as_ref(), &known);
     if !is_forced {
-        check_majority(replica, &edit)?;
+        check_majority(roster, replica, ask, &edit, deadline)?;
     }
     match replica.change_members(edit, deadline) {
         Ok(members) if is_addition && members.get(id).is_none() => {
@@ -151,7 +152,7 @@ fn meet<S: StateMachine>(
 ) -> Result<Introduction, Failure> {
     let (end, members) = (deadline.min(time::now() + ASK_TIMEOUT), replica.members());
     let node = loop {
-        match ask(place, end) {
+        match ask(id, place, end) {
             Ok(node) => break node,
             Err(_) if time::now() + PAUSE < end => time::sleep(PAUSE),
             Err(reason) => {
@@ -185,8 +186,11 @@ fn is_too_old(node: &Introduction, members: &Membership) -> bool {
 
 /// Refuses a change after which nothing could be written.
 fn check_majority<S: StateMachine>(
+    roster: &Roster<S>,
     replica: &Replica<S>,
+    ask: &Ask<'_>,
     edit: &dyn Fn(&mut Membership),
+    deadline: Instant,
 ) -> Result<(), Failure> {
     let mut target = Membership::clone(&replica.members());
     if target.is_joint() {
@@ -194,24 +198,48 @@ fn check_majority<S: StateMachine>(
     }
     edit(&mut target);
     let voters = target.conf_state().voters;
+    if voters.is_empty() {
+        return Ok(());
+    }
+    let own = roster.introduction();
+    let Some(data) = own.data() else { return Ok(()) };
+    // A node that was heard a moment ago may have ended or lost its disk since.
+    let directory = |id: NodeId| {
+        let node = ask(id, &roster.place(id)?, deadline.min(time::now() + ASK_TIMEOUT)).ok()?;
+        (node.id == id && node.data()?.is_of(data.cluster) && data.counts(&node)).then_some(node.incarnation)
+    };
     // Each node counts as silent at the beginning of an election timeout, until it answers.
     let end = time::now() + replica.config().tick * replica.config().core.election_ticks;
-    let mut silent = voters.clone();
+    let mut answered = BTreeMap::from([(own.id, own.incarnation)]);
     loop {
-        let status = replica.status();
-        silent.retain(|id| {
-            *id != replica.id() && !status.peers.iter().any(|it| it.id == *id && it.recent_active)
-        });
-        if voters.is_empty() || is_majority(&target, |id| !silent.contains(&id)) {
+        for peer in replica.status().peers.iter().filter(|peer| peer.recent_active) {
+            if voters.contains(&peer.id) && !answered.contains_key(&peer.id) {
+                answered.extend(directory(peer.id).map(|directory| (peer.id, directory)));
+            }
+        }
+        // A leader cannot record its own directory, so a sole voter must have the listed one.
+        let is_listed = |member: &Member| {
+            member.votes()
+                && answered.get(&member.id).is_some_and(|directory| is_recorded(member, *directory))
+        };
+        let has_majority = is_majority(&target, |id| answered.contains_key(&id));
+        if has_majority && (voters.len() > 1 || target.members().iter().any(is_listed)) {
             return Ok(());
         }
         if time::now() >= end {
-            return Err(Failure::Refused(format!(
-                "{} of {} voters would be left without an answer (node {}), and nothing could be written",
-                silent.len(),
-                voters.len(),
-                numbers(silent)
-            )));
+            let silent: Vec<NodeId> =
+                voters.iter().copied().filter(|id| !answered.contains_key(id)).collect();
+            return Err(match has_majority {
+                true => {
+                    Failure::Again(format!("the new directory of node {} is not recorded yet", voters[0]))
+                }
+                false => Failure::Refused(format!(
+                    "{} of {} voters would be left without an answer (node {}), and nothing could be written",
+                    silent.len(),
+                    voters.len(),
+                    numbers(silent)
+                )),
+            });
         }
         time::sleep(PAUSE);
     }

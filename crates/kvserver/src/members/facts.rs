@@ -10,7 +10,7 @@ use super::notes::Start;
 /// The version of the application from which the incarnations in a list are true. Earlier nodes do
 /// not always record a new directory, and announce no stand-in. While one of them is a member, only
 /// the rules for terms and withheld votes protect the cluster.
-const DIRECTORIES_SINCE: u16 = 7;
+pub(super) const DIRECTORIES_SINCE: u16 = 7;
 
 /// What the conf file and the command line say.
 #[derive(Clone, Debug, Default)]
@@ -163,6 +163,12 @@ impl Introduction {
     pub(crate) fn data(&self) -> Option<&Data> {
         if let Holds::Data(data) = &self.holds { Some(data) } else { None }
     }
+
+    /// Whether its directory gives votes: it has forgotten nothing, or is a stand-in.
+    pub(super) fn can_vote(&self) -> bool {
+        let is_own = |claim: &StandIn| (claim.node, claim.incarnation) == (self.id, self.incarnation);
+        self.data().is_some_and(|data| data.remembers || data.stand_ins.iter().any(is_own))
+    }
 }
 
 impl Data {
@@ -261,4 +267,9 @@ pub(super) fn successor(former: u64, random: u64) -> u64 {
 /// Whether `recover` has made `cluster` of `former`.
 pub(super) fn succeeds(cluster: u64, former: u64) -> bool {
     former != 0 && cluster != 0 && cluster != former && cluster >> 32 == former & u64::from(u32::MAX)
+}
+
+/// Whether `recover` has made both clusters of the same one.
+pub(super) fn are_siblings(one: u64, other: u64) -> bool {
+    one != other && one >> 32 == other >> 32 && one >> 32 != 0
 }

@@ -15,15 +15,16 @@ pub(super) enum Votes {
     /// None. A node begins so, until it has asked the others about its directory.
     #[default]
     None,
-    /// Those of candidates whose log ends with this entry or a later one.
+    /// Those of candidates, itself included, whose log ends with this entry or a later one.
     From(EntryId),
 }
 
-/// Whether the message is no part of an election that the node stays out of.
-pub(super) fn may_vote(votes: Votes, message: &Message) -> bool {
+/// Whether the message is no part of an election that the node stays out of. `last` ends its log.
+pub(super) fn may_vote(votes: Votes, last: EntryId, message: &Message) -> bool {
     match (&message.body, votes) {
         (Body::RequestVote(_) | Body::VoteResponse(_) | Body::TimeoutNow, Votes::None) => false,
         (Body::RequestVote(request), Votes::From(floor)) => recency(request.last) >= recency(floor),
+        (Body::VoteResponse(_) | Body::TimeoutNow, Votes::From(floor)) => recency(last) >= recency(floor),
         _ => true,
     }
 }

@@ -43,13 +43,15 @@ mod upkeep;
 
 #[cfg(test)]
 mod sim;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use agent::{Agent, Host, StartError};
 pub(crate) use changes::{Change, Failure, change};
 pub(crate) use facts::{Conf, Data, Holds, Introduction, Question, Reply, StandIn};
 pub(crate) use notes::Start;
 pub use recover::{RecoverError, Survivor};
-pub(crate) use recover::{Stopped, recover};
+pub(crate) use recover::{Recoverable, recover};
 pub(crate) use roster::Roster;
 pub use rules::VOTE_FLAG;
 pub(crate) use upkeep::lowest_version;

@@ -8,14 +8,14 @@
 //! ```
 //!
 //! Until the first rename the directory is as before. Between the renames it counts as damaged, and
-//! the next [`Stopped::open`] goes back to `wal.old`.
+//! the next [`Recoverable::open`] goes back to `wal.old`.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use raft_core::core::{EntryId, EntryKind, HardState, Member, Membership, PROTOCOL, SnapshotMeta, Standing};
-use raft_core::replica::{ReplicaConfig, StateMachine};
+use raft_core::core::{EntryId, HardState, Member, Membership, PROTOCOL, SnapshotMeta, Standing};
+use raft_core::replica::{ReplicaConfig, ReplicaError, StateMachine, Stopped};
 use raft_core::snapshot::{SnapshotError, SnapshotStore};
 use raft_core::wal::{Beginning, Disk, Identity, Wal, WalConfig, WalError, Write};
 
@@ -32,13 +32,24 @@ pub enum RecoverError {
     /// The conf file does not name the node.
     #[error("node {0} is not in the conf file")]
     UnknownNode(u64),
-    /// The log is in use, damaged, or cannot be written.
+    /// The directory is that of another node.
+    #[error("{} belongs to node {owner}", path.display())]
+    OtherNode {
+        /// The directory.
+        path: PathBuf,
+        /// The node that has written it.
+        owner: u64,
+    },
+    /// The directory is in use or damaged, or an entry cannot be applied.
+    #[error(transparent)]
+    Read(#[from] ReplicaError),
+    /// The log cannot be written.
     #[error(transparent)]
     Log(#[from] WalError),
-    /// A snapshot is damaged, or cannot be written.
+    /// A snapshot cannot be written.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
-    /// An entry cannot be applied, or a file cannot be moved.
+    /// A file cannot be moved.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -61,23 +72,21 @@ pub struct Survivor {
 }
 
 /// The locked directory of a stopped node, with all of its entries applied.
-pub(crate) struct Stopped<S, D: Disk> {
+pub(crate) struct Recoverable<S, D: Disk> {
     pub(crate) survivor: Survivor,
     pub(crate) machine: S,
-    term: u64,
     config: ReplicaConfig,
     disk: Arc<D>,
-    store: SnapshotStore<D>,
-    _log: Wal<D>,
+    stopped: Stopped<D>,
 }
 
-impl<S: StateMachine, D: Disk> Stopped<S, D> {
+impl<S: StateMachine, D: Disk> Recoverable<S, D> {
     /// Reads the directory into `machine`, which must be empty. Blocks the thread.
     pub(crate) fn open(
         config: ReplicaConfig,
         mut machine: S,
         disk: Arc<D>,
-    ) -> Result<Stopped<S, D>, RecoverError> {
+    ) -> Result<Recoverable<S, D>, RecoverError> {
         let (wal, old) = (config.dir.join("wal"), config.dir.join("wal.old"));
         if !has_log(&*disk, &wal) && has_log(&*disk, &old) {
             clear(&*disk, &wal)?;
@@ -86,45 +95,36 @@ impl<S: StateMachine, D: Disk> Stopped<S, D> {
         if !has_log(&*disk, &wal) {
             return Err(RecoverError::NoData(config.dir));
         }
-        let (log, recovered) = Wal::open(Arc::clone(&disk), wal, wal_config(&config))?;
-        let store = SnapshotStore::open(Arc::clone(&disk), config.dir.join("snapshots"), config.snapshots)?;
-        let identity = log.identity().cloned().unwrap_or_default();
-        let (mut members, mut last) = (identity.members.clone(), EntryId::default());
-        if let Some(meta) = &recovered.snapshot {
-            let mut reader = store.reader(meta.last)?;
-            members = Some(reader.members().clone()).filter(|named| !named.is_empty()).unwrap_or(members);
-            machine.restore(&mut io::BufReader::with_capacity(1 << 16, &mut reader))?;
-            last = meta.last;
-            machine.applied(last.index);
+        let stopped = Stopped::open_on(Arc::clone(&disk), &config.dir)?;
+        if stopped.node != config.core.id {
+            return Err(RecoverError::OtherNode { path: config.dir, owner: stopped.node.0 });
         }
-        let commit_index = recovered.hard_state.commit_index.max(last.index);
-        for entry in recovered.entries {
-            match entry.kind {
-                EntryKind::Command => drop(machine.try_apply(entry.id, entry.data)?),
-                EntryKind::ConfChange => {
-                    members = Membership::decode(&entry.data).map_err(io::Error::other)?
-                }
-                EntryKind::Noop => {}
-            }
-            last = entry.id;
-            machine.applied(last.index);
+        let (last, commit_index) = (stopped.last(), stopped.commit_index());
+        let members = stopped.replay(&mut machine, last.index)?;
+        if members.is_empty() && last.index == 0 {
+            return Err(RecoverError::NoData(config.dir));
         }
+        let identity = stopped.identity.clone().unwrap_or_default();
         let cluster = if members.cluster() == 0 { identity.members.cluster() } else { members.cluster() };
         let survivor = Survivor { name: identity.cluster, cluster, members, last, commit_index };
-        Ok(Stopped { survivor, machine, term: recovered.hard_state.term, config, disk, store, _log: log })
+        Ok(Recoverable { survivor, machine, config, disk, stopped })
     }
 }
 
 /// Makes the node of `conf` the only member of a new cluster, at the addresses in `conf`. Returns
 /// the number of that cluster. Blocks the thread.
 pub(crate) fn recover<S: StateMachine, D: Disk>(
-    stopped: Stopped<S, D>,
+    directory: Recoverable<S, D>,
     conf: &Conf,
 ) -> Result<u64, RecoverError> {
-    let Stopped { survivor, mut machine, term, config, disk, store, _log } = stopped;
+    let Recoverable { survivor, mut machine, config, disk, stopped } = directory;
+    let store = SnapshotStore::open(Arc::clone(&disk), config.dir.join("snapshots"), config.snapshots)?;
     let (cluster, wal_config) = (successor(survivor.cluster, random_number()), wal_config(&config));
     let members = Membership::new(cluster, [only_member(conf, wal_config.new_store_id)]);
-    let last = EntryId { term: term.max(survivor.last.term) + 1, index: survivor.last.index + 1 };
+    let last = EntryId {
+        term: stopped.log.hard_state.term.max(survivor.last.term) + 1,
+        index: survivor.last.index + 1,
+    };
     let meta = SnapshotMeta { last, conf: members.conf_state() };
     machine.applied(last.index);
     let mut snapshot = store.create_with(&meta, &members)?;

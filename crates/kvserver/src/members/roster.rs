@@ -15,7 +15,8 @@ use raft_core::replica::{Replica, StateMachine};
 use raft_core::wal::{Disk, is_full};
 
 use super::facts::{
-    Conf, Data, Holds, Introduction, Question, Reply, is_recorded, recorded_place, voting_directory,
+    Conf, Data, Holds, Introduction, Question, Reply, StandIn, is_recorded, recency, recorded_place,
+    voting_directory,
 };
 use super::gate::{self, Votes};
 use super::notes::{self, Notes, Start};
@@ -106,6 +107,11 @@ impl<S: StateMachine> Roster<S> {
         let (last, (_, term, leader), members) =
             (replica.last_entry(), replica.standing(), replica.members());
         let notes = self.state.lock(|state| state.notes.clone());
+        // A former directory that stands in for a later one lacks what that one has acknowledged.
+        let is_behind = |claim: &StandIn| {
+            (claim.node, claim.incarnation) == (self.conf.id, replica.incarnation())
+                && recency(last) < recency(claim.last)
+        };
         Data {
             cluster: replica.cluster(),
             founders: replica.identity().members.clone(),
@@ -118,7 +124,7 @@ impl<S: StateMachine> Roster<S> {
             term,
             leader,
             last,
-            remembers: replica.remembers(),
+            remembers: replica.remembers() && !notes.stand_ins.iter().any(is_behind),
             start: notes.start_of(self.conf.id),
             earlier_starts: notes.earlier,
             stand_ins: notes.stand_ins,
@@ -219,7 +225,8 @@ impl<S: StateMachine> Roster<S> {
         if !is_listed {
             self.state.lock(|state| state.has_refused = true);
         }
-        gate::may_vote(votes, message) && (is_listed || gate::passes_unlisted(replica.last_entry(), message))
+        let last = replica.last_entry();
+        gate::may_vote(votes, last, message) && (is_listed || gate::passes_unlisted(last, message))
     }
 
     /// Whether the directory has been read. A node that has no replica then waits for other nodes.

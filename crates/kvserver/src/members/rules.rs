@@ -11,8 +11,8 @@ use raft_core::core::{EntryId, Member, Membership, NodeId, PROTOCOL, Standing, T
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::facts::{
-    Data, Facts, Holds, Introduction, Peer, StandIn, ids, is_majority, is_recorded, numbers, recency,
-    recorded_place, succeeds,
+    Data, Facts, Holds, Introduction, Peer, StandIn, are_siblings, ids, is_majority, is_recorded, numbers,
+    recency, recorded_place, succeeds, voting_directory,
 };
 use super::gate::Votes;
 use super::upkeep::{Upkeep, upkeep};
@@ -122,7 +122,10 @@ fn without_data(facts: Facts<'_>) -> Step {
     let cluster = clusters.first().copied().unwrap_or(0);
     peers.retain(|peer| peer.data.is_of(cluster));
     let Some(newest) = newest(peers.iter().map(|peer| peer.data)) else {
-        return Step::Wait("this node has no data, and waits for a node that knows the members".to_owned());
+        return Step::Wait(format!(
+            "this node has no data, and waits for a node that knows the members. Node {} has not received them yet",
+            numbers(peers.iter().map(|peer| peer.node.id).collect::<BTreeSet<_>>())
+        ));
     };
     match newest.members.get(own.id) {
         Some(listed) if listed.incarnation == own.incarnation => Step::Enter { cluster },
@@ -236,7 +239,13 @@ fn rejoin(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, cluster: u64) -> 
         },
     };
     let highest = peers.iter().map(|peer| peer.data.term).max().unwrap_or(0).max(1);
-    let term = if silent.is_empty() { highest } else { highest + UNKNOWN_TERMS };
+    let term = match stand_in {
+        // Lost directories may have gone on without the survivor. If one returns, no entry of it
+        // must have the index and term of another.
+        Some(_) => highest + UNKNOWN_TERMS + facts.random % UNKNOWN_TERMS,
+        None if silent.is_empty() => highest,
+        None => highest + UNKNOWN_TERMS,
+    };
     // Version 0.1 names neither an incarnation nor its founders, for which the conf file stands in.
     let known = peers
         .iter()
@@ -269,13 +278,23 @@ fn stand_in(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, is_forced: bool
     })
 }
 
+/// Whether node `own`, which has accepted the stand-ins `known`, takes over a claim from a peer.
+pub(super) fn accepts(own: NodeId, data: &Data, known: &[StandIn], peer: &Peer<'_>, claim: &StandIn) -> bool {
+    let listed = voting_directory(&data.members, known, claim.node);
+    let is_current = recency(data.last) <= recency(claim.last).max(recency(peer.data.last));
+    // A node that was away may still hold a claim against a directory that has come back since.
+    let is_overtaken = known.iter().any(|it| {
+        it.node == claim.node && it.incarnation == claim.former && recency(it.last) > recency(claim.last)
+    });
+    let is_hearsay = data.leader == Some(own) && peer.node.id != claim.node;
+    let is_new = claim.node != own && listed == claim.former && listed != 0 && !known.contains(claim);
+    is_new && is_current && !is_overtaken && !is_hearsay
+}
+
 /// Says that too few voters have their data, and what to do.
 fn lost_majority(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> String {
     let own = facts.own;
-    let is_holder = |id: NodeId| match own.data() {
-        Some(data) if id == own.id => data.remembers && newest.counts(own),
-        _ => holder(peers, newest, id).is_some(),
-    };
+    let is_holder = |id: NodeId| held(facts, peers, newest, id).is_some();
     let voters: Vec<NodeId> = newest.members.quorum().voters().collect();
     let missing: Vec<NodeId> = voters.iter().copied().filter(|id| *id != own.id && !is_holder(*id)).collect();
     let mut text = format!(
@@ -286,19 +305,26 @@ fn lost_majority(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> String 
     if !missing.is_empty() {
         text += &format!(". It waits for {}", silence(facts, &missing));
     }
-    let logs =
-        peers.iter().map(|peer| (peer.node.id, peer.data)).chain(own.data().map(|data| (own.id, data)));
-    let best = logs.max_by_key(|(id, data)| (recency(data.last), *id)).map_or(own.id, |(id, _)| id);
-    text += &format!(
-        ". Bring back the directories that are missing. If they are lost for good, acknowledged writes may be lost: to go on \
-         with what is left, stop node {best} and run `kvserver recover` there"
-    );
+    text += &format!(". Bring back the directories that are missing. {}", last_resort(facts, peers));
     let may_force =
         own.holds == Holds::Nothing && !own.is_forced && stand_in(facts, peers, newest, true).is_some();
     if may_force {
         text += &format!(", or start this node with {VOTE_FLAG}");
     }
     text
+}
+
+/// Says how to go on with the most recent log.
+fn last_resort(facts: Facts<'_>, peers: &[Peer<'_>]) -> String {
+    let own = facts.own;
+    let logs =
+        peers.iter().map(|peer| (peer.node.id, peer.data)).chain(own.data().map(|data| (own.id, data)));
+    let logs = logs.filter(|(_, data)| !data.members.is_empty() || data.last != EntryId::default());
+    let best = logs.max_by_key(|(id, data)| (recency(data.last), *id)).map_or(own.id, |(id, _)| id);
+    format!(
+        "If they are lost for good, acknowledged writes may be lost: to go on with what is left, stop node {best} and run \
+         `kvserver recover` there"
+    )
 }
 
 /// Damaged files may be the last copy, so they give way only to data of the others.
@@ -336,8 +362,8 @@ fn refusal(facts: Facts<'_>, data: &Data) -> Option<Step> {
         let (id, other) = (stranger.node.id, stranger.data.cluster);
         if succeeds(other, cluster) && is_member(&stranger) {
             let reason = format!(
-                "`kvserver recover` has made node {id} the cluster {other:016x}, and this directory is from before that. To add \
-                 this node to it, {START_EMPTY}, with --join"
+                "`kvserver recover` has made node {id} the cluster {other:016x}, and this directory is from before that. If it \
+                 has later writes, save them with `kvserver backup`. To add this node to it, {START_EMPTY}, with --join"
             );
             return refuse(reason, true);
         }
@@ -358,8 +384,12 @@ fn refusal(facts: Facts<'_>, data: &Data) -> Option<Step> {
             .members
             .get(own.id)
             .and_then(recorded_place)
-            .is_some_and(|place| own.addresses.first() == Some(place));
+            .is_some_and(|place| own.addresses.first() == Some(place) || stranger.answer.is_expected);
         let is_alone = data.members.members().len() == 1;
+        // The one that runs already may have clients.
+        if is_alone && facts.uptime < PATIENCE && is_rival(data, stranger) {
+            return refuse(rivalry(*stranger), false);
+        }
         if is_claimed
             && !has_grown
             && !data.members.is_empty()
@@ -376,18 +406,30 @@ fn refusal(facts: Facts<'_>, data: &Data) -> Option<Step> {
     None
 }
 
+/// Whether `recover` has made both clusters of the same one.
+fn is_rival(data: &Data, peer: &Peer<'_>) -> bool {
+    peer.answer.is_expected && are_siblings(data.cluster, peer.data.cluster)
+}
+
+fn rivalry(rival: Peer<'_>) -> String {
+    format!(
+        "`kvserver recover` was run on this node and also on node {} at {}, which makes two clusters. Keep one. On each node of \
+         the other, save what was written with `kvserver backup`; then {START_EMPTY}, with --join",
+        rival.node.id, rival.answer.place
+    )
+}
+
 fn with_data(facts: Facts<'_>, data: &Data) -> Step {
     let own = facts.own;
     let peers = facts.peers_of(data.cluster);
     let newest = newest(peers.iter().map(|peer| peer.data).chain([data])).unwrap_or(data);
-    let is_holder = |id| {
-        if id == own.id { data.remembers && newest.counts(own) } else { holder(&peers, newest, id).is_some() }
-    };
     let has_leader = data.leader.is_some() || peers.iter().any(|peer| peer.data.leader.is_some());
-    let is_stuck = !has_leader && !newest.members.is_empty() && !is_majority(&newest.members, is_holder);
-    let trouble = (is_stuck && facts.waited >= PATIENCE).then(|| lost_majority(facts, &peers, newest));
+    let trouble =
+        (!has_leader && facts.waited >= PATIENCE).then(|| deadlock(facts, &peers, newest)).flatten();
 
-    if newest.members.get(own.id).is_some() && !newest.counts(own) {
+    // A leader must hand over before its directory can be recorded. One of an upgraded cluster may
+    // have been elected while any directory counted.
+    if newest.members.get(own.id).is_some() && !newest.counts(own) && data.leader != Some(own.id) {
         if newest.members.get(own.id).is_some_and(|listed| listed.incarnation == own.incarnation) {
             let reason = format!(
                 "another directory has voted in the place of this one since it ran last. To go on, {START_EMPTY}"
@@ -411,7 +453,8 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
 
     let claim = data.stand_ins.iter().rfind(|it| (it.node, it.incarnation) == (own.id, own.incarnation));
     let is_listed = data.members.get(own.id).is_some_and(|listed| listed.incarnation == own.incarnation);
-    let claim = claim.filter(|_| !is_listed);
+    // The old log of a former directory lists it, too.
+    let claim = claim.filter(|_| !(is_listed && data.remembers));
     let votes = match claim {
         // It has no log by which to judge a candidate, so it takes that of the best survivor.
         Some(claim) if !data.remembers => {
@@ -427,12 +470,16 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
     };
     let absent: Vec<NodeId> = ids(&newest.members).into_iter().filter(|id| !is_there(id)).collect();
     let note = match trouble {
+        _ if newest.members.is_empty() && !has_leader && facts.waited >= PATIENCE => format!(
+            "it has not received the members yet, and none of them answers. Start them. If all their directories are lost \
+             for good, {START_EMPTY}"
+        ),
         Some(trouble) => format!("no leader can be elected without more data: {trouble}"),
         None if claim.is_some() && has_leader && !absent.is_empty() => format!(
             "it votes in the place of its lost directory, and waits for node {}. Start that node, or use `kvctl member remove`",
             numbers(absent.iter().copied())
         ),
-        None => String::new(),
+        None => facts.peers().find(|peer| is_rival(data, peer)).map(rivalry).unwrap_or_default(),
     };
     let is_unrecorded = data.members.get(own.id).is_some_and(|listed| !is_recorded(listed, own.incarnation));
     let upkeep = match data.leader {
@@ -441,11 +488,30 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
         _ => Upkeep::Done,
     };
     let is_settled = data.leader.is_some()
+        && note.is_empty()
         && data.remembers
         && absent.is_empty()
         && claim.is_none()
         && upkeep == Upkeep::Done;
     Step::Serve(Service { votes, note, upkeep, is_settled })
+}
+
+/// Says why the voters cannot elect a leader with the data that they have, if that is so.
+fn deadlock(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> Option<String> {
+    let (members, held) = (&newest.members, |id| held(facts, peers, newest, id));
+    if members.is_empty() {
+        None
+    } else if !is_majority(members, |id| held(id).is_some()) {
+        Some(lost_majority(facts, peers, newest))
+    } else if members.quorum().voters().filter_map(held).all(|data| data.members != *members) {
+        Some(format!(
+            "no voter that answers has the newest list of members, so some directories are older copies. Bring back the newest \
+             ones. {}",
+            last_resort(facts, peers)
+        ))
+    } else {
+        None
+    }
 }
 
 /// The node with the most recent log among those that know members. Of equal ones, one with a
@@ -459,6 +525,14 @@ fn newest<'a>(nodes: impl Iterator<Item = &'a Data>) -> Option<&'a Data> {
 /// Member `id`, if it answers with the directory that counts and has forgotten nothing.
 fn holder<'a>(peers: &[Peer<'a>], newest: &Data, id: NodeId) -> Option<Peer<'a>> {
     peers.iter().copied().find(|peer| peer.node.id == id && peer.data.remembers && newest.counts(peer.node))
+}
+
+/// The data of member `id`, which may be this node, if it is a [`holder`].
+fn held<'a>(facts: Facts<'a>, peers: &[Peer<'a>], newest: &Data, id: NodeId) -> Option<&'a Data> {
+    match facts.own.data() {
+        Some(data) if id == facts.own.id => (data.remembers && newest.counts(facts.own)).then_some(data),
+        _ => holder(peers, newest, id).map(|peer| peer.data),
+    }
 }
 
 /// The voter with the most recent log among the holders.

@@ -78,7 +78,8 @@ fn directories(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
         learner.promote |= member.votes();
         let mut next = members.clone();
         next.set(learner);
-        let keeps_majority = is_majority(&next, |id| node(id).is_some_and(|it| data.counts(it)));
+        let keeps_majority =
+            is_majority(&next, |id| node(id).is_some_and(|it| data.counts(it) && it.can_vote()));
         let is_too_old = new.application.max(FIRST_APPLICATION_VERSION) < lowest_version(members);
         if is_too_old || !keeps_majority || member.votes() && is_promoting {
             continue;

@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 use fiber_rpc::intercept::Intercepted;
 use fiber_rpc::metrics::CallMetrics;
 use fiber_rpc::{CallError, Channel, Code, Status};
-use fiber_runtime::{time, with_deadline};
+use fiber_runtime::with_deadline;
 use raft_core::core::{Member as RaftMember, NodeId, Role, TransferRefused};
+use raft_core::replica::leader::{Failed, until_executed};
 use raft_core::replica::{Replica, TransferError};
 
 use super::Node;
@@ -20,28 +21,14 @@ use crate::service::proto::{
 };
 use crate::store::KvMachine;
 
-/// Pause between two attempts at a change.
-const PAUSE: Duration = Duration::from_millis(20);
-
 /// The version of the application that looks up names of members.
 const NAMES_SINCE: u16 = 2;
 
 /// The way to the leader.
 type LeaderChannel = Intercepted<Channel, CallMetrics>;
 
-/// Why an attempt at a change failed.
-enum Failure {
-    /// It may be made again.
-    Again(String),
-    /// The request is invalid.
-    Refused(Status),
-}
-
-impl Failure {
-    fn refused(reason: impl ToString) -> Failure {
-        Failure::Refused(Status::application(reason.to_string()))
-    }
-}
+/// Why an attempt at a change has failed.
+type Failure = Failed<Status>;
 
 impl Node {
     /// Whether another member, or another node of the conf file, has this address.
@@ -110,10 +97,8 @@ impl Node {
         };
         let here = |replica: &Replica<KvMachine>| match replica.transfer_to(to, deadline) {
             Ok(()) => Ok(()),
-            Err(error @ TransferError::Refused(TransferRefused::NotLeader { .. })) => {
-                Err(Failure::Again(error.to_string()))
-            }
-            Err(error) => Err(Failure::refused(error)),
+            Err(error @ TransferError::Refused(TransferRefused::NotLeader { .. })) => Err(again(error)),
+            Err(error) => Err(refused(error)),
         };
         self.on_leader(request.no_forward, deadline, here, forward)
     }
@@ -127,35 +112,21 @@ impl Node {
         here: impl Fn(&Replica<KvMachine>) -> Result<(), Failure>,
         forward: impl Fn(LeaderChannel) -> Result<(), CallError>,
     ) -> Result<(), Status> {
-        loop {
-            let raft = self.replica.get().map(|replica| (replica, replica.status()));
-            let result = match raft {
-                None => Err(Failure::Again("the node is starting".to_owned())),
-                Some((replica, status)) if status.role == Role::Leader => here(replica),
-                Some(_) if must_lead => {
-                    return Err(Status::new(Code::Unavailable, "this node does not lead"));
+        until_executed(deadline, Duration::MAX, || {
+            let replica = self.replica.get().ok_or_else(|| again("the node is starting"))?;
+            match replica.standing() {
+                (Role::Leader, ..) => here(replica),
+                _ if must_lead => {
+                    Err(Failed::Final(Status::new(Code::Unavailable, "this node does not lead")))
                 }
-                Some((_, status)) => {
-                    match self.leader_now(status.leader).and_then(|leader| self.target(leader)) {
-                        None => Err(Failure::Again("no leader is known".to_owned())),
-                        Some(address) => {
-                            let channel =
-                                Intercepted::new(self.pool.channel_to(&address), self.calls.clone());
-                            forward(channel).map_err(from_leader)
-                        }
-                    }
+                (.., leader) => {
+                    let address = self.leader_now(leader).and_then(|leader| self.target(leader));
+                    let address = address.ok_or_else(|| again("no leader is known"))?;
+                    forward(Intercepted::new(self.pool.channel_to(&address), self.calls.clone()))
+                        .map_err(from_leader)
                 }
-            };
-            let reason = match result {
-                Ok(()) => return Ok(()),
-                Err(Failure::Refused(status)) => return Err(status),
-                Err(Failure::Again(reason)) => reason,
-            };
-            if time::now() + PAUSE >= deadline {
-                return Err(Status::new(Code::Unavailable, reason));
             }
-            time::sleep(PAUSE);
-        }
+        })
     }
 
     fn change_here(
@@ -179,15 +150,16 @@ impl Node {
             MemberChange::Remove => Change::Remove,
             MemberChange::Promote => Change::Promote,
             MemberChange::Demote => Change::Demote,
-            MemberChange::Prioritize => Change::Prioritize(i8::try_from(entry.priority).map_err(|_| {
-                Failure::refused(format!("{} is no priority from -128 to 127", entry.priority))
-            })?),
+            MemberChange::Prioritize => Change::Prioritize(
+                i8::try_from(entry.priority)
+                    .map_err(|_| refused(format!("{} is no priority from -128 to 127", entry.priority)))?,
+            ),
         };
-        let ask = |place: &str, end| Ok(self.ask_peer(id, place, &Question::default(), end)?.node);
+        let ask = |id, place: &str, end| Ok(self.ask_peer(id, place, &Question::default(), end)?.node);
         members::change(&self.roster, &ask, id, change, request.force, deadline).map_err(|failure| {
             match failure {
-                members::Failure::Again(reason) => Failure::Again(reason),
-                members::Failure::Refused(reason) => Failure::refused(reason),
+                members::Failure::Again(reason) => again(reason),
+                members::Failure::Refused(reason) => refused(reason),
             }
         })
     }
@@ -196,28 +168,36 @@ impl Node {
 /// Refuses an address that some member could not use.
 fn check_place(replica: &Replica<KvMachine>, place: &str, deadline: Instant) -> Result<(), Failure> {
     if !is_place(place) {
-        return Err(Failure::refused(format!("{place:?} is not an address IP:PORT or NAME:PORT")));
+        return Err(refused(format!("{place:?} is not an address IP:PORT or NAME:PORT")));
     }
     if place.parse::<SocketAddr>().is_err() && lowest_version(&replica.members()) < NAMES_SINCE {
-        return Err(Failure::refused(format!(
+        return Err(refused(format!(
             "some members run version 0.1, which cannot look up {place:?}. Name an IP address, or upgrade them first"
         )));
     }
     match with_deadline(deadline, || look_up(place)) {
-        Ok(Err(error)) => Err(Failure::refused(format!("cannot look up {place}: {error}"))),
+        Ok(Err(error)) => Err(refused(format!("cannot look up {place}: {error}"))),
         _ => Ok(()),
     }
+}
+
+fn again(reason: impl ToString) -> Failure {
+    Failed::Retry(Status::new(Code::Unavailable, reason.to_string()))
+}
+
+fn refused(reason: impl ToString) -> Failure {
+    Failed::Final(Status::application(reason.to_string()))
 }
 
 /// Converts the error of a forwarded change.
 fn from_leader(error: CallError) -> Failure {
     match error {
         CallError::Remote(status) if matches!(status.code(), Code::Application | Code::InvalidArgument) => {
-            Failure::Refused(status)
+            Failed::Final(status)
         }
         CallError::Remote(status) if matches!(status.code(), Code::UnknownService | Code::UnknownMethod) => {
-            Failure::refused("the leader runs a release that cannot change members")
+            refused("the leader runs a release that cannot change members")
         }
-        error => Failure::Again(error.to_string()),
+        error => again(error),
     }
 }

@@ -9,12 +9,12 @@ use super::process::Options;
 use super::startup::replica_config;
 use super::{directory, host};
 use crate::config::Config;
-use crate::members::{self, Conf, RecoverError, Stopped, Survivor};
+use crate::members::{self, Conf, RecoverError, Recoverable, Survivor};
 use crate::store::KvMachine;
 
 /// The directory of a stopped node, read and locked. Dropping it changes nothing.
 pub struct Recovery {
-    stopped: Stopped<KvMachine, RealDisk>,
+    directory: Recoverable<KvMachine, RealDisk>,
     conf: Conf,
 }
 
@@ -27,18 +27,18 @@ impl Recovery {
         config.nodes.get(&id).ok_or(RecoverError::UnknownNode(id))?;
         let path = directory::path(&config.settings.data, NodeId(id));
         let replica = replica_config(&config.settings, NodeId(id), config, path);
-        let stopped = Stopped::open(replica, KvMachine::new(), Arc::new(RealDisk))?;
-        Ok(Recovery { stopped, conf: host::conf(config, NodeId(id), Options::default()) })
+        let directory = Recoverable::open(replica, KvMachine::new(), Arc::new(RealDisk))?;
+        Ok(Recovery { directory, conf: host::conf(config, NodeId(id), Options::default()) })
     }
 
     /// What the directory holds.
     pub fn survivor(&self) -> &Survivor {
-        &self.stopped.survivor
+        &self.directory.survivor
     }
 
     /// The number of keys in all databases.
     pub fn keys(&self) -> u64 {
-        self.stopped.machine.store().summary().keys
+        self.directory.machine.store().summary().keys
     }
 
     /// Makes the node the only member of a new cluster, at its addresses in the conf file. Returns
@@ -47,6 +47,6 @@ impl Recovery {
     /// # Errors
     /// If the directory cannot be written. It may be opened and recovered again.
     pub fn run(self) -> Result<u64, RecoverError> {
-        members::recover(self.stopped, &self.conf)
+        members::recover(self.directory, &self.conf)
     }
 }

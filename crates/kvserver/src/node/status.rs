@@ -101,7 +101,10 @@ impl Node {
         }
         let status = replica.status();
         Err(match status.leader {
-            None => "no leader is known".to_owned(),
+            None => match self.roster.note() {
+                note if note.is_empty() => "no leader is known".to_owned(),
+                note => format!("no leader is known; {note}"),
+            },
             Some(leader) => {
                 let applied = status.applied_index;
                 format!("node is catching up with node {leader}: it has applied {applied} entries so far")

@@ -68,7 +68,7 @@ pub use rpc_transport::{RaftService, RpcTransport};
 pub use start::Prepared;
 pub use state_machine::{FrozenState, StateMachine};
 pub use status::{ReplicaCounters, ReplicaStatus};
-pub use stopped::Stopped;
+pub use stopped::{ReadOnly, Stopped};
 pub use traces::EntryTrace;
 pub use transport::{Dropped, Forwarded, Transport, TransportError};
 

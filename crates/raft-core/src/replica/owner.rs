@@ -62,7 +62,7 @@ pub(super) struct Parts<O, D: Disk> {
     /// Whether this node asks for a lease when it leads.
     pub(super) asks_for_lease: bool,
     /// See [`Core::campaign_only_as`].
-    pub(super) incarnations: Vec<u64>,
+    pub(super) incarnations: (Vec<u64>, u16),
 }
 
 pub(super) struct Owner<O, D: Disk> {
@@ -123,7 +123,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             term if parts.identity.votes_at_once => core.note_loss(term),
             term => core.withhold_votes(term),
         }
-        core.campaign_only_as(&parts.incarnations);
+        core.campaign_only_as(&parts.incarnations.0, parts.incarnations.1);
         let (heartbeat, election) = (parts.config.core.heartbeat_ticks, parts.config.core.election_ticks);
         let election_timeout = parts.config.tick * election;
         core.set_time(time::since_boot());

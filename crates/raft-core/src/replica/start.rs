@@ -40,7 +40,7 @@ pub struct Prepared<S: StateMachine, D: Disk> {
     config: Arc<ReplicaConfig>,
     storage: Storage<S, D>,
     asks_for_lease: bool,
-    incarnations: Vec<u64>,
+    incarnations: (Vec<u64>, u16),
     spans: Option<Arc<dyn SpanSink>>,
 }
 
@@ -117,7 +117,7 @@ impl<S: StateMachine> Replica<S> {
         let config = Arc::new(config);
         let opened = config.clone();
         let storage = offload(move || storage::open(&opened, &origin, machine, disk))?;
-        Ok(Prepared { config, storage, asks_for_lease: false, incarnations: Vec::new(), spans: None })
+        Ok(Prepared { config, storage, asks_for_lease: false, incarnations: (Vec::new(), 0), spans: None })
     }
 }
 
@@ -135,9 +135,10 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
     }
 
     /// Lets the node campaign only while the list of members has one of these incarnations for it,
-    /// or none. For applications that record each new data directory in the list.
-    pub fn campaigns_only_as(mut self, incarnations: Vec<u64>) -> Prepared<S, D> {
-        self.incarnations = incarnations;
+    /// or none. For applications that record each new data directory in the list, from their
+    /// version `since` on.
+    pub fn campaigns_only_as(mut self, incarnations: Vec<u64>, since: u16) -> Prepared<S, D> {
+        self.incarnations = (incarnations, since);
         self
     }
 

@@ -1,5 +1,6 @@
 //! Reads the directory of a node that does not run, and changes nothing in it.
 
+use std::fmt;
 use std::fs::{File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,8 +18,7 @@ use super::state_machine::StateMachine;
 const ENTRIES_PER_SHOW: u64 = 1024;
 
 /// The log of a stopped node. The node cannot start until this is dropped.
-#[derive(Debug)]
-pub struct Stopped {
+pub struct Stopped<D: Disk = ReadOnly> {
     /// The node that the directory belongs to.
     pub node: NodeId,
     /// Its cluster. `None` in a log of format version 1.
@@ -26,7 +26,8 @@ pub struct Stopped {
     /// Term, vote, snapshot mark and entries, without a torn batch at the end.
     pub log: Recovered,
     dir: PathBuf,
-    _lock: Option<File>,
+    disk: Arc<D>,
+    _lock: D::Lock,
 }
 
 impl Stopped {
@@ -35,13 +36,23 @@ impl Stopped {
     /// # Errors
     /// [`WalError::Locked`] if a node uses the directory. There is no log, or it is damaged.
     pub fn open(dir: &Path) -> Result<Stopped, ReplicaError> {
+        Stopped::open_on(Arc::new(ReadOnly), dir)
+    }
+}
+
+impl<D: Disk> Stopped<D> {
+    /// As [`Stopped::open`], on `disk` and with its kind of lock.
+    ///
+    /// # Errors
+    /// As [`Stopped::open`].
+    pub fn open_on(disk: Arc<D>, dir: &Path) -> Result<Stopped<D>, ReplicaError> {
         let wal_dir = dir.join("wal");
         let path = wal_dir.join("LOCK");
-        let lock = ReadOnly.lock(&path).map_err(WalError::io("lock", &path))?;
+        let lock = disk.lock(&path).map_err(WalError::io("lock", &path))?;
         let lock = lock.ok_or(WalError::Locked { path })?;
         let missing = || WalError::io("find a log in", &wal_dir)(io::ErrorKind::NotFound.into());
-        let (node, identity, log) = wal::inspect(&ReadOnly, &wal_dir)?.ok_or_else(missing)?;
-        Ok(Stopped { node, identity, log, dir: dir.to_owned(), _lock: lock })
+        let (node, identity, log) = wal::inspect(&*disk, &wal_dir)?.ok_or_else(missing)?;
+        Ok(Stopped { node, identity, log, dir: dir.to_owned(), disk, _lock: lock })
     }
 
     /// The last entry, in the log or in the snapshot.
@@ -65,7 +76,7 @@ impl Stopped {
         let mut applied = self.snapshot().index;
         if self.log.snapshot.is_some() {
             let config = SnapshotStoreConfig { max_bytes: u64::MAX, ..SnapshotStoreConfig::default() };
-            let store = SnapshotStore::read_only(Arc::new(ReadOnly), self.dir.join("snapshots"), config);
+            let store = SnapshotStore::read_only(Arc::clone(&self.disk), self.dir.join("snapshots"), config);
             let named = snapshots::restore(&store, self.snapshot(), machine, 0)?;
             members = if named.is_empty() { members } else { named };
             machine.applied(applied);
@@ -97,8 +108,15 @@ impl Stopped {
     }
 }
 
+impl<D: Disk> fmt::Debug for Stopped<D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Stopped").field("node", &self.node).field("dir", &self.dir).finish_non_exhaustive()
+    }
+}
+
 /// The file system of this machine, without any way to change it.
-struct ReadOnly;
+#[derive(Clone, Copy, Debug)]
+pub struct ReadOnly;
 
 impl Disk for ReadOnly {
     type File = File;

@@ -5,17 +5,32 @@
 //! 1. No acknowledged write is lost, unless a majority of the directories was taken away. Even
 //!    then a cluster loses writes only after a warning; if the operator forces it to go on, it
 //!    keeps all that the chosen survivor had.
-//! 2. In the end one cluster serves, and all of its members have the same state.
+//! 2. At no time does a node have a state that differs, and two clusters serve only while they
+//!    cannot know of each other.
 //! 3. When the faults end and the operator does what the messages say, every member gets ready.
+//!
+//! After a rollback that no node can notice, only the third holds: see [`oracle::Oracle`].
+//!
+//! | file | job |
+//! |---|---|
+//! | [`world`] | processes, the network and the state machine |
+//! | [`machine`] | the conf file and the directories of one node |
+//! | [`operator`] | acts at random |
+//! | [`advice`] | does what the messages say |
+//! | [`oracle`] | the checks |
+//! | [`regressions`] | seeds that have found a fault |
 //!
 //! `MOON_SEED=n` runs one seed again, and `MOON_SEEDS=n` runs more.
 
+mod advice;
+mod machine;
 mod operator;
+mod oracle;
+mod regressions;
 mod world;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,7 +38,6 @@ use fiber_runtime::sim::Sim;
 use fiber_runtime::time;
 use raft_core::sim::seeds::for_each_seed;
 
-use super::facts::ids;
 use operator::Operator;
 use world::{Process, World, lock};
 
@@ -32,134 +46,102 @@ const ACTS: usize = 16;
 /// How often the operator reads the messages before the run fails.
 const LOOKS: usize = 40;
 
-/// An acknowledged write.
-#[derive(Clone, Copy, Debug)]
-struct Acknowledged {
-    cluster: u64,
-    place: usize,
-    number: u64,
-}
-
 #[test]
 fn no_act_of_an_operator_loses_data_in_silence_or_for_good() {
-    for_each_seed(200, |seed| Sim::new(seed).run(|| run(seed)));
+    let (mut failed, mut first) = (Vec::new(), None);
+    for_each_seed(200, |seed| {
+        if let Err(story) = simulate(seed) {
+            eprintln!("seed {seed}: {}", story.lines().last().unwrap_or_default());
+            failed.push(seed);
+            first.get_or_insert(story);
+        }
+        Ok(())
+    });
+    assert!(failed.is_empty(), "seeds {failed:?} fail; MOON_SEED=n runs one. The first:\n{}", first.unwrap());
 }
 
-fn run(seed: u64) -> Result<(), String> {
-    let world = World::new(seed);
-    let mut operator = Operator::new(Arc::clone(&world), seed);
-    let acknowledged = Arc::new(Mutex::new(Vec::new()));
-    let client = fiber_runtime::spawn({
-        let (world, acknowledged) = (Arc::clone(&world), Arc::clone(&acknowledged));
-        move || write(&world, &acknowledged)
-    });
-    time::sleep(Duration::from_secs(2));
-    for _ in 0..ACTS {
-        operator.act();
-        let pause = lock(&world.rng).around(Duration::from_millis(1200));
-        time::sleep(pause);
-    }
-    operator.calm_down();
-    let leader = settle(&world, &mut operator);
-    client.fiber().cancel();
-    let acknowledged = lock(&acknowledged).clone();
-    let result = leader.and_then(|leader| check(&world, &operator, &leader, &acknowledged));
-    let result =
-        result.map_err(|found| format!("{}\n{}\n{found}", operator.diary.join("\n"), describe(&operator)));
-    operator.machines.keys().copied().collect::<Vec<_>>().into_iter().for_each(|id| operator.stop(id));
-    result
+/// The error tells what the operator has done, and ends with the fault.
+fn simulate(seed: u64) -> Result<(), String> {
+    Sim::new(seed).run(|| {
+        let world = World::new(seed);
+        let mut operator = Operator::new(Arc::clone(&world), seed);
+        let client = fiber_runtime::spawn({
+            let world = Arc::clone(&world);
+            move || write(&world)
+        });
+        time::sleep(Duration::from_secs(2));
+        for _ in 0..ACTS {
+            if !world.has_fault() {
+                operator.act();
+                let pause = lock(&world.rng).around(Duration::from_millis(1200));
+                time::sleep(pause);
+            }
+        }
+        if !world.has_fault() {
+            operator.calm_down();
+            settle(&world, &mut operator);
+        }
+        client.fiber().cancel();
+        let fault = lock(&world.oracle).fault.take();
+        let story = fault.map(|it| format!("{}\n{}\n{it}", operator.diary.join("\n"), describe(&operator)));
+        operator.ids().into_iter().for_each(|id| operator.stop(id));
+        story.map_or(Ok(()), Err)
+    })
 }
 
 /// Writes at every node that leads.
-fn write(world: &World, acknowledged: &Mutex<Vec<Acknowledged>>) {
+fn write(world: &World) {
     for number in (0u64..).step_by(16) {
         time::sleep(Duration::from_millis(400));
+        let mut serving = BTreeSet::new();
         for leader in world.processes().iter().filter(|process| process.leads()) {
             let (replica, number) = (leader.replica().unwrap(), number + leader.id().0);
             let command = Bytes::copy_from_slice(&number.to_le_bytes());
             if let Ok(places) = replica.propose(vec![command], time::now() + Duration::from_millis(200)) {
-                lock(acknowledged).push(Acknowledged {
-                    cluster: replica.cluster(),
-                    place: places[0],
-                    number,
-                });
+                lock(&world.oracle).acknowledged(leader, places[0]);
+                serving.extend(leader.cluster());
             }
         }
+        lock(&world.oracle).observe(&world.processes(), &serving);
     }
 }
 
-/// Lets the operator follow the messages until one cluster is healthy. Returns its leader.
-fn settle(world: &World, operator: &mut Operator) -> Result<Arc<Process>, String> {
+/// Lets the operator follow the messages until one cluster is healthy.
+fn settle(world: &World, operator: &mut Operator) {
     for _ in 0..LOOKS {
-        for _ in 0..14 {
+        for _ in 0..10 {
             time::sleep(Duration::from_millis(500));
             let leaders = world.processes().into_iter().filter(|process| process.leads());
             if let Some(leader) = operator.healthy_leader().filter(|_| leaders.count() == 1) {
-                return Ok(leader);
+                let mut oracle = lock(&world.oracle);
+                if oracle.was_reckless || leader.cluster() == oracle.original {
+                    return oracle.conclude(&leader);
+                }
+            }
+            if world.has_fault() {
+                return;
             }
         }
-        let leaders = world.processes().into_iter().filter(|process| process.leads());
-        let clusters: BTreeSet<u64> =
-            leaders.filter_map(|leader| Some(leader.replica()?.cluster())).collect();
-        match clusters.len() {
-            // Two clusters of which neither lists a node of the other are two clusters by right.
-            2.. if operator.was_reckless => operator.keep_one_cluster(),
-            2.. => return Err("two clusters serve".to_owned()),
-            _ => operator.follow_advice(),
-        }
+        operator.follow_advice();
     }
-    Err("the cluster does not get healthy".to_owned())
-}
-
-fn check(
-    world: &World,
-    operator: &Operator,
-    leader: &Process,
-    acknowledged: &[Acknowledged],
-) -> Result<(), String> {
-    time::sleep(Duration::from_secs(1));
-    let (replica, numbers) = (leader.replica().unwrap(), leader.journal.numbers());
-    for id in ids(&replica.members()) {
-        let theirs = operator.machines[&id].process.as_ref().unwrap().journal.numbers();
-        if !theirs.iter().zip(&numbers).all(|(theirs, own)| theirs == own) {
-            return Err(format!("node {id} has {theirs:?}, the leader {numbers:?}"));
-        }
-    }
-    let is_first = |write: &&Acknowledged| write.cluster == acknowledged[0].cluster;
-    let is_lost = |write: &&Acknowledged| numbers.get(write.place) != Some(&write.number);
-    let lost = match (&operator.forced, operator.was_reckless) {
-        (Some(_), false) => return Err("a careful operator had to force the cluster".to_owned()),
-        (Some(kept), true) if numbers.starts_with(kept) => None,
-        (Some(kept), true) => return Err(format!("the survivor had {kept:?}, the leader has {numbers:?}")),
-        // A node whose conf file names no other, and that no member reaches, founds a cluster.
-        (None, false) => acknowledged.iter().filter(is_first).find(is_lost),
-        // Both voters of two were taken away, and a node has warned of that.
-        (None, true) if world.has_stand_in.load(Ordering::Relaxed) => None,
-        (None, true) => acknowledged.iter().filter(|write| write.cluster == replica.cluster()).find(is_lost),
-    };
-    lost.map_or(Ok(()), |write| Err(format!("{write:?} is lost: the leader has {numbers:?}")))
+    lock(&world.oracle).fail("the cluster does not get healthy".to_owned());
 }
 
 fn describe(operator: &Operator) -> String {
     let line = |process: &Arc<Process>| {
         let state = process.replica().map(|it| {
-            let listed = it.members().get(process.id()).map(|own| own.incarnation == it.incarnation());
+            let members = it.members();
+            let listed = members.get(process.id()).map(|own| own.incarnation == it.incarnation());
+            let (standing, last, version) = (it.standing(), it.last_entry(), members.application());
             format!(
-                "{:016x} {:?} {:?} {} listed: {listed:?}",
-                it.cluster(),
-                it.standing(),
-                it.last_entry(),
-                it.members()
+                "{:016x} {standing:?} {last:?} {members} version {version} listed: {listed:?}",
+                it.cluster()
             )
         });
-        let said = process.ended().unwrap_or_else(|| process.roster.note());
-        format!("node {} ready: {} {state:?}: {said}", process.id(), process.is_ready())
+        let (id, is_ready) = (process.id(), process.is_ready());
+        let stand_ins = process.roster.state.lock(|state| state.notes.stand_ins.clone());
+        format!("node {id} ready: {is_ready} {state:?} {stand_ins:x?}: {}", process.message())
     };
-    operator
-        .machines
-        .values()
-        .filter_map(|machine| machine.process.as_ref())
-        .map(line)
-        .collect::<Vec<_>>()
-        .join("\n")
+    let processes = operator.machines.values().filter_map(|machine| machine.process.as_ref());
+    processes.map(line).collect::<Vec<_>>().join("\n")
 }

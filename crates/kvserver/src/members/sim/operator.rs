@@ -1,40 +1,32 @@
-//! The operator: acts at random, rightly and wrongly, and later does what the messages say.
+//! The operator while the faults last: acts at random, rightly and wrongly.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use raft_core::core::NodeId;
+use raft_core::core::{Member, Membership, NodeId, PROTOCOL, Standing};
+use raft_core::replica::{Origin, Replica};
 use raft_core::sim::SimDisk;
 use raft_core::sim::rng::Rng;
 
+use super::machine::{Kept, Machine, notes_of};
 use super::world::{Journal, Process, World, lock};
 use crate::command::APPLICATION_VERSION;
-use crate::members::facts::ids;
-use crate::members::{Change, Conf, Host, Question, Stopped, VOTE_FLAG, change, recover};
+use crate::members::facts::{DIRECTORIES_SINCE, ids, is_majority};
+use crate::members::{Change, Conf, Host, Question, Recoverable, change, recover};
 
-/// The machine of one node.
-pub(super) struct Machine {
-    conf: Conf,
-    disk: SimDisk,
-    /// Directories that it had before, or copies of them, the newest last.
-    shelf: Vec<SimDisk>,
-    pub(super) process: Option<Arc<Process>>,
-}
+/// The version of the application in release 0.2.0.
+const VERSION_0_2: u16 = 6;
 
 /// See the module's documentation.
 pub(super) struct Operator {
-    world: Arc<World>,
-    rng: Rng,
+    pub(super) world: Arc<World>,
+    pub(super) rng: Rng,
     /// Takes a directory away only while all members are ready, as the manual says.
     is_careful: bool,
     pub(super) machines: BTreeMap<NodeId, Machine>,
     addresses: u64,
-    /// Whether a directory was taken away while the others were not whole, or were no majority.
-    pub(super) was_reckless: bool,
-    /// The numbers that the node had applied with whose data the operator has chosen to go on.
-    pub(super) forced: Option<Vec<u64>>,
     pub(super) diary: Vec<String>,
 }
 
@@ -44,27 +36,50 @@ impl Operator {
         let mut rng = Rng::new(seed, "operator");
         let (is_careful, nodes) = (rng.chance(0.5), *rng.pick(&[1, 2, 3, 3, 3, 5]));
         let (machines, diary) = (BTreeMap::new(), vec![format!("{nodes} nodes, careful: {is_careful}")]);
-        let mut operator = Operator {
-            world,
-            rng,
-            is_careful,
-            machines,
-            addresses: 0,
-            was_reckless: false,
-            forced: None,
-            diary,
-        };
+        let mut operator = Operator { world, rng, is_careful, machines, addresses: 0, diary };
         let nodes: Vec<NodeId> = (0..nodes).map(|_| operator.new_machine()).collect();
         nodes.iter().for_each(|id| operator.write_conf(*id));
+        if operator.rng.chance(0.25) {
+            operator.inherit(&nodes);
+        }
         nodes.iter().for_each(|id| operator.start(*id));
         operator
     }
 
+    /// Makes the directories as release 0.2.0 left them: the list may lack incarnations, or have
+    /// that of a replaced directory. Some nodes name the version of that release until they are
+    /// upgraded.
+    fn inherit(&mut self, nodes: &[NodeId]) {
+        let directory = |id: NodeId| id.0 + 1;
+        let (has_none, replaced) = (self.rng.chance(0.5), NodeId(self.rng.below(2 * nodes.len() as u64)));
+        let founder = |id: &NodeId| {
+            let mut member = Member::new(*id).with(Standing::Voter);
+            (member.protocol, member.application) = (PROTOCOL, VERSION_0_2);
+            member.incarnation = match *id {
+                _ if has_none => 0,
+                id if id == replaced && nodes.len() > 1 => u64::MAX,
+                id => directory(id),
+            };
+            member
+        };
+        let members = Membership::new(self.rng.draw(), nodes.iter().map(founder));
+        self.note(format!("inherits {members:?}"));
+        for id in nodes {
+            let mut origin = Origin::new(members.clone());
+            origin.incarnation = directory(*id);
+            let disk = Arc::new(self.machines[id].disk.clone());
+            Replica::prepare(origin, self.world.replica_config(*id), Journal::default(), disk).unwrap();
+            if self.rng.chance(0.4) {
+                self.machine(*id).conf.application = VERSION_0_2;
+            }
+        }
+    }
+
     /// Does one thing.
     pub(super) fn act(&mut self) {
-        let nodes: Vec<NodeId> = self.machines.keys().copied().collect();
+        let nodes = self.ids();
         let (id, other) = (*self.rng.pick(&nodes), *self.rng.pick(&nodes));
-        match self.rng.below(24) {
+        match self.rng.below(31) {
             0..3 => self.stop(id),
             3..6 => nodes.iter().for_each(|id| self.start(*id)),
             6 => self.start(id),
@@ -82,7 +97,7 @@ impl Operator {
             }
             10..13 => self.swap_directory(id, false),
             13..16 => self.swap_directory(id, true),
-            16 | 17 if nodes.len() < 6 => {
+            16 | 17 if self.machines.len() < 6 => {
                 let new = self.new_machine();
                 self.write_conf(new);
                 self.machine(new).conf.joins = true;
@@ -103,105 +118,48 @@ impl Operator {
                 assert!(!self.add(id, wrong, true), "a mistyped address is recorded");
             }
             22 => self.relocate(&[id]),
-            _ => self.relocate(&nodes),
+            23 => self.relocate(&nodes),
+            24 | 25 => self.copy_directory(id),
+            26 if nodes.len() > 1 => self.lose_machine(id),
+            27 if self.is_careful => self.swap_directory(id, true),
+            27 => {
+                // A former directory meets a node that is behind, and one that knows better is off.
+                self.swap_directory(id, false);
+                time::sleep(Duration::from_secs(2));
+                self.stop(other);
+                time::sleep(Duration::from_secs(1));
+                nodes.iter().for_each(|id| self.stop(*id));
+                self.swap_directory(id, true);
+                self.start(other);
+            }
+            28 if !self.is_careful && self.rng.chance(0.5) => self.force_without_need(id),
+            _ => {
+                let is_old = |id: &&NodeId| self.machines[*id].conf.application < APPLICATION_VERSION;
+                match nodes.iter().find(is_old) {
+                    Some(old) => self.upgrade(*old),
+                    None => self.restart(id),
+                }
+            }
         }
     }
 
-    /// Ends the faults, and starts every node.
-    pub(super) fn calm_down(&mut self) {
-        self.note("the faults end".to_owned());
-        lock(&self.world.cuts).clear();
-        self.machines.keys().copied().collect::<Vec<_>>().into_iter().for_each(|id| self.start(id));
-    }
-
-    /// Does what one message says, the mildest first.
-    pub(super) fn follow_advice(&mut self) {
-        let said = |machine: &Machine| {
-            machine.process.as_ref().map(|it| it.ended().unwrap_or_else(|| it.roster.note()))
-        };
-        let messages: Vec<(NodeId, String)> =
-            self.machines.iter().filter_map(|(id, it)| Some((*id, said(it)?))).collect();
-        let saying = |words: &str| messages.iter().find(|(_, text)| text.contains(words)).cloned();
-        let all = self.current_conf();
-        if saying("conf file").is_some() || saying("waits for").is_some() || saying("waits until").is_some() {
-            let stale: Vec<NodeId> =
-                self.machines.iter().filter(|(_, it)| it.conf.nodes != all).map(|(id, _)| *id).collect();
-            for id in &stale {
-                self.write_conf(*id);
-                self.restart(*id);
-            }
-            if !stale.is_empty() {
-                return;
-            }
-        }
-        if let Some((id, text)) = saying("start it with --join") {
-            self.note(format!("{id} says: {text}"));
-            self.machine(id).conf.joins = true;
-            self.restart(id);
-        } else if let Some((id, text)) =
-            saying("move this directory away").or_else(|| saying("replaces a committed one"))
-        {
-            self.note(format!("{id} says: {text}"));
-            self.stop(id);
-            let machine = self.machine(id);
-            machine.shelf.push(std::mem::replace(&mut machine.disk, SimDisk::new(id.0)));
-            machine.conf.joins |= text.contains("--join");
-            self.start(id);
-        } else if let Some((id, text)) = saying("`kvserver recover` there") {
-            self.note(format!("{id} says: {text}"));
-            let best =
-                text.split_once("stop node ").and_then(|(_, rest)| rest.split(' ').next()?.parse().ok());
-            let best = NodeId(best.unwrap());
-            self.forced = self.machines[&best].process.as_ref().map(|process| process.journal.numbers());
-            if text.contains(VOTE_FLAG) && self.rng.chance(0.7) {
-                self.machine(id).conf.is_forced = true;
-                self.restart(id);
-            } else {
-                self.recover(best);
-            }
-        } else if let Some((id, _)) = saying("waits for a cluster")
-            .filter(|_| self.world.processes().iter().all(|it| it.replica().is_none()))
-        {
-            self.note(format!("no node has data: {id} and all others begin anew"));
-            for id in all.into_keys() {
-                self.machine(id).conf.joins = false;
-                self.restart(id);
-            }
-        } else if let Some((id, text)) = saying("stop the nodes of the wrong cluster") {
-            self.note(format!("{id} says: {text}"));
-            self.keep_one_cluster();
-        }
-    }
-
-    /// Of several clusters, keeps the one with the most data, and empties the nodes of the others.
-    pub(super) fn keep_one_cluster(&mut self) {
-        let processes = self.world.processes();
-        let cluster = |process: &Arc<Process>| process.replica().map(|replica| replica.cluster());
-        let kept = processes
-            .iter()
-            .filter(|it| cluster(it).is_some())
-            .max_by_key(|it| it.journal.numbers().len())
-            .and_then(cluster);
-        for other in processes.iter().filter(|it| cluster(it).is_some() && cluster(it) != kept) {
-            self.note(format!("empties {}, which is of another cluster", other.id()));
-            self.stop(other.id());
-            let machine = self.machine(other.id());
-            (machine.disk, machine.conf.joins) = (SimDisk::new(0), true);
-            self.start(other.id());
-        }
+    /// The nodes whose machines are not gone.
+    pub(super) fn ids(&self) -> Vec<NodeId> {
+        self.machines.iter().filter(|(_, machine)| !machine.is_gone).map(|(id, _)| *id).collect()
     }
 
     /// The leader, if all of its members are ready.
     pub(super) fn healthy_leader(&self) -> Option<Arc<Process>> {
         let leader = self.leader()?;
         let replica = leader.replica()?;
-        let (members, status) = (replica.members(), replica.status());
+        let (members, term, numbers) = (replica.members(), replica.standing().1, leader.journal.numbers());
         let is_whole = |id: &NodeId| {
             self.machines[id].process.as_ref().is_some_and(|it| {
                 it.is_ready()
+                    && it.journal.agrees_with(&numbers)
                     && it.replica().is_some_and(|it| {
                         it.members() == members
-                            && it.standing().1 == status.term
+                            && it.standing().1 == term
                             && it.cluster() == replica.cluster()
                     })
             })
@@ -209,37 +167,111 @@ impl Operator {
         (!members.is_joint() && ids(&members).iter().all(is_whole)).then_some(leader)
     }
 
-    fn leader(&self) -> Option<Arc<Process>> {
+    pub(super) fn leader(&self) -> Option<Arc<Process>> {
         let leaders = self.world.processes().into_iter().filter(|process| process.leads());
         leaders.max_by_key(|process| process.replica().map(|replica| replica.standing().1))
     }
 
-    /// Gives a node an empty disk, or a directory that it had before.
-    fn swap_directory(&mut self, id: NodeId, is_former: bool) {
-        let others_suffice = |leader: Arc<Process>| {
-            let members = leader.replica().unwrap().members();
-            let is_known = |(id, machine): (&NodeId, &Machine)| {
-                members.get(*id).is_none()
-                    || machine.conf.nodes.len() > 1
-                    || lock(&self.world.cuts).is_empty()
-            };
-            members.quorum().voters().any(|voter| voter != id) && self.machines.iter().all(is_known)
+    /// The members, if all of them are ready and another one than `id` votes.
+    fn members_that_can_spare(&self, id: NodeId) -> Option<Arc<Membership>> {
+        let members = self.healthy_leader()?.replica()?.members();
+        let is_known = |(id, machine): (&NodeId, &Machine)| {
+            members.get(*id).is_none() || machine.conf.nodes.len() > 1 || lock(&self.world.cuts).is_empty()
         };
-        let is_safe = self.healthy_leader().is_some_and(others_suffice);
-        if self.is_careful && !is_safe || is_former && self.machines[&id].shelf.is_empty() {
+        let is_spare = members.quorum().voters().any(|voter| voter != id);
+        (is_spare && self.machines.iter().all(is_known)).then_some(members)
+    }
+
+    /// Gives a node an empty disk, or one from its shelf.
+    fn swap_directory(&mut self, id: NodeId, is_former: bool) {
+        let place = self.rng.below(self.machines[&id].shelf.len().max(1) as u64) as usize;
+        let former = self.machines[&id].shelf.get(place).filter(|_| is_former);
+        let members = self.members_that_can_spare(id);
+        let is_rollback = former.is_some_and(|former| self.is_rollback(id, former, members.as_deref()));
+        let is_safe = members.is_some() && !is_rollback;
+        if self.is_careful && !is_safe || is_former && former.is_none() {
             return;
         }
-        self.was_reckless |= !is_safe;
+        let what = match former {
+            Some(Kept { is_copy, .. }) => {
+                format!("directory {place}, copy: {is_copy}, rollback: {is_rollback}")
+            }
+            None => "an empty disk".to_owned(),
+        };
+        lock(&self.world.oracle).was_reckless |= !is_safe;
+        lock(&self.world.oracle).is_rolled_back |= is_rollback;
         self.stop(id);
-        let (seed, place) = (self.rng.draw(), self.rng.below(self.machines[&id].shelf.len().max(1) as u64));
-        self.note(format!(
-            "gives {id} {}",
-            if is_former { format!("its former directory {place}") } else { "an empty disk".to_owned() }
-        ));
+        self.note(format!("gives {id} {what}"));
+        let seed = self.rng.draw();
         let machine = self.machine(id);
-        let next = if is_former { machine.shelf.remove(place as usize) } else { SimDisk::new(seed) };
-        machine.shelf.push(std::mem::replace(&mut machine.disk, next));
+        let next = if is_former { machine.shelf.remove(place) } else { Kept::empty(seed) };
+        machine.exchange(next);
         self.start(id);
+    }
+
+    /// Whether a directory from the shelf may pass for the newest one, and break a promise of that.
+    /// `whole` are the members if they can spare the node.
+    fn is_rollback(&self, id: NodeId, kept: &Kept, whole: Option<&Membership>) -> bool {
+        let mut notes = notes_of(&kept.disk);
+        if notes.start_of(id).is_none() {
+            return false;
+        }
+        let has_copies = kept.is_copy || self.machines[&id].shelf.iter().any(|other| other.is_copy);
+        if !has_copies && kept.members.application() >= DIRECTORIES_SINCE {
+            return false;
+        }
+        notes.count_start(id);
+        let start = notes.start_of(id).unwrap();
+        let mut others = self.machines.iter().filter(|(other, _)| **other != id);
+        let is_noticed = others.all(|(_, other)| notes_of(&other.disk).is_outdated(&start, &notes.earlier));
+        // It has promised nothing that the others lack, and needs them for a majority.
+        let is_harmless = whole.is_some_and(|members| {
+            let last = |id: &NodeId| Some(self.machines[id].process.as_ref()?.replica()?.last_entry());
+            let is_level = ids(members).windows(2).all(|pair| last(&pair[0]) == last(&pair[1]));
+            is_level && members.conf_state() == kept.members.conf_state()
+        });
+        !is_harmless && (!is_noticed || is_majority(&kept.members, |voter| voter == id))
+    }
+
+    /// Copies the directory of a node, which mostly is stopped for that.
+    fn copy_directory(&mut self, id: NodeId) {
+        let is_stopped = self.rng.chance(0.7);
+        if is_stopped {
+            self.stop(id);
+        }
+        self.note(format!("copies the directory of {id}"));
+        self.machine(id).copy();
+        if is_stopped {
+            self.start(id);
+        }
+    }
+
+    /// Recovers a node, or empties it and gives it the flag, whatever the others do.
+    fn force_without_need(&mut self, id: NodeId) {
+        lock(&self.world.oracle).was_reckless = true;
+        if self.rng.chance(0.5) {
+            self.recover(id);
+        } else {
+            self.note(format!("gives {id} the flag"));
+            self.machine(id).conf.is_forced = true;
+            self.swap_directory(id, false);
+        }
+    }
+
+    fn lose_machine(&mut self, id: NodeId) {
+        let is_safe = self.members_that_can_spare(id).is_some_and(|it| is_majority(&it, |voter| voter != id));
+        if is_safe || !self.is_careful {
+            lock(&self.world.oracle).was_reckless |= !is_safe;
+            self.stop(id);
+            self.note(format!("loses the machine of {id}"));
+            self.machine(id).is_gone = true;
+        }
+    }
+
+    pub(super) fn upgrade(&mut self, id: NodeId) {
+        self.note(format!("upgrades {id}"));
+        self.machine(id).conf.application = APPLICATION_VERSION;
+        self.restart(id);
     }
 
     /// Moves nodes to new addresses. They get a new conf file; the others keep theirs.
@@ -254,13 +286,13 @@ impl Operator {
         nodes.iter().for_each(|id| self.start(*id));
     }
 
-    fn recover(&mut self, id: NodeId) {
+    pub(super) fn recover(&mut self, id: NodeId) {
         self.stop(id);
         let Machine { conf, disk, .. } = &self.machines[&id];
         let stopped =
-            Stopped::open(self.world.replica_config(id), Journal::default(), Arc::new(disk.clone()));
-        let cluster = recover(stopped.unwrap(), conf).unwrap();
-        self.note(format!("recovers {id} as {cluster:016x}"));
+            Recoverable::open(self.world.replica_config(id), Journal::default(), Arc::new(disk.clone()));
+        let cluster = stopped.and_then(|stopped| recover(stopped, conf));
+        self.note(format!("recovers {id}: {cluster:x?}"));
         self.start(id);
     }
 
@@ -269,11 +301,11 @@ impl Operator {
     }
 
     /// Runs `kvctl member`. Returns whether it has succeeded.
-    fn order(&mut self, id: NodeId, order: Change) -> bool {
+    pub(super) fn order(&mut self, id: NodeId, order: Change) -> bool {
         let Some(leader) = self.leader() else { return false };
         let text = format!("at {}: {order:?} {id}", leader.id());
         let result = leader.run(move |leader| {
-            let ask = |place: &str, end| Ok(leader.ask(id, place, &Question::default(), end)?.node);
+            let ask = |id, place: &str, end| Ok(leader.ask(id, place, &Question::default(), end)?.node);
             change(&leader.roster, &ask, id, order, false, time::now() + Duration::from_secs(2))
         });
         self.note(format!("{text}: {result:?}"));
@@ -284,10 +316,7 @@ impl Operator {
         let id = NodeId(self.machines.len() as u64);
         let nodes = BTreeMap::from([(id, vec![self.new_address()])]);
         let conf = Conf { id, nodes, application: APPLICATION_VERSION, ..Conf::default() };
-        self.machines.insert(
-            id,
-            Machine { conf, disk: SimDisk::new(self.rng.draw()), shelf: Vec::new(), process: None },
-        );
+        self.machines.insert(id, Machine::new(conf, SimDisk::new(self.rng.draw())));
         id
     }
 
@@ -300,21 +329,21 @@ impl Operator {
         self.machines[&id].conf.nodes[&id][0].clone()
     }
 
-    fn current_conf(&self) -> BTreeMap<NodeId, Vec<String>> {
-        self.machines.keys().map(|id| (*id, vec![self.place(*id)])).collect()
+    pub(super) fn current_conf(&self) -> BTreeMap<NodeId, Vec<String>> {
+        self.ids().into_iter().map(|id| (id, vec![self.place(id)])).collect()
     }
 
     /// Names all machines in the conf file of one, for its next start.
-    fn write_conf(&mut self, id: NodeId) {
+    pub(super) fn write_conf(&mut self, id: NodeId) {
         self.note(format!("writes the conf file of {id}"));
         self.machine(id).conf.nodes = self.current_conf();
     }
 
-    fn machine(&mut self, id: NodeId) -> &mut Machine {
+    pub(super) fn machine(&mut self, id: NodeId) -> &mut Machine {
         self.machines.get_mut(&id).unwrap()
     }
 
-    fn start(&mut self, id: NodeId) {
+    pub(super) fn start(&mut self, id: NodeId) {
         if self.machines[&id].process.is_none() {
             self.note(format!("starts {id}"));
             let Machine { conf, disk, .. } = &self.machines[&id];
@@ -331,15 +360,18 @@ impl Operator {
                 process.ended().map(|why| format!(", which has ended: {why}")).unwrap_or_default()
             ));
             self.machine(id).disk = self.world.crash(&process);
+            if let Some(replica) = process.replica() {
+                self.machine(id).members = replica.members();
+            }
         }
     }
 
-    fn restart(&mut self, id: NodeId) {
+    pub(super) fn restart(&mut self, id: NodeId) {
         self.stop(id);
         self.start(id);
     }
 
-    fn note(&mut self, text: String) {
-        self.diary.push(text);
+    pub(super) fn note(&mut self, text: String) {
+        self.diary.push(format!("{:6.2} {text}", (time::now() - self.world.began).as_secs_f64()));
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -20,11 +19,12 @@ use raft_core::sim::rng::Rng;
 use raft_core::snapshot::{SnapshotAck, SnapshotChunk};
 use raft_core::wal::Disk;
 
+use super::oracle::Oracle;
 use crate::members::facts::recorded_place;
 use crate::members::recover::has_log;
 use crate::members::{Agent, Conf, Host, Question, Reply, Roster, Start, random_number};
 
-const DIRECTORY: &str = "node";
+pub(super) const DIRECTORY: &str = "node";
 
 /// The state of a node: the numbers that clients have written, in order.
 #[derive(Clone, Default)]
@@ -37,8 +37,8 @@ pub(super) struct World {
     /// The running processes, by their address.
     processes: Mutex<BTreeMap<String, Arc<Process>>>,
     pub(super) cuts: Mutex<BTreeSet<(NodeId, NodeId)>>,
-    /// Whether a node has said that it votes in the place of a lost directory.
-    pub(super) has_stand_in: AtomicBool,
+    pub(super) oracle: Mutex<Oracle>,
+    pub(super) began: Instant,
 }
 
 /// One run of `kvserver`.
@@ -68,6 +68,12 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Journal {
     pub(super) fn numbers(&self) -> Vec<u64> {
         lock(&self.0).clone()
+    }
+
+    /// Whether one of the two continues the other.
+    pub(super) fn agrees_with(&self, numbers: &[u64]) -> bool {
+        let own = lock(&self.0);
+        own.starts_with(numbers) || numbers.starts_with(&own)
     }
 }
 
@@ -103,7 +109,8 @@ impl World {
             snapshot_entries,
             processes: Mutex::default(),
             cuts: Mutex::default(),
-            has_stand_in: AtomicBool::new(false),
+            oracle: Mutex::default(),
+            began: time::now(),
         })
     }
 
@@ -115,6 +122,10 @@ impl World {
         (config.segment_bytes, config.fill_bytes, config.block_bytes) = (16 << 10, 4 << 10, 512);
         config.snapshot_entries = self.snapshot_entries;
         config
+    }
+
+    pub(super) fn has_fault(&self) -> bool {
+        lock(&self.oracle).fault.is_some()
     }
 
     pub(super) fn processes(&self) -> Vec<Arc<Process>> {
@@ -171,6 +182,15 @@ impl Process {
         self.roster.replica.get()
     }
 
+    pub(super) fn cluster(&self) -> Option<u64> {
+        self.replica().map(Replica::cluster)
+    }
+
+    /// What it tells an operator.
+    pub(super) fn message(&self) -> String {
+        self.ended().unwrap_or_else(|| self.roster.note())
+    }
+
     pub(super) fn leads(&self) -> bool {
         self.ended().is_none() && self.replica().is_some_and(|replica| replica.standing().0 == Role::Leader)
     }
@@ -197,7 +217,7 @@ impl Process {
     }
 
     /// The process at an address, if both run and the link is whole.
-    fn peer_at(&self, place: &str) -> Option<Arc<Process>> {
+    pub(super) fn peer_at(&self, place: &str) -> Option<Arc<Process>> {
         let world = self.world.upgrade()?;
         let peer = lock(&world.processes).get(place).cloned().filter(|peer| peer.end.get().is_none())?;
         let is_cut = lock(&world.cuts).contains(&(self.id().min(peer.id()), self.id().max(peer.id())));
@@ -251,7 +271,7 @@ impl Host for Process {
         if let Some(world) =
             self.world.upgrade().filter(|_| claims.is_some_and(|data| !data.stand_ins.is_empty()))
         {
-            world.has_stand_in.store(true, Ordering::Relaxed);
+            lock(&world.oracle).has_stand_in = true;
         }
         let question = question.clone();
         let reply =

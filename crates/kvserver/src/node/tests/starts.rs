@@ -97,7 +97,9 @@ fn a_node_is_ready_only_when_it_has_caught_up() {
             cluster.stop(id);
         }
         let reason = wait("the loss of the leader", || cluster.node(follower).ready().err());
-        assert_eq!(reason, "no leader is known");
+        assert!(reason.starts_with("no leader is known"), "{reason}");
+        let has_advice = |reason: &String| reason.contains("`kvserver recover`");
+        wait("the advice", || cluster.node(follower).ready().err().filter(has_advice));
     });
 }
 

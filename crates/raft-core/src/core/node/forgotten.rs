@@ -39,13 +39,15 @@ impl Core {
 
     /// Lets this node campaign only while its list of members has one of these incarnations for it,
     /// or none. A new data directory replays the lists in which an earlier one was a voter.
-    pub fn campaign_only_as(&mut self, incarnations: &[u64]) {
-        self.incarnations = incarnations.to_vec();
+    /// Lists below the [version](crate::core::Membership::application) `since` are not checked.
+    pub fn campaign_only_as(&mut self, incarnations: &[u64], since: u16) {
+        self.incarnations = (incarnations.to_vec(), since);
     }
 
     pub(super) fn is_listed_directory(&self) -> bool {
-        let listed = self.membership().get(self.config.id).map_or(0, |own| own.incarnation);
-        listed == 0 || self.incarnations.is_empty() || self.incarnations.contains(&listed)
+        let ((own, since), members) = (&self.incarnations, self.membership());
+        let listed = members.get(self.config.id).map_or(0, |member| member.incarnation);
+        listed == 0 || own.is_empty() || own.contains(&listed) || members.application() < *since
     }
 
     /// Whether this node holds all committed entries that it has ever acknowledged.

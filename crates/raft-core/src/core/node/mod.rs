@@ -113,7 +113,7 @@ pub struct Core {
     /// See [`Core::withhold_votes`].
     withholds_votes: bool,
     /// See [`Core::campaign_only_as`]. Empty if any incarnation will do.
-    incarnations: Vec<u64>,
+    incarnations: (Vec<u64>, u16),
     promise: lease::Promise,
     effects: Vec<Effect>,
     failed: bool,
@@ -212,7 +212,7 @@ impl Core {
             catch_up: CatchUp::default(),
             forgotten_term: 0,
             withholds_votes: false,
-            incarnations: Vec::new(),
+            incarnations: (Vec::new(), 0),
             promise: lease::Promise::default(),
             effects: Vec::new(),
             failed: false,

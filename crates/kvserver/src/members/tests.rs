@@ -1,0 +1,208 @@
+//! One case for each row of the table in `docs/data-directories.md`, and cases that the simulation
+//! seldom meets. The node that decides is 0.
+
+use std::time::Duration;
+
+use raft_core::core::{EntryId, Member, Membership, NodeId, Standing};
+
+use super::facts::{
+    Answer, Conf, DIRECTORIES_SINCE, Data, Facts, Holds, Introduction, Reply, StandIn, successor,
+};
+use super::gate::Votes;
+use super::rules::{Loss, PATIENCE, Service, Step, decide};
+
+const CLUSTER: u64 = 0x1234_5678_9abc_def0;
+
+/// The facts of one case.
+struct Case {
+    conf: Conf,
+    own: Introduction,
+    answers: Vec<Answer>,
+    is_called: bool,
+    uptime: Duration,
+}
+
+/// Node `id` without data. The list has the incarnation `id + 1` for it.
+fn empty(id: u64) -> Introduction {
+    let addresses = vec![format!("host{id}")];
+    Introduction { id: NodeId(id), addresses, incarnation: 100 + id, ..Introduction::default() }
+}
+
+/// Node `id` with the listed directory, in a cluster of `voters`.
+fn member(id: u64, voters: &[u64]) -> Introduction {
+    let listed = |id: &u64| {
+        let mut member = Member::new(NodeId(*id)).with(Standing::Voter);
+        (member.incarnation, member.application) = (id + 1, DIRECTORIES_SINCE);
+        member
+    };
+    let (members, last) =
+        (Membership::new(CLUSTER, voters.iter().map(listed)), EntryId { term: 2, index: 9 });
+    let data = Data { cluster: CLUSTER, members, term: 2, last, remembers: true, ..Data::default() };
+    Introduction { incarnation: id + 1, holds: Holds::Data(Box::new(data)), ..empty(id) }
+}
+
+fn changed(mut node: Introduction, change: impl FnOnce(&mut Data)) -> Introduction {
+    if let Holds::Data(data) = &mut node.holds {
+        change(data);
+    }
+    node
+}
+
+fn led(node: Introduction) -> Introduction {
+    changed(node, |data| data.leader = Some(NodeId(1)))
+}
+
+/// The conf file names the nodes 0, 1 and 2, and `others` answer.
+fn case(own: Introduction, others: impl IntoIterator<Item = Introduction>) -> Case {
+    let nodes = (0..3).map(|id| (NodeId(id), empty(id).addresses)).collect();
+    let answer = |node: Introduction| Answer {
+        id: node.id,
+        place: node.addresses[0].clone(),
+        is_expected: true,
+        reply: Ok(Reply { node, is_outdated: false }),
+    };
+    let (conf, answers) = (Conf { nodes, ..Conf::default() }, others.into_iter().map(answer).collect());
+    Case { conf, own, answers, is_called: false, uptime: PATIENCE }
+}
+
+impl Case {
+    fn with(mut self, change: impl FnOnce(&mut Case)) -> Case {
+        change(&mut self);
+        self
+    }
+
+    fn step(&self) -> Step {
+        let Case { conf, own, answers, is_called, uptime } = self;
+        decide(Facts {
+            conf,
+            own,
+            answers,
+            is_called: *is_called,
+            waited: *uptime,
+            uptime: *uptime,
+            random: 1,
+        })
+    }
+
+    /// Checks the kind of the step, and words of its text.
+    #[track_caller]
+    fn says(&self, kind: &str, words: &str) {
+        let step = format!("{:?}", self.step());
+        assert!(step.starts_with(kind) && step.contains(words), "{step}");
+    }
+}
+
+#[test]
+fn where_no_node_has_data_a_node_founds_a_cluster_only_with_all_others() {
+    let all = || case(empty(0), [empty(1), empty(2)]);
+    all().with(|it| it.conf.joins = true).says("Wait", "a cluster that it can join");
+    all().with(|it| it.is_called = true).says("Wait", "a running cluster sends it messages");
+    assert!(matches!(all().step(), Step::Found(members) if members.quorum().voters().count() == 3));
+    let other_conf = Introduction { configured: vec![NodeId(1)], ..empty(1) };
+    case(empty(0), [other_conf, empty(2)]).says("Wait", "name the same nodes");
+    case(empty(0), [empty(1)]).says("Wait", "waits for node 2");
+}
+
+#[test]
+fn an_empty_node_that_is_no_member_needs_the_flag_to_join() {
+    let outside = || case(empty(0), [1, 2].map(|id| led(member(id, &[1, 2]))));
+    outside().says("Refuse", "start it with --join");
+    assert_eq!(outside().with(|it| it.conf.joins = true).step(), Step::Enter { cluster: CLUSTER });
+}
+
+#[test]
+fn an_empty_or_damaged_member_joins_only_where_no_write_can_be_lost() {
+    for holds in [Holds::Nothing, Holds::Damage] {
+        let among = |ids: &[u64], voters: &[u64]| {
+            case(Introduction { holds: holds.clone(), ..empty(0) }, ids.iter().map(|id| member(*id, voters)))
+        };
+        among(&[0, 1, 2], &[0, 1, 2]).says("Wait", "Stop one of the two");
+        assert!(matches!(
+            among(&[1, 2], &[0, 1, 2]).step(),
+            Step::Join(Loss { term: 2, stand_in: None, .. })
+        ));
+        let Step::Join(Loss { stand_in, .. }) = among(&[1], &[0, 1]).step() else {
+            panic!("{holds:?} does not join")
+        };
+        assert!(matches!(stand_in, Some(StandIn { survivor: NodeId(1), former: 1, .. })), "{stand_in:?}");
+        among(&[1], &[0, 1, 2]).says("Wait", "stop node 1 and run `kvserver recover` there");
+    }
+}
+
+#[test]
+fn an_older_copy_or_a_directory_of_another_cluster_is_refused() {
+    let node = |id, cluster| changed(member(id, &[0, 1, 2]), |data| data.cluster = cluster);
+    let beside = |clusters: [u64; 2]| case(node(0, CLUSTER), [node(1, clusters[0]), node(2, clusters[1])]);
+    let outdate = |it: &mut Case| it.answers[0].reply.as_mut().unwrap().is_outdated = true;
+    beside([CLUSTER, CLUSTER]).with(outdate).says("Refuse", "is an older copy");
+    beside([7, 7]).says("Refuse", "another cluster with the same name");
+    beside([7, CLUSTER]).says("Serve", "");
+    beside([successor(CLUSTER, 1), CLUSTER]).says("Refuse", "this directory is from before that");
+}
+
+#[test]
+fn of_two_recovered_survivors_the_one_that_starts_later_is_refused() {
+    let recovered = |id| changed(member(id, &[id]), |data| data.cluster = successor(CLUSTER, id + 1));
+    let both = || case(recovered(0), [recovered(1)]);
+    both().with(|it| it.uptime = Duration::ZERO).says("Refuse", "makes two clusters");
+    both().says("Serve", "makes two clusters");
+}
+
+#[test]
+fn a_directory_that_is_not_listed_gives_no_vote_once_the_list_is_true() {
+    let with_version = |version| {
+        let set = |data: &mut Data| {
+            let mut first = data.members.members()[0].clone();
+            first.application = version;
+            data.members.set(first);
+        };
+        let node = |id| changed(member(id, &[0, 1, 2]), set);
+        case(Introduction { incarnation: 50, ..node(0) }, [node(1), node(2)])
+    };
+    with_version(DIRECTORIES_SINCE).says("Replace", "votes after that");
+    with_version(DIRECTORIES_SINCE - 1).says("Serve", "votes: From");
+}
+
+#[test]
+fn a_member_with_its_data_serves_whatever_the_conf_file_names() {
+    let step = case(led(member(0, &[0, 1, 7])), [1, 7].map(|id| led(member(id, &[0, 1, 7])))).step();
+    assert!(matches!(step, Step::Serve(Service { votes: Votes::From(_), is_settled: true, .. })), "{step:?}");
+}
+
+#[test]
+fn a_former_directory_that_stands_in_does_not_judge_candidates_by_its_old_log() {
+    let last = EntryId { term: 3, index: 20 };
+    let claim = StandIn { node: NodeId(0), former: 50, incarnation: 1, survivor: NodeId(1), last };
+    let own = changed(member(0, &[0, 1, 2]), |data| (data.stand_ins, data.remembers) = (vec![claim], false));
+    let survivor = changed(member(1, &[0, 1]), |data| {
+        let mut later = data.members.members()[0].clone();
+        later.incarnation = claim.former;
+        data.members.set(later);
+        (data.stand_ins, data.last) = (vec![claim], last);
+    });
+    let step = case(own, [survivor]).step();
+    assert!(matches!(step, Step::Serve(Service { votes, .. }) if votes == Votes::From(last)), "{step:?}");
+}
+
+#[test]
+fn a_second_cluster_of_one_node_stops_also_after_the_addresses_have_changed() {
+    let first = changed(member(1, &[0, 1]), |data| {
+        let mut own = data.members.members()[0].clone();
+        own.addresses = vec!["former".to_owned()];
+        data.members.set(own);
+    });
+    case(changed(member(0, &[0]), |data| data.cluster = 7), [first])
+        .says("Refuse", "has begun a second cluster");
+}
+
+#[test]
+fn a_voter_says_so_if_only_a_removed_node_has_the_newest_list() {
+    let removed = changed(member(1, &[0]), |data| data.last.index += 1);
+    case(member(0, &[0, 1, 2]), [removed]).says("Serve", "some directories are older copies");
+}
+
+#[test]
+fn a_stand_in_begins_in_a_term_that_no_lost_directory_has_used() {
+    let step = case(empty(0), [member(1, &[0, 1])]).step();
+    assert!(matches!(step, Step::Join(Loss { term, .. }) if term > 1 << 16), "{step:?}");
+}
