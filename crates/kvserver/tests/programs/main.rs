@@ -14,6 +14,7 @@ mod limits;
 mod login;
 mod members;
 mod monitoring;
+mod operator;
 
 use std::io::{BufRead, BufReader, Read, Write as _};
 use std::net::{TcpListener, TcpStream};
