@@ -374,6 +374,9 @@ fn close_wakes_waiters_and_a_reused_number_works() {
                 if pair.0.as_raw_fd() == fd {
                     break pair;
                 }
+                if pair.1.as_raw_fd() == fd {
+                    break (pair.1, pair.0);
+                }
                 assert!(began.elapsed() < PATIENCE, "number {fd} is never given again");
                 if pair.0.as_raw_fd() < fd {
                     lower.push(pair);

@@ -407,13 +407,17 @@ fn stop_names_the_fibers_that_do_not_end() {
     let runtime = runtime(2);
     let release = Arc::new(AtomicBool::new(false));
     let flag = release.clone();
+    let (begun, begins) = std::sync::mpsc::channel();
     let body = move || {
+        begun.send(()).unwrap();
         while !flag.load(Ordering::SeqCst) {
             let _ = std::panic::catch_unwind(park);
             std::thread::sleep(Duration::from_micros(100));
         }
     };
     let stubborn = runtime.handle().spawn_with(FiberBuilder::new().name("stubborn").worker(1), body);
+    // A fiber that has not begun is cancelled without a word.
+    begins.recv().unwrap();
     let report = runtime.stop(Duration::from_millis(10));
     assert_eq!(report.leftover.len(), 1, "{report}");
     assert_eq!(report.leftover[0].name.as_deref(), Some("stubborn"), "{report}");

@@ -164,12 +164,18 @@ mod tests {
     use super::{FIBERS_ACCEPT, Ordering, Turn, inode};
     use crate::{Runtime, spawn_local, time};
 
+    /// A listener of another test may share the turn, and hold it.
+    fn await_turn(listener: &TcpListener) -> Turn {
+        let listener = inode(listener.as_raw_fd()).unwrap();
+        std::iter::repeat_with(|| Turn::take(listener)).flatten().next().unwrap()
+    }
+
     #[test]
     fn a_listener_that_does_not_block_gives_its_connection_without_a_turn() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         let _client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let _turn = Turn::take(inode(listener.as_raw_fd()).unwrap()).unwrap();
+        let _turn = await_turn(&listener);
         crate::testing::start(Runtime::builder().workers(1)).unwrap().block_on(|| {
             listener.accept().unwrap();
             assert_eq!(listener.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
@@ -185,7 +191,7 @@ mod tests {
             .map(|listener| TcpStream::connect(listener.local_addr().unwrap()).unwrap())
             .collect();
         let blocked = &listeners[0];
-        let turn = Turn::take(inode(blocked.as_raw_fd()).unwrap()).unwrap();
+        let turn = await_turn(blocked);
         // Few listeners share a turn, so one of three others is free.
         let free =
             listeners[1..].iter().find(|listener| Turn::take(inode(listener.as_raw_fd()).unwrap()).is_some());
