@@ -4,25 +4,29 @@
 use raft_core::core::{EntryId, Member, Membership, NodeId, Standing};
 
 use crate::members::{Data, Holds, Introduction, StandIn, Start};
-use crate::service::proto::{self, IntroduceResponse, LogState, Place};
+use crate::service::proto::{self, Acquaintance, IntroduceResponse, LogState, Place};
 
 /// Encodes everything but the fields for nodes outside of the cluster.
-pub(super) fn encode(node: &Introduction) -> IntroduceResponse {
+pub(super) fn encode(node: &Introduction) -> Acquaintance {
     let mut message = IntroduceResponse {
         id: node.id.0,
         cluster: node.name.clone(),
         incarnation: node.incarnation,
         application: node.application.into(),
         address: node.addresses.first().cloned().unwrap_or_default(),
-        addresses: node.addresses.clone(),
         votes_without_data: node.is_forced,
-        configured: node.configured.iter().map(|id| id.0).collect(),
         ..IntroduceResponse::default()
     };
-    let Some(data) = node.data() else { return message };
+    let log = node.data().map(|data| encode_data(node.id, data, &mut message));
+    let configured = node.configured.iter().map(|id| id.0).collect();
+    Acquaintance { node: Some(message), addresses: node.addresses.clone(), configured, log }
+}
+
+/// Adds to `message` what version 0.2 knows of the data of node `id`, and returns the rest.
+fn encode_data(id: NodeId, data: &Data, message: &mut IntroduceResponse) -> LogState {
     (message.has_data, message.number, message.term) = (true, data.cluster, data.term);
     (message.remembers, message.members) = (data.remembers, data.founders.encode());
-    message.has_no_vote = !data.members.get(node.id).is_some_and(Member::votes);
+    message.has_no_vote = !data.members.get(id).is_some_and(Member::votes);
     message.nodes = data.members.members().iter().map(|member| member.id.0).collect();
     let stand_in = |it: &StandIn| proto::StandIn {
         node: it.node.0,
@@ -32,7 +36,7 @@ pub(super) fn encode(node: &Introduction) -> IntroduceResponse {
         last_term: it.last.term,
         last_index: it.last.index,
     };
-    message.log = Some(LogState {
+    LogState {
         members: data.members.encode(),
         places: data.places.iter().map(|(id, place)| Place { id: id.0, rpc: place.clone() }).collect(),
         leader: data.leader.map(|leader| leader.0),
@@ -41,30 +45,33 @@ pub(super) fn encode(node: &Introduction) -> IntroduceResponse {
         stand_ins: data.stand_ins.iter().map(stand_in).collect(),
         start: data.start.map(|start| start.encode()).unwrap_or_default(),
         earlier_starts: data.earlier_starts.clone(),
-    });
-    message
+    }
 }
 
 /// Decodes a message. The error is text for operators.
-pub(super) fn decode(message: IntroduceResponse) -> Result<Introduction, String> {
-    let holds = if message.has_data { Holds::Data(Box::new(data(&message)?)) } else { Holds::Nothing };
+pub(super) fn decode(
+    Acquaintance { node, addresses, configured, log }: Acquaintance,
+) -> Result<Introduction, String> {
+    let message = node.ok_or("it does not introduce itself")?;
+    let holds =
+        if message.has_data { Holds::Data(Box::new(data(&message, log.as_ref())?)) } else { Holds::Nothing };
     Ok(Introduction {
         id: NodeId(message.id),
         name: message.cluster,
-        addresses: if message.addresses.is_empty() { vec![message.address] } else { message.addresses },
+        addresses: if addresses.is_empty() { vec![message.address] } else { addresses },
         incarnation: message.incarnation,
         application: u16::try_from(message.application).unwrap_or(u16::MAX),
         is_forced: message.votes_without_data,
-        configured: message.configured.into_iter().map(NodeId).collect(),
+        configured: configured.into_iter().map(NodeId).collect(),
         holds,
     })
 }
 
-fn data(message: &IntroduceResponse) -> Result<Data, String> {
+fn data(message: &IntroduceResponse, log: Option<&LogState>) -> Result<Data, String> {
     let list = |bytes| Membership::decode(bytes).map_err(|error| error.to_string());
     let (cluster, term, remembers) = (message.number, message.term, message.remembers);
     let data = Data { cluster, term, remembers, founders: list(&message.members)?, ..Data::default() };
-    let Some(log) = &message.log else {
+    let Some(log) = log else {
         // Version 0.2 names the members, and while it has a leader also their votes and addresses.
         let member = |id: &u64| {
             let is_learner = message.present.iter().any(|it| it.id == *id && !it.votes)

@@ -15,8 +15,9 @@ use super::{Node, introduction};
 use crate::command::{NodeStatus, Role};
 use crate::members::{Data, Holds, Introduction, Question, Reply, Start};
 use crate::service::proto::{
-    EndTermRequest, EndTermResponse, IntroduceRequest, IntroduceResponse, KvClient, KvPeer, KvPeerClient,
-    KvPeerServer, ReplaceRequest, ReplaceResponse, StatusRequest,
+    Acquaintance, EndTermRequest, EndTermResponse, IntroduceRequest, IntroduceResponse, KvClient, KvMeeting,
+    KvMeetingClient, KvMeetingServer, KvPeer, KvPeerClient, KvPeerServer, MeetRequest, ReplaceRequest,
+    ReplaceResponse, StatusRequest,
 };
 
 /// Name of the metadata of Raft messages that says from which start they come.
@@ -33,15 +34,23 @@ impl PeerService {
     pub(super) fn new(node: Arc<Node>) -> KvPeerServer<PeerService> {
         KvPeerServer::new(PeerService(node))
     }
+
+    pub(super) fn meetings(node: Arc<Node>) -> KvMeetingServer<PeerService> {
+        KvMeetingServer::new(PeerService(node))
+    }
 }
 
-impl KvPeer for PeerService {
-    fn introduce(&self, _: &CallContext, request: IntroduceRequest) -> Result<IntroduceResponse, Status> {
-        let caller =
-            request.caller.map(introduction::decode).transpose().map_err(Status::invalid_argument)?;
+impl KvMeeting for PeerService {
+    fn meet(
+        &self,
+        _: &CallContext,
+        MeetRequest { question, to, caller }: MeetRequest,
+    ) -> Result<Acquaintance, Status> {
+        let request = question.unwrap_or_default();
+        let caller = caller.map(introduction::decode).transpose().map_err(Status::invalid_argument)?;
         let question = Question {
             start: Start::decode(&request.start),
-            caller: caller.map(|caller| (NodeId(request.to), caller)),
+            caller: caller.map(|caller| (NodeId(to), caller)),
         };
         let reply = self.0.roster.answer(question).map_err(|error| {
             tracing::warn!(%error, "cannot record the start of node {}", request.from);
@@ -51,12 +60,24 @@ impl KvPeer for PeerService {
             // It does not count as empty, because no new cluster may begin with it.
             return Err(Status::new(Code::Unavailable, "its data is damaged"));
         }
-        let mut answer =
-            IntroduceResponse { is_outdated: reply.is_outdated, ..introduction::encode(&reply.node) };
+        let mut answer = introduction::encode(&reply.node);
+        let node = answer.node.get_or_insert_default();
+        node.is_outdated = reply.is_outdated;
         if let Some(report) = self.0.report_to_others() {
-            (answer.present_term, answer.present) = (report.term, report.members);
+            (node.present_term, node.present) = (report.term, report.members);
         }
         Ok(answer)
+    }
+
+    fn dispatch(&self, _: &str) -> Dispatch {
+        Dispatch::Fiber
+    }
+}
+
+impl KvPeer for PeerService {
+    fn introduce(&self, cx: &CallContext, request: IntroduceRequest) -> Result<IntroduceResponse, Status> {
+        let answer = self.meet(cx, MeetRequest { question: Some(request), ..MeetRequest::default() })?;
+        Ok(answer.node.unwrap_or_default())
     }
 
     fn end_term(&self, _: &CallContext, request: EndTermRequest) -> Result<EndTermResponse, Status> {
@@ -87,17 +108,23 @@ impl Node {
         deadline: Instant,
     ) -> Result<Reply, String> {
         let channel = self.channel_at(id, place)?;
-        let request = IntroduceRequest {
-            from: self.id.0,
-            start: question.start.map(|start| start.encode()).unwrap_or_default(),
-            to: id.0,
-            caller: question.caller.as_ref().map(|(_, caller)| introduction::encode(caller)),
+        let start = question.start.map(|start| start.encode()).unwrap_or_default();
+        let plain = IntroduceRequest { from: self.id.0, start };
+        let caller = question.caller.as_ref().map(|(_, caller)| introduction::encode(caller));
+        let request = MeetRequest { question: Some(plain.clone()), to: id.0, caller };
+        let is_older = |error: &CallError| matches!(error, CallError::Remote(status) if matches!(status.code(), Code::UnknownService | Code::UnknownMethod));
+        let answer = match KvMeetingClient::new(channel.clone()).meet(&request, deadline) {
+            Err(error) if is_older(&error) => KvPeerClient::new(channel.clone())
+                .introduce(&plain, deadline)
+                .map(|node| Acquaintance { node: Some(node), ..Acquaintance::default() }),
+            answer => answer,
         };
-        match KvPeerClient::new(channel.clone()).introduce(&request, deadline) {
-            Ok(answer) => Ok(Reply { is_outdated: answer.is_outdated, node: introduction::decode(answer)? }),
-            Err(CallError::Remote(status))
-                if matches!(status.code(), Code::UnknownService | Code::UnknownMethod) =>
-            {
+        match answer {
+            Ok(answer) => {
+                let is_outdated = answer.node.as_ref().is_some_and(|node| node.is_outdated);
+                Ok(Reply { is_outdated, node: introduction::decode(answer)? })
+            }
+            Err(error) if is_older(&error) => {
                 Ok(Reply { node: self.ask_first_release(channel, deadline)?, is_outdated: false })
             }
             Err(error) => Err(error.to_string()),

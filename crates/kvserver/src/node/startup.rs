@@ -120,6 +120,7 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         .diagnostics(node.diagnostics().clone())
         .service(LateRaftService(Arc::clone(&node)))
         .service(PeerService::new(Arc::clone(&node)))
+        .service(PeerService::meetings(Arc::clone(&node)))
         .service(ClockService::new(Arc::clone(&node)))
         .service(StateService::new(Arc::clone(&node)))
         .service(KvService::new(Arc::clone(&node)))
