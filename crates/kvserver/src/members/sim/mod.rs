@@ -49,7 +49,7 @@ const LOOKS: usize = 40;
 #[test]
 fn no_act_of_an_operator_loses_data_in_silence_or_for_good() {
     let (mut failed, mut first) = (Vec::new(), None);
-    for_each_seed(200, |seed| {
+    for_each_seed(300, |seed| {
         if let Err(story) = simulate(seed) {
             eprintln!("seed {seed}: {}", story.lines().last().unwrap_or_default());
             failed.push(seed);
