@@ -12,6 +12,8 @@ fn bulk(text: &str) -> Value {
 fn tools_get_the_answers_of_a_redis_without_users_and_modules() {
     let node = Node::start();
     let mut client = node.client();
+    // On a busy machine any command may be slow.
+    client.call("CONFIG SET slowlog-log-slower-than -1");
     client.call("SET k value");
     let error = |text: &str| Value::Error(text.into());
     for (command, expected) in [
