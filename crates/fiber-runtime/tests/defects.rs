@@ -414,6 +414,8 @@ fn a_timeout_is_one_deadline_for_the_call() {
     on_fibers(1, || {
         let (one, mut other) = UnixStream::pair().unwrap();
         one.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
+        // On a busy machine the time may be over before the other fiber has run.
+        other.write_all(b"x").unwrap();
         let stop = Arc::new(AtomicBool::new(false));
         let trickle = {
             let stop = Arc::clone(&stop);

@@ -79,8 +79,12 @@ fn report_beside_a_neighbour(
     find_report(kind)
 }
 
+/// Runs `body` on another thread, ten milliseconds after this one has begun to wait.
 fn soon<T: Send + 'static>(body: impl FnOnce() -> T + Send + 'static) -> thread::JoinHandle<T> {
+    // SAFETY: takes no argument.
+    let stat = format!("/proc/self/task/{}/stat", unsafe { libc::gettid() });
     thread::spawn(move || {
+        wait_for("a thread that waits", || std::fs::read_to_string(&stat).unwrap().contains(") S "));
         thread::sleep(10 * MILLI);
         body()
     })
