@@ -132,7 +132,7 @@ impl<S: StateMachine> Roster<S> {
     }
 
     /// Where a node is: where it has answered last, else as the log or else the conf file says.
-    pub(super) fn place(&self, id: NodeId) -> Option<String> {
+    pub(crate) fn place(&self, id: NodeId) -> Option<String> {
         let recorded = || recorded_place(self.replica.get()?.members().get(id)?).cloned();
         let answered = self.state.lock(|state| state.places.get(&id).cloned());
         answered.or_else(recorded).or_else(|| self.conf.place(id).cloned())

@@ -33,15 +33,15 @@ fn peer(channel: &Channel) -> Option<SocketAddr> {
 }
 
 impl Node {
-    /// Where a node listens for its peers and for clerks: as other nodes report it, else where the
-    /// Raft transport reaches it, else as the conf file says.
+    /// Where a node listens for its peers and for clerks: as the newest report has it, else where
+    /// the Raft transport reaches it, else as the conf file says.
     pub(super) fn target(&self, id: NodeId) -> Option<Target> {
         #[cfg(test)]
         if self.cut_off_from.lock(|cut| *cut == Some(id)) {
             return target_at("127.0.0.1:1");
         }
-        if let Some(reported) = self.report().as_ref().and_then(|report| report.get(id)) {
-            return target_at(&reported.rpc);
+        if let Some(place) = self.report().as_ref().and_then(|report| report.place(id)) {
+            return target_at(place);
         }
         let Some(raft) = self.raft_channel(id) else { return target_at(&self.config.member(id.0)?.rpc) };
         // The address that Raft has found comes first: it works while the name server is down.

@@ -6,6 +6,7 @@
 //! the cluster from one list to the next, tells clients where the members are, and sends requests
 //! on to the leader, through another member if it has to.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -35,6 +36,9 @@ pub(super) struct Report {
     pub(super) members: Vec<MemberEntry>,
     /// A member that follows this leader and answers this node; the leader itself if it does.
     way: Option<NodeId>,
+    /// The members that have answered this node, but not at their reported address, and where. One
+    /// that has moved may be reported where the conf file of another node still has it.
+    elsewhere: BTreeMap<NodeId, String>,
 }
 
 impl Report {
@@ -42,8 +46,13 @@ impl Report {
         NodeId(self.members[0].id)
     }
 
-    pub(super) fn get(&self, id: NodeId) -> Option<&MemberEntry> {
+    fn get(&self, id: NodeId) -> Option<&MemberEntry> {
         self.members.iter().find(|member| member.id == id.0)
+    }
+
+    /// Where a member is: where it has answered, else where it is reported.
+    pub(super) fn place(&self, id: NodeId) -> Option<&String> {
+        self.elsewhere.get(&id).or(self.get(id).map(|member| &member.rpc))
     }
 
     /// The members in ascending order of their numbers.
@@ -107,7 +116,7 @@ impl Node {
         let position = |id: NodeId| members.iter().position(|member| member.id == id.0);
         let (leader, _) = (position(status.leader?)?, position(self.id)?);
         members[..=leader].rotate_right(1);
-        Some(Report { term: status.term, members, way: None })
+        Some(Report { term: status.term, members, way: None, elsewhere: BTreeMap::new() })
     }
 
     /// Returns the node that takes requests while this node knows no leader, or does not reach it.
@@ -148,23 +157,29 @@ impl Node {
             reported.into_iter().chain(recorded).map(|member| (NodeId(member.id), member.rpc)).collect();
         let configured = self.config.nodes.keys().filter_map(|id| self.config.member(*id));
         known.extend(configured.map(|member| (NodeId(member.id), member.rpc)));
+        let found: Vec<_> = known.iter().filter_map(|(id, _)| Some((*id, self.roster.place(*id)?))).collect();
+        known.extend(found);
         known.retain(|(id, place)| *id != self.id && !place.is_empty());
         known.sort_unstable();
         known.dedup();
         known
     }
 
-    /// What node `id` reports, and whether it is one of the members. It is a way to the leader if
-    /// requests reach it, too.
-    fn ask_for_report(&self, id: NodeId, place: &str, deadline: Instant) -> Option<(Report, bool)> {
+    /// What node `id` reports. A member is a way to the leader if requests reach it, too.
+    fn ask_for_report(&self, id: NodeId, place: &str, deadline: Instant) -> Option<Report> {
         let target = target_at(place)?;
         let answer = self.introduced(&target, deadline).ok()?;
         let is_useful = !self.is_stranger(id, &answer) && !answer.present.is_empty();
-        let mut report = Report { term: answer.present_term, members: answer.present, way: None };
+        let mut report = Report {
+            term: answer.present_term,
+            members: answer.present,
+            way: None,
+            elsewhere: BTreeMap::new(),
+        };
         let is_member = report.get(id).is_some();
         report.way =
             Some(id).filter(|_| is_member && self.target(id).is_some_and(|used| used.contains(&target)));
-        is_useful.then_some((report, is_member))
+        is_useful.then_some(report)
     }
 }
 
@@ -198,14 +213,20 @@ fn ask(node: &Arc<Node>) -> Option<Report> {
     let deadline = time::now() + ANSWER_TIMEOUT;
     let ask = |(id, place): (NodeId, String)| {
         let node = Arc::clone(node);
-        let ask = move || node.ask_for_report(id, &place, deadline);
+        let ask = move || node.ask_for_report(id, &place, deadline).map(|report| (id, place, report));
         FiberBuilder::new().name("ask-for-members").spawn(ask)
     };
     let asked: Vec<_> = node.acquaintances().into_iter().map(ask).collect();
     let answers: Vec<_> = asked.into_iter().filter_map(|asked| asked.join().ok().flatten()).collect();
-    let (newest, _) = answers.iter().max_by_key(|(report, is_member)| (report.term, *is_member))?;
-    let ways =
-        answers.iter().filter(|(report, _)| report.term == newest.term).filter_map(|(report, _)| report.way);
-    let way = ways.max_by_key(|way| *way == newest.leader());
-    Some(Report { way, ..newest.clone() })
+    let (.., newest) =
+        answers.iter().max_by_key(|(id, _, report)| (report.term, report.get(*id).is_some()))?;
+    let current = || answers.iter().filter(|(.., report)| report.term == newest.term);
+    let way = current().filter_map(|(.., report)| report.way).max_by_key(|way| *way == newest.leader());
+    let answers_at =
+        |member: &MemberEntry| current().any(|(id, place, _)| id.0 == member.id && *place == member.rpc);
+    let elsewhere = current()
+        .filter(|(id, ..)| newest.get(*id).is_some_and(|member| !answers_at(member)))
+        .map(|(id, place, _)| (*id, place.clone()))
+        .collect();
+    Some(Report { way, elsewhere, ..newest.clone() })
 }

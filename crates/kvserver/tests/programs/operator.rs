@@ -307,10 +307,15 @@ impl Cluster {
 
     /// A change may be refused while a node starts. Repeated, a removal finds no member.
     fn order(&self, arguments: &[&str]) {
-        wait_until(&arguments.join(" "), || {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
             let output = self.kvctl(arguments);
-            output.status.success() || arguments[0] == "remove" && text(&output).contains("no member")
-        });
+            if output.status.success() || arguments[0] == "remove" && text(&output).contains("no member") {
+                return;
+            }
+            assert!(Instant::now() < deadline, "timed out: {}: {}", arguments.join(" "), text(&output));
+            std::thread::sleep(Duration::from_millis(20));
+        }
     }
 
     fn page(&self, id: usize, path: &str) -> String {

@@ -1,5 +1,5 @@
 //! Nodes outside of their cluster: removed ones, and one that was away while all others were
-//! replaced.
+//! replaced. And members that ask others for the way to the leader.
 
 use super::*;
 
@@ -72,5 +72,29 @@ fn nodes_outside_of_the_cluster_find_members_that_they_do_not_know() {
             "told by node 0 or 1"
         );
         clerk.transfer_leadership(if cluster.leader() == 3 { 4 } else { 3 }).unwrap();
+    });
+}
+
+#[test]
+fn followers_that_missed_the_leader_find_it_at_an_address_that_their_conf_file_lacks() {
+    in_runtime(|| {
+        let mut cluster = Cluster::start(3, &[]);
+        execute_one(cluster.node(0), put("k", "v")).unwrap();
+        let moved = cluster.follower();
+        cluster.stop(moved);
+        // The others keep the conf file with which they were started.
+        cluster.config.nodes.get_mut(&(moved as u64)).unwrap().rpc = free_listener().local_addr().unwrap();
+        cluster.restart(moved);
+        let clerk = Clerk::new(cluster.endpoints(), ClerkConfig::default()).unwrap();
+        wait("lead of the moved node", || clerk.transfer_leadership(moved as u64).ok());
+
+        let followers = || (0..3).filter(|id| *id != moved).map(|id| cluster.node(id));
+        followers().for_each(|node| node.note_missing_leader());
+        for node in followers() {
+            wait("way to the leader", || (!node.misses_leader.load(Ordering::Relaxed)).then_some(()));
+            assert!(execute_one(node, put("k", "w")).is_ok());
+            let request = change(MemberChange::Promote, moved as u64, &cluster.config);
+            node.change_member(&request, time::now() + PATIENCE).unwrap();
+        }
     });
 }
