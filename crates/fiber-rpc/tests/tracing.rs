@@ -102,7 +102,9 @@ struct Recorded {
 /// The recorded calls of one trace.
 fn calls_of(path: &Path, trace_id: &str) -> Vec<Recorded> {
     let text = fs::read_to_string(path).unwrap();
-    let lines = text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    // The last line may be half written.
+    let whole = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+    let lines = whole.map(|line| serde_json::from_str::<Value>(line).unwrap());
     let string = |value: &Value| value.as_str().map(str::to_owned);
     lines
         .filter(|line| line["span"]["trace_id"] == trace_id)
