@@ -320,7 +320,9 @@ fn listen_for_stop(
     hangup: Option<Sender<()>>,
 ) -> Result<(), NodeError> {
     let system = |action| move |source| NodeError::System { action, source };
-    let mut signals = Signals::new(stop_signals()).map_err(system("listen for signals"))?;
+    // `nohup` is there to keep SIGHUP from stopping a node, not from reloading it.
+    let wanted = stop_signals().into_iter().chain(hangup.is_some().then_some(SIGHUP));
+    let mut signals = Signals::new(wanted).map_err(system("listen for signals"))?;
     let on_signal = stop.clone();
     std::thread::Builder::new()
         .name("signals".to_owned())

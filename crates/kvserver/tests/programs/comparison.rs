@@ -36,7 +36,9 @@ fn a_node_that_differs_repairs_itself_in_its_process() {
         Place::new(0, &format!("{nodes}node2resp={resp}\nnode2http={http}\nsnapshot_log_bytes=64KiB\n"));
     let log = place.folder.path().join("node.log");
     let start = |id: &str| {
-        let mut command = place.kvserver(&["--id", id, "--set", &format!("log_file={}", log.display())]);
+        // As under nohup, which must not keep a node from reloading.
+        let log_file = format!("log_file={}", log.display());
+        let mut command = place.kvserver_after("trap '' HUP", &["--id", id, "--set", &log_file]);
         Guard::start(command.stdout(Stdio::null()).stderr(Stdio::null()))
     };
     let is_logged = |text: &str| std::fs::read_to_string(&log).unwrap().contains(text);
