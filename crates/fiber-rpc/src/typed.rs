@@ -20,6 +20,8 @@ pub use self::typed_stream::{
 /// # Errors
 /// As [`Caller::unary`]; a reply that is not an `R` is [`Unknown::BadReply`], since the call was
 /// executed.
+///
+/// [`Unknown::BadReply`]: crate::Unknown::BadReply
 pub fn call<R: Message + Default>(
     caller: &(impl Caller + ?Sized),
     service: &'static str,
