@@ -10,7 +10,20 @@ pub mod command;
 
 pub mod config;
 
-pub mod store;
+mod keyspace;
+
+mod redis;
+
+mod acl;
+
+mod machine;
+
+pub mod store {
+    //! The state machine, and the views from which any number of fibers read it.
+
+    pub use crate::keyspace::{MAX_SESSION_BYTES, MAX_SESSIONS, Pin, Store, Summary, View};
+    pub use crate::machine::{Frozen, KvMachine, SnapshotError};
+}
 
 mod script;
 

@@ -14,8 +14,8 @@ use super::{Attempts, Clerk, ClerkConfig, ClerkError, Operation, Transaction};
 use crate::command::{
     CommandError, KvError, Refusal, Reply, Request, Response, decode_requests, encode_answers,
 };
+use crate::machine::KvMachine;
 use crate::service::proto::{ExecuteRequest, ExecuteResponse, Kv, KvServer, StatusRequest, StatusResponse};
-use crate::store::KvMachine;
 
 /// What happens to one call.
 #[derive(Clone, Copy, Debug)]

@@ -194,7 +194,7 @@ pub trait Backend: Send + Sync + 'static {
         vec![Err(KvError::Invalid { message }); programs.len()]
     }
 
-    /// The users that clients have made, as [`View::users`](crate::store::View::users) gives them.
+    /// The users that clients have made, as [`View::users`](crate::keyspace::View::users) gives them.
     /// `None` if they have made none.
     fn users(&self) -> Option<Bytes> {
         None

@@ -2,7 +2,7 @@
 //!
 //! [`Write`](super::Write) and [`Read`](super::Read) have one variant for each thing that the store
 //! did in the first release. Everything else is a [`Call`]: the state machine executes the words
-//! (`store::commands`) and answers with a [`Reply`]. So a new command, or a new type of value,
+//! (`redis`) and answers with a [`Reply`]. So a new command, or a new type of value,
 //! needs no new format.
 //!
 //! ```text

@@ -11,8 +11,9 @@ use super::load::{Expiry, Loaded, Preflight};
 use super::progress::Progress;
 use crate::clerk::{BlockingClerk, Clerk, ClerkError, DumpError};
 use crate::command::Limits;
+use crate::keyspace::{Totals, USERS, is_hidden};
+use crate::redis;
 use crate::resp::decode::{self, Arguments, Batch, Decoder};
-use crate::store::{Totals, USERS, commands, is_hidden};
 
 /// Bytes that are read from the file at a time.
 const READ_BYTES: usize = 1 << 20;
@@ -101,7 +102,7 @@ pub(super) fn restore(
                 loader.key(database.into(), key, Ok(value), deadline.map_or(Expiry::Never, Expiry::At))
             }
             // `FUNCTION LOAD` has made the keys of functions.
-            Record::Hidden { key, value } if !commands::is_function(&key) => loader.hidden(key, value),
+            Record::Hidden { key, value } if !redis::is_function(&key) => loader.hidden(key, value),
             _ => Ok(()),
         })?;
         Ok((loader.finish()?, users))
@@ -220,7 +221,7 @@ fn record(database: u8, words: Arguments<'_>, deadline: Option<u64>) -> Record {
         Record::Key { database, key, value, deadline }
     } else if key == USERS {
         Record::Users(value)
-    } else if commands::is_library(&key) {
+    } else if redis::is_library(&key) {
         Record::Library(value)
     } else {
         Record::Hidden { key, value }

@@ -16,8 +16,8 @@ use super::redis::{Connection, Place, Reply};
 use crate::clerk::BlockingClerk;
 use crate::command::Limits;
 use crate::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use crate::keyspace::Totals;
 use crate::rdb::{Part, RdbError, Reader, Value};
-use crate::store::Totals;
 
 /// Bytes that are read from a file at a time.
 const READ_BYTES: usize = 1 << 20;

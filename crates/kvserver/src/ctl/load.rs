@@ -14,7 +14,7 @@ use crate::clerk::Clerk;
 use crate::command::backend::Capacity;
 use crate::command::program::{Call, DATABASES};
 use crate::command::{DatabaseCounts, Limits, Program};
-use crate::store::{RESERVED_DATABASE, is_hidden};
+use crate::keyspace::{RESERVED_DATABASE, is_hidden};
 
 /// Most commands that are sent at a time.
 const COMMANDS: usize = 1000;

@@ -29,9 +29,9 @@ use std::process::ExitCode;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use crate::acl::record;
 use crate::clerk::{BlockingClerk, Clerk, ClerkConfig, ClerkError, Lifetime, Watch, WatchError};
 use crate::command::{KvError, Limits, Program, Reply};
-use crate::resp::users::record;
 use bytes::Bytes;
 use clap::{CommandFactory as _, Parser as _};
 

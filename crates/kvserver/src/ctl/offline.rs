@@ -11,7 +11,8 @@ use raft_core::wal::WalError;
 
 use super::files;
 use super::load::counted;
-use crate::store::{Dump, KvMachine, Totals};
+use crate::keyspace::{Dump, Totals};
+use crate::machine::KvMachine;
 
 /// The arguments of `kvserver backup`.
 #[derive(Args, Debug)]

@@ -29,7 +29,7 @@ use super::Node;
 use super::space::{free_and_total, needed_bytes};
 use crate::command::{BackupStatus, NodeStatus, Role};
 use crate::durable::{self, NewFile};
-use crate::store::{Dump, Pin, Totals};
+use crate::keyspace::{Dump, Pin, Totals};
 
 /// Pauses between two looks at the members.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);

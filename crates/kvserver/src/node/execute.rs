@@ -19,7 +19,8 @@ use crate::command::{
     CommandError, KvError, Outcome, ReadMode, ReadOutcome, Refusal, Request, Response, Write,
 };
 use crate::config::LeaseUse;
-use crate::store::{KvMachine, commands};
+use crate::machine::KvMachine;
+use crate::redis;
 
 /// The error for a [`Choice`](crate::command::Choice) with scripts, whose effects are known only
 /// after they have run.
@@ -120,7 +121,7 @@ impl Node {
                     return Some(KvError::Invalid { message });
                 }
                 if let Write::Choose(choice) = &command.write
-                    && commands::run_scripts(choice.calls())
+                    && redis::run_scripts(choice.calls())
                 {
                     return Some(KvError::Invalid { message: NO_SCRIPTS.to_owned() });
                 }

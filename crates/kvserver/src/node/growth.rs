@@ -25,7 +25,7 @@ use fiber_runtime::sync::{Mutex, MutexGuard, Notify, Spin};
 use rustc_hash::FxHasher;
 
 use crate::command::Write;
-use crate::store::View;
+use crate::keyspace::View;
 
 /// Announcements are summed up by the hash of the key. Keys that share a sum are checked too
 /// strictly, never too laxly.
@@ -285,7 +285,7 @@ mod tests {
 
     use super::*;
     use crate::command::Command;
-    use crate::store::KvMachine;
+    use crate::machine::KvMachine;
 
     const TERM: u64 = 3;
 

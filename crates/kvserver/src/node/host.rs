@@ -16,9 +16,9 @@ use super::process::{NodeError, Options};
 use super::startup::replica_config;
 use super::{Node, directory, space};
 use crate::config::{Config, LeaseUse};
+use crate::machine::KvMachine;
 use crate::members::{Conf, Host, Question, Reply, Roster, Start, StartError};
 use crate::service::proto::{EndTermRequest, KvPeerClient, ReplaceRequest};
-use crate::store::KvMachine;
 
 /// A node as the [`Host`] of its agent.
 pub(super) struct NodeHost {

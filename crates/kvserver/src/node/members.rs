@@ -15,11 +15,11 @@ use raft_core::replica::{Replica, TransferError};
 use super::Node;
 use crate::command::Member;
 use crate::config::{is_place, look_up};
+use crate::machine::KvMachine;
 use crate::members::{self, Change, Question, lowest_version};
 use crate::service::proto::{
     ChangeMemberRequest, KvMembersClient, MemberChange, MemberEntry, TransferRequest,
 };
-use crate::store::KvMachine;
 
 /// The version of the application that looks up names of members.
 const NAMES_SINCE: u16 = 2;

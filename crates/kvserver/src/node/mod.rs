@@ -119,10 +119,11 @@ use crate::command::{
     Backend, DatabaseCounts, Health, KeyPage, KvError, NodeStatus, Program, ReadMode, Request, Response,
 };
 use crate::config::{Config, NodeTls};
+use crate::keyspace::{RESERVED_DATABASE, Store};
+use crate::machine::KvMachine;
 use crate::members::Roster;
 use crate::metrics::Registry;
 use crate::stop::Stop;
-use crate::store::{KvMachine, RESERVED_DATABASE, Store};
 use crate::traces::Traces;
 
 /// The size of a frame without the answers, at most.

@@ -8,7 +8,7 @@ use raft_core::core::{NodeId, Role};
 
 use super::Node;
 use crate::command::{KvError, ReadMode, Refusal};
-use crate::store::Pin;
+use crate::keyspace::Pin;
 
 /// How long a reply waits for the node's own state. A node that was removed may never get it.
 const OWN_STATE_TIMEOUT: Duration = Duration::from_millis(500);

@@ -9,9 +9,9 @@ use fiber_runtime::sync::Spin;
 use raft_core::core::Role;
 
 use super::{ExecuteOptions, Forwarding, Node};
+use crate::acl::{Cache, Directory, record};
 use crate::command::{KvError, ReadMode};
 use crate::config::{ClusterSecret, Password, Settings, TlsClients};
-use crate::resp::users::{Cache, Directory, record};
 
 /// What a node knows about its listeners from its start on.
 #[derive(Debug)]

@@ -25,8 +25,9 @@ use super::execute::{ExecuteOptions, Hop, NO_SCRIPTS};
 use super::routes::{Trouble, from_propose};
 use crate::command::program::{self, MAX_PROGRAMS, Rules, decode_replies};
 use crate::command::{Command, KvError, Outcome, Program, ReadMode, Refusal, Reply, Request, Write};
+use crate::keyspace::Summary;
+use crate::redis;
 use crate::service::programs::{self, Failure};
-use crate::store::{Summary, commands};
 
 /// The reply to one program.
 pub(crate) type ProgramAnswer = Result<Reply, KvError>;
@@ -93,7 +94,7 @@ impl Node {
             return Some(self.refusal_for_version(since));
         }
         if let Program::Choice(choice) = program
-            && commands::run_scripts(choice.calls())
+            && redis::run_scripts(choice.calls())
         {
             return invalid(NO_SCRIPTS.to_owned());
         }
@@ -101,7 +102,7 @@ impl Node {
             return invalid(error.to_string());
         }
         // What a script adds is known when it has run.
-        if commands::has_scripts(program) { None } else { self.refusal_for(program).and_then(invalid) }
+        if redis::has_scripts(program) { None } else { self.refusal_for(program).and_then(invalid) }
     }
 
     /// Whether every member understands programs. The lowest version among the members never falls,
@@ -125,9 +126,9 @@ impl Node {
 
     fn run_here(&self, batch: &[Program], options: ExecuteOptions) -> Result<Vec<ProgramAnswer>, Trouble> {
         let ExecuteOptions { deadline, reply_bytes, read_mode, .. } = options;
-        let scripts = batch.iter().take_while(|program| commands::has_scripts(program)).count();
-        let plain = batch.iter().position(commands::has_scripts).unwrap_or(batch.len());
-        let reads = batch[..plain].iter().take_while(|program| commands::only_reads(program)).count();
+        let scripts = batch.iter().take_while(|program| redis::has_scripts(program)).count();
+        let plain = batch.iter().position(redis::has_scripts).unwrap_or(batch.len());
+        let reads = batch[..plain].iter().take_while(|program| redis::only_reads(program)).count();
         let (part, result) = if scripts > 0 {
             let part = &batch[..scripts];
             (part, self.run_scripts(part, options))
@@ -298,7 +299,7 @@ impl Node {
         let refuse = |reason| Err(Trouble { reason, leader: Some(leader) });
         let Some(address) = self.target(leader) else { return refuse(Refusal::LeaderUnreachable) };
         self.forwarded.increment();
-        let only_reads = batch.iter().all(commands::only_reads);
+        let only_reads = batch.iter().all(redis::only_reads);
         // A read that gets no answer may go to the next leader; a write must wait for its own
         // answer.
         let deadline = if only_reads { deadline.min(time::now() + self.leader_patience()) } else { deadline };

@@ -9,8 +9,8 @@ use super::process::Options;
 use super::startup::replica_config;
 use super::{directory, host};
 use crate::config::Config;
+use crate::machine::KvMachine;
 use crate::members::{self, Conf, RecoverError, Recoverable, Survivor};
-use crate::store::KvMachine;
 
 /// The directory of a stopped node, read and locked. Dropping it changes nothing.
 pub struct Recovery {

@@ -11,7 +11,7 @@ use raft_core::replica::{Replica, RpcTransport};
 
 use super::Node;
 use super::process::NodeError;
-use crate::store::KvMachine;
+use crate::machine::KvMachine;
 use crate::{http, resp};
 
 /// Time limit for the hand-over of a leader that stops.

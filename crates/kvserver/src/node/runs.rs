@@ -17,7 +17,7 @@ use rustc_hash::FxHashMap;
 use crate::command::choice::MAX_CHOICE_REPLY_BYTES;
 use crate::command::read::MAX_SCAN_BYTES;
 use crate::command::{Read, Request, Write};
-use crate::store::View;
+use crate::keyspace::View;
 
 /// The size of an answer without its values.
 const ANSWER_BYTES: usize = 32;
@@ -138,7 +138,7 @@ impl<'a> Forecast<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::KvMachine;
+    use crate::machine::KvMachine;
 
     fn put(key: &'static str, length: usize) -> Request {
         let (key, value) = (Bytes::from(key), Bytes::from(vec![0; length]));

@@ -29,9 +29,10 @@ use super::execute::ExecuteOptions;
 use crate::command::program::{self, Entry};
 use crate::command::since::RESERVED_SINCE;
 use crate::command::{Call, KvError, Program, ReadMode, Refusal, Reply, Watched};
+use crate::keyspace::{Attempt, Cost, RESERVED_DATABASE, USERS};
+use crate::redis;
 use crate::resp::monitor::Monitors;
 use crate::script::{Library, Patience, Session, Stop};
-use crate::store::{Attempt, Cost, RESERVED_DATABASE, USERS, commands};
 
 /// Requests that wait for the fiber that executes them. Beyond it clients wait for room.
 const MAX_WAITING: usize = 4096;
@@ -465,7 +466,7 @@ impl Node {
         let mut taken = Vec::with_capacity(transactions.len());
         for (transaction, ignores_memory) in transactions {
             match if ignores_memory { &refusal_without_limit } else { &refusal } {
-                Some(message) if !commands::only_removes(&transaction) => {
+                Some(message) if !redis::only_removes(&transaction) => {
                     outcomes.push(Err(refused(message)));
                 }
                 _ => {
@@ -477,7 +478,7 @@ impl Node {
         if taken.is_empty() {
             return Ok(outcomes);
         }
-        let replies = if taken.iter().all(commands::only_reads) {
+        let replies = if taken.iter().all(redis::only_reads) {
             self.run_reads(&taken, deadline, usize::MAX, ReadMode::Configured)?
         } else {
             let value_bytes = self.config.settings.max_value_bytes;

@@ -29,7 +29,8 @@ use raft_core::wal::{self, DiskFile as _};
 use super::memory::OUT_OF_MEMORY;
 use super::{Node, directory};
 use crate::command::{Program, Write};
-use crate::store::{KvMachine, commands};
+use crate::machine::KvMachine;
+use crate::redis;
 
 /// Interval between two checks of the free space.
 const PERIOD: Duration = Duration::from_millis(200);
@@ -209,10 +210,9 @@ impl Node {
 
     /// Why this node, as the leader, does not take a program now.
     pub(super) fn refusal_for(&self, program: &Program) -> Option<String> {
-        let is_small =
-            commands::only_removes(program) || commands::keeps_memory(program) && !self.space.is_full();
+        let is_small = redis::only_removes(program) || redis::keeps_memory(program) && !self.space.is_full();
         // A client that repeats ONCE must learn that the command was executed.
-        let is_repeated = commands::once_key(program)
+        let is_repeated = redis::once_key(program)
             .is_some_and(|(database, key)| self.store.view().get_from(database, key).is_some());
         if is_small || is_repeated { None } else { self.refusal_to_grow() }
     }

@@ -34,11 +34,11 @@ use super::{Node, certificates, directory};
 use crate::clerk::Credentials;
 use crate::command::Backend;
 use crate::config::{ClusterSecret, Config, NodeTls, Password, Settings, SyncMode, TlsClients};
+use crate::machine::KvMachine;
 use crate::members::Agent;
 use crate::service::KvService;
 use crate::service::gate::Gate;
 use crate::service::login::LoginService;
-use crate::store::KvMachine;
 use crate::traces::Traces;
 use crate::{http, resp};
 

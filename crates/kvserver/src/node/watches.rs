@@ -1,4 +1,4 @@
-//! Wakes the watches of this node, see [`Changes`](crate::store::Changes).
+//! Wakes the watches of this node, see [`Changes`](crate::keyspace::Changes).
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

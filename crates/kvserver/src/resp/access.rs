@@ -16,11 +16,12 @@ use fiber_runtime::time;
 use super::decode::Limits;
 use super::denials::Denials;
 use super::server::Door;
-use super::users::{Cache, DEFAULT, Denied, Directory, User, Words, record};
-pub(super) use super::users::{is_dangerous, is_for_strangers};
+use crate::acl::{Cache, DEFAULT, Denied, Directory, User, Words, record};
+pub(super) use crate::acl::{is_dangerous, is_for_strangers};
 use crate::command::{KvError, Program, ReadMode, Reply};
 use crate::config::Password;
-use crate::store::{RESERVED, RESERVED_DATABASE, commands};
+use crate::keyspace::{RESERVED, RESERVED_DATABASE};
+use crate::redis;
 
 /// What the client of another machine is told in protected mode. Redis' error begins in the same
 /// way.
@@ -196,7 +197,7 @@ impl Login {
     /// The program with the rights of the user, if it runs scripts and the user may not do
     /// everything.
     pub(super) fn limit(&self, program: Program) -> Program {
-        if self.user.is_free() || !commands::runs_scripts(&program) {
+        if self.user.is_free() || !redis::runs_scripts(&program) {
             return program;
         }
         Program::Limited { user: self.name.clone(), program: Box::new(program) }

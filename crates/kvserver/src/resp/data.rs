@@ -11,7 +11,7 @@ use super::table::Planned;
 use crate::command::read::MAX_SCAN_KEYS;
 use crate::command::{Condition, Read, Write};
 use crate::command::{cursor, glob};
-use crate::store::commands::parse_integer;
+use crate::redis::parse_integer;
 
 const SYNTAX: &str = "ERR syntax error";
 const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of range";

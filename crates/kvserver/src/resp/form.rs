@@ -5,7 +5,7 @@
 
 use super::encode::{Output, Version};
 use super::reply::encode_reply;
-use super::users::Words;
+use crate::acl::Words;
 use crate::command::Reply;
 
 /// What an array, or a string, is under RESP3.

@@ -23,15 +23,13 @@ mod access;
 
 mod denials;
 
-pub(crate) mod users;
-
 mod backlog;
 
 pub mod decode;
 
-mod table;
+pub(crate) mod table;
 
-mod syntax;
+pub(crate) mod syntax;
 
 mod subcommand;
 

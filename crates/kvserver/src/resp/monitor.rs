@@ -25,7 +25,7 @@ use fiber_runtime::{Fiber, FiberBuilder, JoinHandle, time};
 
 use super::encode::Output;
 use super::server::Door;
-use super::users::{Words, has_unknown_subcommand, is_administrative};
+use crate::acl::{Words, has_unknown_subcommand, is_administrative};
 use crate::stream::Stream;
 
 /// Lines are gathered and sent in blocks of about so many bytes.

@@ -8,7 +8,7 @@ use super::form::Form;
 use super::monitor::Line;
 use crate::command::{KeyPage, KvError, Outcome, ReadOutcome, Refusal, Reply, Response};
 use crate::command::{cursor, glob};
-use crate::store::commands::range;
+use crate::redis::range;
 
 /// What a command makes of the node's answer.
 #[derive(Debug)]

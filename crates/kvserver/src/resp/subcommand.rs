@@ -2,7 +2,7 @@
 
 use super::syntax;
 use super::table::{self, Spec, fits};
-use super::users::{self, Words};
+use crate::acl::{self, Words};
 
 /// A subcommand that this server has.
 #[derive(Clone, Copy)]
@@ -18,7 +18,7 @@ pub(super) struct Subcommand {
 impl Subcommand {
     /// Returns all subcommands of a command. Most commands have none.
     pub(super) fn all(spec: &'static Spec) -> impl Iterator<Item = Subcommand> {
-        users::subcommands(spec).into_iter().map(move |name| {
+        acl::subcommands(spec).into_iter().map(move |name| {
             let word = &name[spec.name.len() + 1..];
             let line = lines(spec).into_iter().find(|line| first_word(line).eq_ignore_ascii_case(word));
             Subcommand { spec, name, line: line.unwrap_or("HELP") }

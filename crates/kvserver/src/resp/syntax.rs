@@ -12,7 +12,7 @@ use super::encode::{Output, Version};
 
 /// One argument, or several that belong together.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Argument {
+pub(crate) struct Argument {
     /// Empty for a word to type that has no value.
     name: String,
     /// The word to type, in front of the value if there is one.
@@ -36,7 +36,7 @@ enum Kind {
 /// # Panics
 /// If a bracket is not closed. Lines are constants of the command table, and a test reads all of
 /// them.
-pub(super) fn parse(line: &'static str) -> Vec<Argument> {
+pub(crate) fn parse(line: &'static str) -> Vec<Argument> {
     let mut parser = Parser { rest: line };
     let arguments = parser.choice();
     assert!(parser.rest.is_empty(), "{:?} is left over in {line:?}", parser.rest);
@@ -44,7 +44,7 @@ pub(super) fn parse(line: &'static str) -> Vec<Argument> {
 }
 
 /// The parts of a line such as `GET name|SET name (A|B)` that exclude each other.
-pub(super) fn choices(line: &'static str) -> Vec<&'static str> {
+pub(crate) fn choices(line: &'static str) -> Vec<&'static str> {
     let mut depth = 0;
     let is_border = |letter: char| {
         match letter {
@@ -58,7 +58,7 @@ pub(super) fn choices(line: &'static str) -> Vec<&'static str> {
 }
 
 /// How many words a part such as `GET pattern...` takes; negative for at least so many.
-pub(super) fn arity(part: &str) -> i32 {
+pub(crate) fn arity(part: &str) -> i32 {
     let (mut needed, mut optional, mut is_other) = (String::new(), 0, false);
     for letter in part.chars() {
         match letter {
@@ -216,7 +216,7 @@ impl Argument {
 }
 
 /// Appends arguments as `COMMAND DOCS` tells them.
-pub(super) fn encode(arguments: &[Argument], out: &mut Output, version: Version) {
+pub(crate) fn encode(arguments: &[Argument], out: &mut Output, version: Version) {
     out.array(arguments.len());
     arguments.iter().for_each(|argument| argument.encode(out, version));
 }

@@ -12,21 +12,21 @@ use crate::command::write::MAX_KEYS_PER_COMMAND;
 use crate::command::{Read, Write};
 
 /// One command.
-pub(super) struct Spec {
+pub(crate) struct Spec {
     /// Lower case.
-    pub(super) name: &'static str,
+    pub(crate) name: &'static str,
     /// Words of a request, the name included; negative: at least so many.
-    pub(super) arity: i32,
+    pub(crate) arity: i32,
     /// As `COMMAND` tells them.
-    pub(super) flags: &'static [&'static str],
+    pub(crate) flags: &'static [&'static str],
     /// First key, last key (negative: from the end), step.
-    pub(super) keys: (i32, i32, i32),
+    pub(crate) keys: (i32, i32, i32),
     /// Group in the documentation.
-    pub(super) group: &'static str,
+    pub(crate) group: &'static str,
     /// Its arguments, in the notation of [`syntax`](super::syntax).
-    pub(super) syntax: &'static str,
+    pub(crate) syntax: &'static str,
     /// What it does, in one line.
-    pub(super) summary: &'static str,
+    pub(crate) summary: &'static str,
     pub(super) run: Run,
 }
 
@@ -41,7 +41,7 @@ pub(super) enum Run {
     Scan(fn(Arguments<'_>) -> Result<Scan, String>),
     /// The log.
     Write(fn(Arguments<'_>) -> Planned<Write>),
-    /// The state machine, see `store::commands`. It has the commands of the three kinds above, too:
+    /// The state machine, see `redis`. It has the commands of the three kinds above, too:
     /// a transaction and databases other than 0 need them in this form.
     Program,
     /// `WATCH`.
@@ -55,18 +55,18 @@ pub(super) type Planned<T> = Result<(T, Shape), String>;
 
 impl Spec {
     /// Whether a request of `words` words fits.
-    pub(super) fn fits(&self, words: usize) -> bool {
+    pub(crate) fn fits(&self, words: usize) -> bool {
         fits(self.arity, words)
     }
 
     /// Whether the command belongs to a category of `ACL CAT`: its group or one of its flags.
-    pub(super) fn is_in(&self, category: &str) -> bool {
+    pub(crate) fn is_in(&self, category: &str) -> bool {
         self.group == category || self.flags.contains(&category)
     }
 
     /// Whether a request of `words` words may be about deadlines, or about more keys than a read or
     /// write can name or tell. Only the state machine's form of the command can do this.
-    pub(super) fn needs_program(&self, words: usize) -> bool {
+    pub(crate) fn needs_program(&self, words: usize) -> bool {
         match self.name {
             _ if words > MAX_KEYS_PER_COMMAND => true,
             "set" => words > 3,
@@ -77,13 +77,13 @@ impl Spec {
 }
 
 /// Whether a request of `words` words has as many as `arity` says.
-pub(super) fn fits(arity: i32, words: usize) -> bool {
+pub(crate) fn fits(arity: i32, words: usize) -> bool {
     let words = i32::try_from(words).unwrap_or(i32::MAX);
     if arity >= 0 { words == arity } else { words >= -arity }
 }
 
 /// The row of a command and its place in [`TABLE`], whatever the case of its letters.
-pub(super) fn find(name: &[u8]) -> Option<(usize, &'static Spec)> {
+pub(crate) fn find(name: &[u8]) -> Option<(usize, &'static Spec)> {
     static INDEX: OnceLock<FxHashMap<&'static [u8], usize>> = OnceLock::new();
     let index = INDEX.get_or_init(|| {
         TABLE.iter().enumerate().map(|(place, spec)| (spec.name.as_bytes(), place)).collect()
@@ -132,7 +132,7 @@ macro_rules! table {
 use Run::{Local as L, Program as P, Read as R, Scan as S, Write as W};
 
 /// All commands.
-pub(super) static TABLE: &[Spec] = table! {
+pub(crate) static TABLE: &[Spec] = table! {
     // name     arity flags     keys     group         implementation
     "get"        2  READ       ONE_KEY  "string"      R(data::get),        "key", "Returns the value of a key.";
     "set"       -3  BIG_WRITE  ONE_KEY  "string"      W(data::set),        "key value [NX|XX|IFEQ expected|IFNE other] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]", "Sets the value of a key, on conditions if wanted.";
@@ -257,7 +257,7 @@ mod tests {
     fn the_state_machine_has_every_command_on_keys() {
         for spec in TABLE {
             let is_on_keys = !matches!(spec.run, Run::Local(_) | Run::Exec);
-            let arity = crate::store::commands::arity(spec.name);
+            let arity = crate::redis::arity(spec.name);
             assert_eq!(arity, is_on_keys.then_some(spec.arity), "{}", spec.name);
         }
     }

@@ -8,8 +8,8 @@ use fiber_runtime::sync::Spin;
 use rustc_hash::FxHashMap;
 use sha1::{Digest, Sha1};
 
+use crate::acl::Cache;
 use crate::resp::monitor::Monitors;
-use crate::resp::users::Cache;
 
 /// Most texts. Beyond it the oldest go: clients send them again when `EVALSHA` answers `NOSCRIPT`.
 const MAX_TEXTS: usize = 10_000;

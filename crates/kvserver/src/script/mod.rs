@@ -35,9 +35,9 @@ use std::time::Instant;
 
 use bytes::Bytes;
 
+use crate::acl::User;
 use crate::command::program::Reply;
-use crate::resp::users::User;
-use crate::store::Attempt;
+use crate::keyspace::Attempt;
 use engine::Engine;
 pub(crate) use library::{Library, digest};
 pub(crate) use meter::{begin_program, stopped};

@@ -7,7 +7,7 @@ use fiber_runtime::{time, yield_now};
 use super::gate;
 use super::proto::{self, DumpPart, DumpRequest};
 use super::server::{DEFAULT_DEADLINE, KvService};
-use crate::store::Dump;
+use crate::keyspace::Dump;
 
 impl proto::KvBackup for KvService {
     fn dump(

@@ -18,14 +18,15 @@ use fiber_runtime::time;
 
 use super::login::{self, Caller, Claim, Identity, identity};
 use super::server::DEFAULT_DEADLINE;
+use crate::acl::Directory;
+use crate::acl::clerks::Rights;
 use crate::command::Call;
+use crate::keyspace::USERS;
 use crate::logging::Throttle;
 use crate::metrics::Counter;
 use crate::node::Node;
+use crate::redis;
 use crate::resp::check_reserved;
-use crate::resp::users::Directory;
-use crate::resp::users::clerks::Rights;
-use crate::store::{USERS, commands};
 
 /// What a user needs for a method.
 enum Needs {
@@ -166,7 +167,7 @@ pub(super) fn audit_users(cx: &CallContext, calls: &[Call]) {
     let writes_users = |call: &Call| {
         let words = &call.words[..];
         words.iter().any(|word| word == USERS)
-            && commands::writes_words(words)
+            && redis::writes_words(words)
             && check_reserved(call.database, &words).is_err()
     };
     if calls.iter().any(writes_users) {

@@ -28,11 +28,11 @@ use prost::Message;
 use ring::hmac;
 
 use super::proto::{KvLogin, KvLoginServer, LogInRequest, LogInResponse, Nonce, ProveRequest, ProveResponse};
+use crate::acl::{Directory, hash};
 use crate::config::secret::{MAX_SECRETS, random_bytes};
 use crate::config::{ClusterSecret, Password};
 use crate::logging::Throttle;
 use crate::node::Node;
-use crate::resp::users::{Directory, hash};
 
 /// The full name of the service.
 pub(super) const SERVICE: &str = "moon.kv.KvLogin";

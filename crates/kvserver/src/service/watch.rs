@@ -17,10 +17,10 @@ use fiber_runtime::{time, with_timeout, yield_now};
 use super::gate;
 use super::proto::{self, ChangeKind, KeyChange, WatchPart, WatchRequest};
 use super::server::{DEFAULT_DEADLINE, KvService};
+use crate::acl::clerks::Rights;
 use crate::command::Backend as _;
 use crate::command::change::{Change, Event, Scope};
-use crate::resp::users::clerks::Rights;
-use crate::store::{Compacted, Place};
+use crate::keyspace::{Compacted, Place};
 
 /// Most watches of a node.
 const MAX_WATCHES: usize = 10_000;

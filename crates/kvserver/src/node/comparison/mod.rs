@@ -27,11 +27,11 @@ use raft_core::replica::Replica;
 use super::Node;
 use super::running::hand_over;
 use super::survey::Heard;
+use crate::machine::KvMachine;
 use crate::metrics::Text;
 use crate::service::proto::{
     HashesRequest, HashesResponse, KvState, KvStateClient, KvStateServer, StateHash,
 };
-use crate::store::KvMachine;
 use repair::MAX_KEPT;
 pub(super) use repair::repair;
 use verdict::{Verdict, judge};

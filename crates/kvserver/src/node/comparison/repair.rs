@@ -11,11 +11,11 @@ use raft_core::replica::set_aside;
 use raft_core::wal::RealDisk;
 
 use crate::config::Config;
+use crate::machine::KvMachine;
 use crate::node::Node;
 use crate::node::process::{NodeError, Options};
 use crate::node::running::Running;
 use crate::node::startup::start_with;
-use crate::store::KvMachine;
 
 /// Name of the file that says why a directory was set aside.
 const REPORT: &str = "differs";

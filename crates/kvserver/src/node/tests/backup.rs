@@ -5,8 +5,8 @@ use std::io::Write as _;
 use super::*;
 use crate::command::Program;
 use crate::command::program::Call;
+use crate::keyspace::Totals;
 use crate::resp::decode::{Batch, Decoder, Limits};
-use crate::store::Totals;
 
 #[test]
 fn a_backup_has_the_keys_of_one_moment_and_makes_them_again() {

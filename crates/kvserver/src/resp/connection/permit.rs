@@ -1,6 +1,7 @@
 //! Whether a client may make a request: the command, its words, and the rights of the user.
 
 use super::{Gone, Serving};
+use crate::acl::Words;
 use crate::resp::access;
 use crate::resp::decode::Arguments;
 use crate::resp::local;
@@ -8,7 +9,6 @@ use crate::resp::reply;
 use crate::resp::server::Door;
 use crate::resp::subcommand;
 use crate::resp::table::{self, Run, Spec};
-use crate::resp::users::Words;
 
 impl Serving<'_> {
     /// Takes over what has changed about the users.

@@ -4,6 +4,7 @@ use std::io::Read as _;
 
 use super::client::describe;
 use super::{Client, Context, lower, moved, unknown_subcommand, wrong_arguments};
+use crate::acl::{self, CATEGORIES, Denied, User};
 use crate::command::KvError;
 use crate::front::Connection;
 use crate::resp::access::Login;
@@ -13,7 +14,6 @@ use crate::resp::denials::Entry;
 use crate::resp::encode::Output;
 use crate::resp::reply::error_text;
 use crate::resp::server::Door;
-use crate::resp::users::{self, CATEGORIES, Denied, User};
 use crate::resp::{data, table};
 
 /// Most bits of a password that `ACL GENPASS` makes.
@@ -45,7 +45,7 @@ pub(in crate::resp) fn acl(context: &mut Context<'_>, words: Arguments<'_>) {
             context.out.array(CATEGORIES.len());
             CATEGORIES.iter().for_each(|category| context.out.bulk(category.as_bytes()));
         }
-        ("cat", 3) => match users::names(&lower(words, 2)) {
+        ("cat", 3) => match acl::names(&lower(words, 2)) {
             Some(names) => {
                 let names: Vec<&str> = names.collect();
                 context.out.array(names.len());

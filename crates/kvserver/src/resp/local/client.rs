@@ -8,13 +8,13 @@ use bytes::Bytes;
 use super::{
     COMPATIBLE_REDIS, Client, Context, Replies, Session, Shown, lower, unknown_subcommand, wrong_arguments,
 };
+use crate::acl::DEFAULT;
 use crate::command::ReadMode;
 use crate::command::program::DATABASES;
 use crate::front::Connection;
 use crate::resp::access::Login;
 use crate::resp::decode::Arguments;
 use crate::resp::encode::Version;
-use crate::resp::users::DEFAULT;
 
 /// Longest name a connection can be given.
 const NAME_BYTES: usize = 256;

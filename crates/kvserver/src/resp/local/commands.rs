@@ -3,13 +3,13 @@
 use bytes::Bytes;
 
 use super::{Context, lower, unknown_subcommand, wrong_arguments};
+use crate::acl;
 use crate::command::glob;
 use crate::resp::decode::Arguments;
 use crate::resp::encode::{Output, Version};
 use crate::resp::subcommand::Subcommand;
 use crate::resp::syntax;
 use crate::resp::table::{self, Spec, TABLE};
-use crate::resp::users;
 
 /// `COMMAND [COUNT | LIST [FILTERBY ...] | INFO [name ...] | DOCS [name ...] | GETKEYS ... |
 /// GETKEYSANDFLAGS ...]`
@@ -28,7 +28,7 @@ pub(in crate::resp) fn command(context: &mut Context<'_>, words: Arguments<'_>) 
             match lower(words, 3).as_str() {
                 "pattern" => list(context.out, |name| glob::matches(wanted.as_bytes(), name.as_bytes())),
                 "aclcat" => {
-                    let mut names: Vec<&str> = users::names(&wanted).into_iter().flatten().collect();
+                    let mut names: Vec<&str> = acl::names(&wanted).into_iter().flatten().collect();
                     names.extend(TABLE.iter().filter(|spec| spec.is_in(&wanted)).map(|spec| spec.name));
                     list(context.out, |name| names.contains(&name));
                 }
@@ -64,7 +64,7 @@ pub(in crate::resp) fn command(context: &mut Context<'_>, words: Arguments<'_>) 
 
 /// Tells the keys of a request, and what it does with them if that is asked for.
 fn keys(context: &mut Context<'_>, words: Arguments<'_>, with_flags: bool) {
-    let (inner, out) = (users::Behind(&words, 2), &mut *context.out);
+    let (inner, out) = (acl::Behind(&words, 2), &mut *context.out);
     let Some((_, spec)) = table::find(words.get(2)) else {
         return out.error("ERR Invalid command specified");
     };
@@ -75,7 +75,7 @@ fn keys(context: &mut Context<'_>, words: Arguments<'_>, with_flags: bool) {
     if !spec.fits(words.len() - 2) {
         return out.error("ERR Invalid number of arguments specified for command");
     }
-    let keys = users::described_keys(spec, &inner);
+    let keys = acl::described_keys(spec, &inner);
     if keys.is_empty() && !may_lack_keys {
         return out.error("ERR Invalid arguments specified for command");
     }
@@ -94,7 +94,7 @@ fn keys(context: &mut Context<'_>, words: Arguments<'_>, with_flags: bool) {
 
 /// The names of the commands and subcommands that are wanted.
 fn list(out: &mut Output, is_wanted: impl Fn(&str) -> bool) {
-    let all = TABLE.iter().flat_map(|spec| [spec.name].into_iter().chain(users::subcommands(spec)));
+    let all = TABLE.iter().flat_map(|spec| [spec.name].into_iter().chain(acl::subcommands(spec)));
     let names: Vec<&str> = all.filter(|name| is_wanted(name)).collect();
     out.array(names.len());
     names.iter().for_each(|name| out.bulk(name.as_bytes()));
@@ -115,7 +115,7 @@ fn find(name: &[u8]) -> Option<(&'static Spec, &'static str, i32)> {
 fn document(out: &mut Output, version: Version, spec: &'static Spec, name: &str) {
     let (arguments, subcommands) = match Subcommand::find(name.as_bytes()) {
         Some(subcommand) => (subcommand.syntax(), Vec::new()),
-        None => (spec.syntax, users::subcommands(spec)),
+        None => (spec.syntax, acl::subcommands(spec)),
     };
     out.bulk(name.as_bytes());
     out.map(4 + usize::from(!subcommands.is_empty()), version);
@@ -142,7 +142,7 @@ fn tell(out: &mut Output, version: Version, spec: &Spec, name: &str, arity: i32)
     spec.flags.iter().for_each(|flag| out.simple(flag));
     let (first, last, step) = spec.keys;
     [first, last, step].iter().for_each(|&number| out.integer(i64::from(number)));
-    let categories: Vec<&str> = users::categories(name).collect();
+    let categories: Vec<&str> = acl::categories(name).collect();
     out.set(categories.len(), version);
     categories.iter().for_each(|category| out.simple(&format!("@{category}")));
     out.set(0, version);
@@ -183,7 +183,7 @@ impl KeySpec {
             name.split('|').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
         shortest.resize(arity.unsigned_abs() as usize, Bytes::new());
         let mut specs: Vec<KeySpec> = Vec::new();
-        for (place, mut flags) in users::described_keys(spec, &&shortest[..]) {
+        for (place, mut flags) in acl::described_keys(spec, &&shortest[..]) {
             if matches!(spec.name, "set" | "bitfield" | "delex") {
                 // Its options decide.
                 flags = vec!["RW", "access", "update", "variable_flags"];

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{Client, Context, Session, note_refusal};
+use crate::acl::Denied;
 use crate::command::program::MAX_CALLS;
 use crate::command::{Call, Program, Watched};
 use crate::front::Connection;
@@ -22,7 +23,6 @@ use crate::resp::monitor::Line;
 use crate::resp::reply::Part;
 use crate::resp::server::Door;
 use crate::resp::table::{self, Run};
-use crate::resp::users::Denied;
 
 /// The code tells client libraries that the transaction had no effect.
 const DISCARDED: &str = "EXECABORT Transaction discarded because of previous errors.";

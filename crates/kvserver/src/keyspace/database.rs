@@ -1,0 +1,337 @@
+//! The keys of one database: what they hold now, and what they held as long as a reader may ask for
+//! it.
+//!
+//! ```text
+//!   newest (by hash)      "a": 9 "x"      "b": 7 removed      "c": 5 "u"
+//!   recent, past          "a": 4 "w"      "b": 2 "v"
+//!   a read at revision 6: "a" holds "w"   "b" holds "v"       "c" holds "u"
+//! ```
+//!
+//! The writer copies a version to the recent ones before it replaces it, so a reader that finds a
+//! version which is too new always finds the one before. With the next publication most recent
+//! versions are useless. The others move to the past.
+
+use std::fmt;
+use std::ops::{Bound, Range};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use fiber_runtime::sync::Spin;
+
+use super::contents::Datum;
+use super::keyset::{KeySet, Keys};
+use super::page::{HeldString, Version};
+use super::past::Past;
+use super::pins::Horizon;
+use super::recent::{Moved, Recent};
+use super::table::{PREFETCH_KEYS, Records, Table};
+use crate::command::KeyPage;
+use crate::command::position::{POSITION_BITS, hash};
+use crate::command::read::KeyPageBuilder;
+
+/// Other fibers of the worker get their turn after so many keys. Many of those that a removal of
+/// all keys has left in memory may lie between two others.
+const TURN_KEYS: usize = 4096;
+
+/// More keys are not prefetched at once: the first ones would leave the cache before their use.
+const MAX_PREFETCHED_KEYS: usize = 512;
+
+/// The keys of one database.
+///
+/// # Invariants
+/// - `newest` and `keys` have the same keys: all that exist at a revision which can be read, and
+///   maybe others.
+/// - The version of a key in `newest` is newer than those in `recent`, and these are newer than
+///   those in `past`.
+pub(crate) struct Database {
+    newest: Table,
+    /// Versions that were replaced since the last publication.
+    recent: Recent,
+    /// Versions that were replaced before.
+    past: Past,
+    /// All keys in ascending order.
+    keys: KeySet,
+    /// The newest revision that has removed all keys at once. Versions before it are removed later,
+    /// see [`Database::sweep`].
+    emptied: AtomicU64,
+    /// All such revisions that a reader may need, in ascending order.
+    emptied_before: Spin<Vec<u64>>,
+}
+
+/// What an insertion has replaced.
+pub(crate) struct Replaced {
+    /// The share of the value, if the key existed.
+    pub(crate) share: Option<Share>,
+    /// Whether [`Database::settle`] is to be called before the next change.
+    pub(crate) must_settle: bool,
+}
+
+/// What a key adds to the counts and the hash of its database.
+pub(crate) struct Share {
+    pub(crate) bytes: u64,
+    pub(crate) deadline: u64,
+    pub(crate) hash: u64,
+}
+
+/// Keys for an empty database, in ascending order: see [`Database::fill`].
+pub(crate) struct Load {
+    newest: Records,
+    keys: Keys,
+}
+
+impl Load {
+    pub(crate) fn new() -> Load {
+        Load { newest: Records::new(), keys: Keys::default() }
+    }
+
+    /// Adds a key with its `share` of the state hash.
+    pub(crate) fn push(&mut self, key: &[u8], revision: u64, string: HeldString<'_>, share: u64) {
+        self.newest.push(hash(key), key, revision, string, share);
+        self.keys.push(key);
+    }
+}
+
+/// The next keys of a walk, which are prefetched together.
+#[derive(Default)]
+struct Gathered {
+    bytes: Vec<u8>,
+    /// Where each key is in `bytes`.
+    keys: Vec<Range<usize>>,
+    hashes: Vec<u64>,
+}
+
+impl Gathered {
+    fn push(&mut self, key: &[u8]) {
+        self.keys.push(self.bytes.len()..self.bytes.len() + key.len());
+        self.bytes.extend_from_slice(key);
+        self.hashes.push(hash(key));
+    }
+
+    /// Removes all keys. Calls `visit` for each with its hash, until it returns false.
+    fn drain(&mut self, mut visit: impl FnMut(u64, &[u8]) -> bool) -> bool {
+        let mut all = self.hashes.drain(..).zip(self.keys.drain(..));
+        let goes_on = all.all(|(hash, key)| visit(hash, &self.bytes[key]));
+        self.bytes.clear();
+        goes_on
+    }
+}
+
+impl Database {
+    pub(crate) fn new() -> Database {
+        Database {
+            newest: Table::new(),
+            recent: Recent::new(),
+            past: Past::new(),
+            keys: KeySet::new(),
+            emptied: AtomicU64::new(0),
+            emptied_before: Spin::new(Vec::new()),
+        }
+    }
+
+    /// Versions in memory.
+    pub(crate) fn versions(&self) -> usize {
+        self.newest.len() + self.recent.len() + self.past.len()
+    }
+
+    /// The last revision until `at` that has removed all keys: older versions are gone then.
+    fn emptied(&self, at: u64) -> u64 {
+        match self.emptied.load(Ordering::Acquire) {
+            newest if newest <= at => newest,
+            _ => {
+                self.emptied_before.lock(|all| all.iter().rev().find(|one| **one <= at).copied().unwrap_or(0))
+            }
+        }
+    }
+
+    /// Calls `read` with the value of a key at a revision, if it has one, and with the revision
+    /// that has set it.
+    fn read<T>(
+        &self,
+        hash: u64,
+        key: &[u8],
+        at: u64,
+        read: impl FnOnce(u64, HeldString<'_>) -> T,
+    ) -> Option<T> {
+        // Without a record the key has no past either that could still be read.
+        self.newest.read(hash, key, |newest| {
+            let older;
+            let (revision, string) = if newest.revision <= at {
+                (newest.revision, newest.string?)
+            } else {
+                older = self.recent.newest(hash, key, at).or_else(|| self.past.newest(hash, key, at))?;
+                (older.0, HeldString::of(older.1.as_ref()?))
+            };
+            (revision >= self.emptied(at)).then(|| read(revision, string))
+        })?
+    }
+
+    /// What a key holds at a revision, with the revision that has set it.
+    pub(crate) fn get(&self, key: &[u8], at: u64) -> Option<(u64, Datum)> {
+        self.read(hash(key), key, at, |revision, string| (revision, string.datum()))
+    }
+
+    /// Loads the records of keys into the cache, which are about to be read or changed.
+    pub(crate) fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a Bytes>) {
+        if self.newest.exceeds_cache() {
+            let hashes: Vec<u64> = keys.take(MAX_PREFETCHED_KEYS).map(|key| hash(key)).collect();
+            hashes.chunks(PREFETCH_KEYS).for_each(|some| self.newest.prefetch(some));
+        }
+    }
+
+    /// Calls `visit` for the keys of a revision in ascending order, until it returns false.
+    pub(crate) fn visit(
+        &self,
+        from: Bound<&Bytes>,
+        at: u64,
+        mut visit: impl FnMut(&[u8], u64, HeldString<'_>) -> bool,
+    ) {
+        let mut visit_all = |gathered: &mut Gathered| {
+            self.newest.prefetch(&gathered.hashes);
+            gathered.drain(|hash, key| {
+                self.read(hash, key, at, |revision, string| visit(key, revision, string)).unwrap_or(true)
+            })
+        };
+        let (mut gathered, mut visited) = (Gathered::default(), 0_usize);
+        self.keys.visit(from.map(|key| &key[..]), |key| {
+            visited += 1;
+            if visited.is_multiple_of(TURN_KEYS) {
+                fiber_runtime::yield_now();
+            }
+            gathered.push(key);
+            // The first groups are small, because many walks end early.
+            let is_due = visited.is_multiple_of(PREFETCH_KEYS) || visited.is_power_of_two();
+            !is_due || visit_all(&mut gathered)
+        });
+        visit_all(&mut gathered);
+    }
+
+    /// Sets what a key holds since a revision, or marks it as removed. `share` computes the share
+    /// of the value that this replaces.
+    pub(crate) fn put(
+        &self,
+        key: &[u8],
+        version: Version,
+        share: impl FnOnce(u64, HeldString<'_>) -> Share,
+    ) -> Replaced {
+        let (hash, revision) = (hash(key), version.0);
+        let found = self.newest.put(hash, key, version, |held| {
+            let below = held.revision;
+            assert!(below < revision, "entry {revision} finds its key at revision {below}");
+            let must_settle = !self.recent.push(hash, key, held, revision);
+            let existing = held.string.filter(|_| below >= self.emptied(revision));
+            Replaced { share: existing.map(|string| share(below, string)), must_settle }
+        });
+        found.unwrap_or_else(|| {
+            // No reader can see this version before it is published.
+            self.keys.insert(key);
+            Replaced { share: None, must_settle: false }
+        })
+    }
+
+    /// Removes the recent versions. Those that a reader may need move to the past. `moved` is
+    /// called for each value among them, with its revision and the one that has replaced it.
+    pub(crate) fn settle(&self, horizon: &Horizon, mut moved: impl FnMut(Arc<[u8]>, u64, u64)) {
+        if self.recent.len() == 0 {
+            return;
+        }
+        for place in self.recent.needed(horizon) {
+            let Moved { hash, key, version, replaced_at } = self.recent.copy(place);
+            let (revision, is_value) = (version.0, version.1.is_some());
+            self.past.insert(hash, Arc::clone(&key), version);
+            if is_value {
+                moved(key, revision, replaced_at);
+            }
+        }
+        self.recent.clear();
+    }
+
+    /// Sets the keys of a database that has none. That takes a fraction of the time of inserting
+    /// them one by one.
+    pub(crate) fn fill(&self, load: Load) {
+        self.newest.fill(load.newest);
+        self.keys.fill(load.keys);
+    }
+
+    /// Removes a version that was replaced and that no reader can see any more.
+    pub(crate) fn remove(&self, key: &[u8], revision: u64) {
+        self.past.remove(hash(key), key, revision);
+    }
+
+    /// Removes the mark of a removed key. No reader can see a version before it.
+    pub(crate) fn remove_tombstone(&self, key: &[u8], revision: u64) {
+        let hash = hash(key);
+        if self.newest.remove(hash, key, revision) {
+            self.keys.remove(key);
+        } else {
+            self.past.remove(hash, key, revision);
+        }
+    }
+
+    /// Removes all keys at a revision, in constant time. Readers of earlier revisions still see
+    /// them. `horizon` is the oldest revision that can be read.
+    pub(crate) fn empty(&self, revision: u64, horizon: u64) {
+        self.emptied_before.lock(|all| {
+            let needed = all.iter().rposition(|one| *one <= horizon).unwrap_or(0);
+            all.drain(..needed);
+            all.push(revision);
+        });
+        self.emptied.store(revision, Ordering::Release);
+    }
+
+    /// Removes keys that were set before `before`, the revision that has emptied the database: no
+    /// reader can see them any more. Looks at `limit` keys from a hash on and gives the hash to go
+    /// on from; `None` at the end.
+    pub(crate) fn sweep(&self, from: u64, before: u64, limit: usize) -> Option<u64> {
+        let (mut left, mut next, mut old) = (limit, None, Vec::new());
+        self.newest.visit(from, |hash, key, revision| {
+            if left == 0 {
+                next = Some(hash);
+                return false;
+            }
+            left -= 1;
+            if revision < before {
+                old.push((Bytes::copy_from_slice(key), revision));
+            }
+            true
+        });
+        for (key, revision) in old {
+            self.newest.remove(hash(&key), &key, revision);
+            self.keys.remove(&key);
+        }
+        next
+    }
+
+    /// A page of about `limit` keys in the order of their positions, from `position` on. `exists`
+    /// says which of them to take. The others count, too, so that the cost of a page has a bound,
+    /// unless the page `is_exact`: which of them are still there differs between the nodes.
+    pub(crate) fn scan(
+        &self,
+        position: u64,
+        limit: u32,
+        is_exact: bool,
+        exists: impl Fn(&Bytes) -> bool,
+    ) -> KeyPage {
+        const UNUSED_BITS: u32 = 64 - POSITION_BITS;
+        let mut page = KeyPageBuilder::new(limit);
+        let mut visited = 0_usize;
+        self.newest.visit(position << UNUSED_BITS, |hash, key, _| {
+            visited += 1;
+            if visited.is_multiple_of(TURN_KEYS) {
+                fiber_runtime::yield_now();
+            }
+            let key = Some(Bytes::copy_from_slice(key)).filter(&exists);
+            if is_exact && key.is_none() {
+                return true;
+            }
+            page.push(hash >> UNUSED_BITS, || key)
+        });
+        page.finish()
+    }
+}
+
+impl fmt::Debug for Database {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Database").field("versions", &self.versions()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,171 @@
+//! The contents at one moment, as commands of Redis that make them again.
+//!
+//! ```text
+//!   SELECT database        before the first key of a database, but for database 0
+//!   SET key value [PXAT deadline]
+//!   ...
+//!   ECHO "kvserver backup 1: 12 keys, crc32c 0a1b2c3d"
+//! ```
+//!
+//! The checksum is that of all bytes before the last command. Redis takes such a file, too.
+
+use std::fmt::Write as _;
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _, SeekFrom};
+
+use bytes::Bytes;
+
+use super::contents::{Item, Pin, Value};
+use super::draft::is_hidden;
+use crate::command::program::DATABASES;
+
+/// Bytes of keys and values that are gathered at a time.
+const PART_BYTES: usize = 256 << 10;
+
+/// Bytes of a file that are read at a time.
+const READ_BYTES: usize = 1 << 20;
+
+/// The last command is not longer.
+const LAST_COMMAND: u64 = 256;
+
+/// How the last command begins, and how its text does.
+const LAST_BEGINS: &[u8] = b"*2\r\n$4\r\nECHO\r\n";
+const TITLE: &str = "kvserver backup 1: ";
+
+/// Gives the commands in parts. Values that are replaced meanwhile stay in memory until the dump is
+/// dropped.
+pub(crate) struct Dump {
+    pin: Pin,
+    database: u8,
+    after: Option<Bytes>,
+    selected: u8,
+    totals: Totals,
+    is_complete: bool,
+}
+
+/// What the last command says about those before it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Totals {
+    pub(crate) keys: u64,
+    checksum: u32,
+}
+
+impl Totals {
+    /// Counts further bytes.
+    pub(crate) fn add(&mut self, commands: &[u8]) {
+        self.checksum = crc32c::crc32c_append(self.checksum, commands);
+    }
+
+    /// The last command.
+    fn command(&self) -> Vec<u8> {
+        let mut text = TITLE.to_owned();
+        let _ = write!(text, "{} keys, crc32c {:08x}", self.keys, self.checksum);
+        let mut command = Vec::new();
+        put(&mut command, &[b"ECHO", text.as_bytes()]);
+        command
+    }
+
+    /// Returns the number of keys if `command` is the last one of a backup, and states the checksum
+    /// of the bytes that were counted.
+    pub(crate) fn confirmed_by(&self, command: &[u8]) -> Option<u64> {
+        let text = std::str::from_utf8(command.strip_prefix(LAST_BEGINS)?).ok()?;
+        let keys = text.split_once(TITLE)?.1.split_once(' ')?.0.parse().ok()?;
+        (Totals { keys, ..*self }.command() == command).then_some(keys)
+    }
+
+    /// Reads a file, and returns what its last command says. `None` if it is no complete backup.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub(crate) fn of_file(mut file: &File) -> io::Result<Option<Totals>> {
+        let length = file.metadata()?.len();
+        let mut end = Vec::new();
+        file.seek(SeekFrom::Start(length.saturating_sub(LAST_COMMAND)))?;
+        file.read_to_end(&mut end)?;
+        let Some(place) = end.windows(LAST_BEGINS.len()).rposition(|bytes| bytes == LAST_BEGINS) else {
+            return Ok(None);
+        };
+        let last = &end[place..];
+        let (mut found, mut left) = (Totals::default(), length.saturating_sub(last.len() as u64));
+        file.rewind()?;
+        let mut bytes = vec![0; READ_BYTES];
+        while left > 0 {
+            let room = bytes.len().min(usize::try_from(left).unwrap_or(usize::MAX));
+            file.read_exact(&mut bytes[..room])?;
+            found.add(&bytes[..room]);
+            left -= room as u64;
+        }
+        Ok(found.confirmed_by(last).map(|keys| Totals { keys, ..found }))
+    }
+
+    /// Reads a backup that was just written.
+    ///
+    /// # Errors
+    /// The file cannot be read, or is no complete backup.
+    pub(crate) fn verify(file: &File) -> io::Result<Totals> {
+        Totals::of_file(file)?.ok_or_else(|| io::Error::other("the file does not contain what was written"))
+    }
+}
+
+impl Dump {
+    pub(crate) fn new(pin: Pin) -> Dump {
+        Dump { pin, database: 0, after: None, selected: 0, totals: Totals::default(), is_complete: false }
+    }
+
+    /// The keys of clients in the parts so far.
+    pub(crate) fn keys(&self) -> u64 {
+        self.totals.keys
+    }
+}
+
+impl Iterator for Dump {
+    type Item = Vec<u8>;
+
+    fn next(&mut self) -> Option<Vec<u8>> {
+        let mut commands = Vec::new();
+        while self.database < DATABASES && commands.is_empty() {
+            let records = self.pin.data_after(self.database, self.after.as_ref(), PART_BYTES);
+            let Some((last, ..)) = records.last() else {
+                (self.database, self.after) = (self.database + 1, None);
+                continue;
+            };
+            self.after = Some(last.clone());
+            for (key, _, item) in &records {
+                if item.has_ended(self.pin.time()) {
+                    continue;
+                }
+                if self.selected != self.database {
+                    self.selected = self.database;
+                    put(&mut commands, &[b"SELECT", self.database.to_string().as_bytes()]);
+                }
+                put_key(&mut commands, key, item);
+                // The number is compared with that of DBSIZE, which counts neither functions nor
+                // users.
+                self.totals.keys += u64::from(!is_hidden(self.database, key));
+            }
+        }
+        if commands.is_empty() {
+            let is_last = !std::mem::replace(&mut self.is_complete, true);
+            return is_last.then(|| self.totals.command());
+        }
+        self.totals.add(&commands);
+        Some(commands)
+    }
+}
+
+fn put_key(commands: &mut Vec<u8>, key: &Bytes, Item { value: Value::String(value), deadline }: &Item) {
+    if *deadline == 0 {
+        put(commands, &[b"SET", key, value]);
+    } else {
+        put(commands, &[b"SET", key, value, b"PXAT", deadline.to_string().as_bytes()]);
+    }
+}
+
+fn put(commands: &mut Vec<u8>, words: &[&[u8]]) {
+    commands.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
+    for word in words {
+        commands.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
+        commands.extend_from_slice(word);
+        commands.extend_from_slice(b"\r\n");
+    }
+}

@@ -1,0 +1,467 @@
+//! Some dozens of keys with what they hold, packed into two buffers.
+//!
+//! ```text
+//!   heads     place 48 bits, bytes of the body 16 bits | the next one ...
+//!   bodies    kind | key length | revision | deadline | (hash) | key | value | the next one ...
+//! ```
+//!
+//! Records lie in the order of their places and, at the same place, of their keys. A search looks
+//! at the heads, which are close together, and then at one body. A key with a large value has no
+//! body but its own allocation, so that neither a change nor a read copies the value. Values of
+//! other types than strings can be kept in the same way.
+
+mod loose;
+
+use std::cmp::Ordering;
+use std::ops::Range;
+
+use bytes::Bytes;
+use fiber_runtime::cache::prefetch;
+
+use super::contents::{Datum, Item, Value};
+use super::keyset::varint;
+
+pub(crate) use loose::Loose;
+
+/// A page with more records is divided.
+const MAX_RECORDS: usize = 48;
+
+/// A page with more bytes is divided, unless all its records have the same place.
+const MAX_BYTES: usize = 4 << 10;
+
+/// A key and a value that are longer together have their own allocations.
+const MAX_PACKED_BYTES: usize = 1 << 10;
+
+/// A longer value is stored with its hash. XXH3 has a slower method for these lengths.
+const MAX_REHASHED_BYTES: usize = 240;
+
+/// Most bytes of a body before its key: the kind, three numbers of up to ten bytes, and a hash.
+const MAX_PREFIX_BYTES: usize = 1 + 3 * 10 + 8;
+
+// The length of a body fits into its head.
+const _: () = assert!(MAX_PREFIX_BYTES + MAX_PACKED_BYTES <= u16::MAX as usize);
+
+const REMOVED: u8 = 0;
+const STRING: u8 = 1;
+const HASHED_STRING: u8 = 2;
+
+/// The value of a key, as it may be stored. The store copies a short one, and keeps a long one as
+/// it is: a slice of a log entry would keep the whole frame it came in alive.
+pub(crate) fn own(key: &[u8], value: Bytes) -> Bytes {
+    if key.len() + value.len() < MAX_PACKED_BYTES { value } else { Bytes::copy_from_slice(&value) }
+}
+
+/// What a key holds since a revision; `None` if it was removed then.
+pub(crate) type Version = (u64, Option<Datum>);
+
+/// What a key holds, where it lies.
+#[derive(Clone, Copy)]
+pub(crate) struct Held<'a> {
+    /// Since when it holds that.
+    pub(crate) revision: u64,
+    /// `None` if it was removed then.
+    pub(crate) string: Option<HeldString<'a>>,
+}
+
+/// A string, where it lies.
+#[derive(Clone, Copy)]
+pub(crate) struct HeldString<'a> {
+    pub(crate) value: &'a [u8],
+    /// See [`Item::deadline`].
+    pub(crate) deadline: u64,
+    /// See [`Datum::hash`].
+    pub(crate) hash: Option<u64>,
+    /// The same as a whole, if it has its own allocation.
+    pub(crate) datum: Option<&'a Datum>,
+}
+
+#[cfg(test)]
+impl Held<'_> {
+    /// A copy that lasts.
+    pub(crate) fn version(&self) -> Version {
+        (self.revision, self.string.map(|string| string.datum()))
+    }
+}
+
+impl<'a> HeldString<'a> {
+    pub(crate) fn of(datum: &'a Datum) -> HeldString<'a> {
+        let Item { value: Value::String(value), deadline } = &datum.item;
+        HeldString { value, deadline: *deadline, hash: datum.hash, datum: Some(datum) }
+    }
+
+    /// A copy that lasts.
+    pub(crate) fn datum(&self) -> Datum {
+        self.datum.cloned().unwrap_or_else(|| {
+            let value = Value::String(Bytes::copy_from_slice(self.value));
+            Datum { item: Item { value, deadline: self.deadline }, hash: self.hash }
+        })
+    }
+}
+
+/// The place and the length of a record. Those without a body have the length 0.
+#[derive(Clone, Copy, Debug)]
+struct Head(u64);
+
+impl Head {
+    fn new(place: u64, bytes: usize) -> Head {
+        Head(place << 16 | bytes as u64)
+    }
+
+    fn place(self) -> u64 {
+        self.0 >> 16
+    }
+
+    fn bytes(self) -> usize {
+        usize::from(self.0 as u16)
+    }
+
+    fn is_large(self) -> bool {
+        self.bytes() == 0
+    }
+}
+
+/// A page.
+///
+/// # Invariants
+/// - The lengths in `heads` add up to that of `bodies`.
+/// - `large` has one element for each record without a body, in the same order.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Page {
+    heads: Vec<Head>,
+    bodies: Vec<u8>,
+    large: Vec<Large>,
+}
+
+/// A record without a body.
+#[derive(Clone, Debug)]
+pub(crate) struct Large {
+    key: Box<[u8]>,
+    revision: u64,
+    datum: Option<Datum>,
+}
+
+/// Where a record is, or would be.
+#[derive(Clone, Copy)]
+struct Spot {
+    /// Records before it.
+    index: usize,
+    /// Where its body begins.
+    body: usize,
+    /// Records without a body before it.
+    large: usize,
+}
+
+impl Spot {
+    /// Moves behind the record that is here.
+    fn pass(&mut self, head: Head) {
+        self.index += 1;
+        self.body += head.bytes();
+        self.large += usize::from(head.is_large());
+    }
+}
+
+/// The parts of a body.
+struct Body<'a> {
+    kind: u8,
+    key: &'a [u8],
+    revision: u64,
+    deadline: u64,
+    hash: Option<u64>,
+    value: &'a [u8],
+}
+
+impl<'a> Body<'a> {
+    fn read(bytes: &'a [u8]) -> Body<'a> {
+        let (key, at) = varint(bytes, 1);
+        let (revision, at) = varint(bytes, at);
+        let (deadline, at) = varint(bytes, at);
+        let kind = bytes[0];
+        let (hash, rest) = match bytes[at..].split_first_chunk() {
+            Some((hash, rest)) if kind == HASHED_STRING => (Some(u64::from_le_bytes(*hash)), rest),
+            _ => (None, &bytes[at..]),
+        };
+        let (key, value) = rest.split_at(key);
+        Body { kind, key, revision: revision as u64, deadline: deadline as u64, hash, value }
+    }
+}
+
+/// A record that is to be written.
+struct Record<'a> {
+    place: u64,
+    /// The beginning of the body.
+    prefix: [u8; MAX_PREFIX_BYTES],
+    /// Bytes in `prefix`; 0 if the record has no body.
+    prefix_bytes: usize,
+    key: &'a [u8],
+    value: &'a [u8],
+}
+
+impl<'a> Record<'a> {
+    fn new(place: u64, key: &'a [u8], revision: u64, string: Option<HeldString<'a>>) -> Record<'a> {
+        let prefix = [0; MAX_PREFIX_BYTES];
+        let hash = string.and_then(|string| string.hash.filter(|_| string.value.len() > MAX_REHASHED_BYTES));
+        let (kind, deadline, value) = match string {
+            None => (REMOVED, 0, &[][..]),
+            Some(HeldString { value, deadline, .. }) if hash.is_some() => (HASHED_STRING, deadline, value),
+            Some(HeldString { value, deadline, .. }) => (STRING, deadline, value),
+        };
+        if key.len() + value.len() > MAX_PACKED_BYTES {
+            return Record { place, prefix, prefix_bytes: 0, key: &[], value: &[] };
+        }
+        let mut record = Record { place, prefix, prefix_bytes: 0, key, value };
+        record.push(kind);
+        [key.len() as u64, revision, deadline].into_iter().for_each(|number| record.push_varint(number));
+        if let Some(hash) = hash {
+            hash.to_le_bytes().into_iter().for_each(|byte| record.push(byte));
+        }
+        record
+    }
+
+    fn push(&mut self, byte: u8) {
+        self.prefix[self.prefix_bytes] = byte;
+        self.prefix_bytes += 1;
+    }
+
+    /// Appends a number as [`put_varint`](crate::command::codec::put_varint) does.
+    fn push_varint(&mut self, mut number: u64) {
+        while number >= 0x80 {
+            self.push(number as u8 | 0x80);
+            number >>= 7;
+        }
+        self.push(number as u8);
+    }
+
+    fn is_large(&self) -> bool {
+        self.prefix_bytes == 0
+    }
+
+    fn head(&self) -> Head {
+        Head::new(self.place, self.prefix_bytes + self.key.len() + self.value.len())
+    }
+
+    fn body(&self) -> [&[u8]; 3] {
+        [&self.prefix[..self.prefix_bytes], self.key, self.value]
+    }
+}
+
+impl Page {
+    /// What a key holds.
+    pub(crate) fn get(&self, place: u64, key: &[u8]) -> Option<Held<'_>> {
+        self.find(place, key).ok().map(|spot| self.held(spot))
+    }
+
+    pub(crate) fn prefetch_heads(&self) {
+        prefetch(&self.heads[..]);
+    }
+
+    /// Prefetches the first record that is not before `place`. Reads the heads.
+    pub(crate) fn prefetch_record(&self, place: u64) {
+        let spot = self.first_at(place);
+        match self.heads.get(spot.index) {
+            Some(head) if head.is_large() => prefetch(&self.large[spot.large]),
+            Some(head) => prefetch(&self.bodies[spot.body..spot.body + head.bytes()]),
+            None => {}
+        }
+    }
+
+    /// What the record at `spot` says.
+    fn held(&self, spot: Spot) -> Held<'_> {
+        let head = self.heads[spot.index];
+        if head.is_large() {
+            let Large { revision, datum, .. } = &self.large[spot.large];
+            return Held { revision: *revision, string: datum.as_ref().map(HeldString::of) };
+        }
+        let Body { kind, revision, deadline, hash, value, .. } = self.body(head, spot.body);
+        let string = (kind != REMOVED).then_some(HeldString { value, deadline, hash, datum: None });
+        Held { revision, string }
+    }
+
+    fn body(&self, head: Head, at: usize) -> Body<'_> {
+        Body::read(&self.bodies[at..at + head.bytes()])
+    }
+
+    /// Sets what a key holds. `keep` gets what it held, before that is replaced.
+    pub(crate) fn put<T>(
+        &mut self,
+        place: u64,
+        key: &[u8],
+        (revision, datum): Version,
+        keep: impl FnOnce(Held<'_>) -> T,
+    ) -> Option<T> {
+        let record = Record::new(place, key, revision, datum.as_ref().map(HeldString::of));
+        let (spot, kept) = match self.find(place, key) {
+            Ok(spot) => {
+                let kept = keep(self.held(spot));
+                self.take_large(spot);
+                let old = std::mem::replace(&mut self.heads[spot.index], record.head());
+                self.replace(spot.body..spot.body + old.bytes(), record.body());
+                (spot, Some(kept))
+            }
+            Err(spot) => {
+                if self.heads.len() == self.heads.capacity() {
+                    self.heads.reserve_exact(1 + self.heads.len() / 8);
+                }
+                self.heads.insert(spot.index, record.head());
+                self.replace(spot.body..spot.body, record.body());
+                (spot, None)
+            }
+        };
+        if record.is_large() {
+            self.large.insert(spot.large, Large { key: key.into(), revision, datum });
+        }
+        kept
+    }
+
+    /// Removes the record of a key, which must have one. Gives what it held if it was large.
+    pub(crate) fn remove(&mut self, place: u64, key: &[u8]) -> Option<Large> {
+        let Ok(spot) = self.find(place, key) else { panic!("{key:?} has no record") };
+        let old = self.take_large(spot);
+        let head = self.heads.remove(spot.index);
+        self.replace(spot.body..spot.body + head.bytes(), [&[], &[], &[]]);
+        old
+    }
+
+    /// Since when a key holds what it holds.
+    pub(crate) fn revision(&self, place: u64, key: &[u8]) -> Option<u64> {
+        self.get(place, key).map(|held| held.revision)
+    }
+
+    /// Calls `visit` with the place, the key and the revision of each record from `place` on, in
+    /// order, until it returns false.
+    pub(crate) fn visit(&self, place: u64, mut visit: impl FnMut(u64, &[u8], u64) -> bool) -> bool {
+        let Spot { index, mut body, large } = self.first_at(place);
+        let mut large = self.large[large..].iter();
+        for head in &self.heads[index..] {
+            let (key, revision) = if head.is_large() {
+                let Large { key, revision, .. } = large.next().expect("each such record has its element");
+                (&key[..], *revision)
+            } else {
+                let Body { key, revision, .. } = self.body(*head, body);
+                (key, revision)
+            };
+            if !visit(head.place(), key, revision) {
+                return false;
+            }
+            body += head.bytes();
+        }
+        true
+    }
+
+    /// Bytes of all records, without the large ones.
+    fn bytes(&self) -> usize {
+        self.bodies.len() + size_of_val(&self.heads[..])
+    }
+
+    /// Cuts off the second half of a page that is too large. Gives its first place, too. Records of
+    /// one place stay together.
+    pub(crate) fn divide(&mut self) -> Option<(u64, Page)> {
+        if self.heads.len() <= MAX_RECORDS && self.bytes() <= MAX_BYTES {
+            return None;
+        }
+        let mut spot = Spot { index: 0, body: 0, large: 0 };
+        let mut cut = None;
+        for pair in self.heads.windows(2) {
+            spot.pass(pair[0]);
+            if pair[0].place() != pair[1].place() {
+                cut = Some((spot, pair[1].place()));
+                if spot.body + spot.index * size_of::<Head>() >= self.bytes() / 2 {
+                    break;
+                }
+            }
+        }
+        let (Spot { index, body, large }, place) = cut?;
+        let second = Page {
+            heads: self.heads[index..].to_vec(),
+            bodies: self.bodies[body..].to_vec(),
+            large: self.large.split_off(large),
+        };
+        self.heads.truncate(index);
+        self.bodies.truncate(body);
+        self.shrink();
+        Some((place, second))
+    }
+
+    /// Whether the page is worth to be joined with another one.
+    pub(crate) fn is_small(&self) -> bool {
+        self.heads.len() < MAX_RECORDS / 4 && self.bytes() < MAX_BYTES / 4
+    }
+
+    /// Adds the records of the next page if there is enough room.
+    pub(crate) fn join(&mut self, next: &Page) -> bool {
+        let is_large = self.heads.len() + next.heads.len() > MAX_RECORDS * 3 / 4
+            || self.bytes() + next.bytes() > MAX_BYTES * 3 / 4;
+        if is_large && !self.heads.is_empty() && !next.heads.is_empty() {
+            return false;
+        }
+        self.heads.reserve_exact(next.heads.len());
+        self.heads.extend_from_slice(&next.heads);
+        self.bodies.reserve_exact(next.bodies.len());
+        self.bodies.extend_from_slice(&next.bodies);
+        self.large.extend_from_slice(&next.large);
+        true
+    }
+
+    /// Where the first record is that is not before `place`.
+    fn first_at(&self, place: u64) -> Spot {
+        let mut spot = Spot { index: 0, body: 0, large: 0 };
+        // All heads before it are needed for the sums, so a binary search would save nothing.
+        for head in self.heads.iter().take_while(|head| head.place() < place) {
+            spot.pass(*head);
+        }
+        spot
+    }
+
+    fn find(&self, place: u64, key: &[u8]) -> Result<Spot, Spot> {
+        let mut spot = self.first_at(place);
+        while let Some(head) = self.heads.get(spot.index).filter(|head| head.place() == place) {
+            let found = if head.is_large() {
+                &self.large[spot.large].key[..]
+            } else {
+                self.body(*head, spot.body).key
+            };
+            match found.cmp(key) {
+                Ordering::Less => {}
+                Ordering::Equal => return Ok(spot),
+                Ordering::Greater => break,
+            }
+            spot.pass(*head);
+        }
+        Err(spot)
+    }
+
+    /// Takes out what belongs to the record at `spot` if it has no body.
+    fn take_large(&mut self, spot: Spot) -> Option<Large> {
+        self.heads[spot.index].is_large().then(|| self.large.remove(spot.large))
+    }
+
+    /// Replaces a part of the bodies by `new`, one part behind the other.
+    fn replace(&mut self, old: Range<usize>, new: [&[u8]; 3]) {
+        let bytes = new.iter().map(|part| part.len()).sum::<usize>();
+        let (length, end) = (self.bodies.len(), old.start + bytes);
+        if bytes > old.len() {
+            let more = bytes - old.len();
+            if self.bodies.capacity() - length < more {
+                self.bodies.reserve_exact(more + length / 16);
+            }
+            self.bodies.resize(length + more, 0);
+            self.bodies.copy_within(old.end..length, end);
+        } else if bytes < old.len() {
+            self.bodies.copy_within(old.end..length, end);
+            self.bodies.truncate(length - (old.len() - bytes));
+        }
+        let mut at = old.start;
+        for part in new {
+            self.bodies[at..at + part.len()].copy_from_slice(part);
+            at += part.len();
+        }
+        if self.bodies.len() < self.bodies.capacity() / 2 {
+            self.shrink();
+        }
+    }
+
+    fn shrink(&mut self) {
+        self.heads.shrink_to(self.heads.len() + self.heads.len() / 8);
+        self.bodies.shrink_to(self.bodies.len() + self.bodies.len() / 16);
+        self.large.shrink_to(self.large.len() + self.large.len() / 8);
+    }
+}

@@ -1,0 +1,111 @@
+//! The revisions that are pinned, and the replaced versions that readers of them need.
+//!
+//! `contents` has the protocol between readers and the writer.
+
+use std::collections::BTreeMap;
+
+/// The revisions that a pin keeps readable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reach {
+    /// Its revision.
+    One,
+    /// Its revision and all later ones.
+    AllLater,
+}
+
+/// How many pins hold each revision.
+#[derive(Debug, Default)]
+pub(crate) struct Pins {
+    one: BTreeMap<u64, usize>,
+    all_later: BTreeMap<u64, usize>,
+}
+
+impl Pins {
+    fn of(&mut self, reach: Reach) -> &mut BTreeMap<u64, usize> {
+        match reach {
+            Reach::One => &mut self.one,
+            Reach::AllLater => &mut self.all_later,
+        }
+    }
+
+    /// Adds a pin of a revision.
+    pub(crate) fn add(&mut self, revision: u64, reach: Reach) {
+        *self.of(reach).entry(revision).or_insert(0) += 1;
+    }
+
+    /// Removes a pin that was added.
+    pub(crate) fn remove(&mut self, revision: u64, reach: Reach) {
+        let pins = self.of(reach);
+        let count = pins.get_mut(&revision).expect("a pin is counted until it is dropped");
+        *count -= 1;
+        if *count == 0 {
+            pins.remove(&revision);
+        }
+    }
+
+    /// Returns the revisions that readers may need while `published` is the newest one.
+    pub(crate) fn horizon(&self, published: u64) -> Horizon {
+        let oldest =
+            |pins: &BTreeMap<u64, usize>| pins.first_key_value().map_or(published, |(oldest, _)| *oldest);
+        let floor = published.min(oldest(&self.all_later));
+        let pinned = self.one.keys().copied().take_while(|revision| *revision < floor).collect();
+        Horizon { revision: floor.min(oldest(&self.one)), floor, pinned }
+    }
+}
+
+/// The revisions that readers may need.
+#[derive(Debug)]
+pub(crate) struct Horizon {
+    /// The oldest revision that can be read.
+    pub(crate) revision: u64,
+    /// All revisions from here on can be read.
+    pub(crate) floor: u64,
+    /// The pinned ones before `floor`, in ascending order.
+    pinned: Vec<u64>,
+}
+
+impl Horizon {
+    /// All revisions from `floor` on.
+    #[cfg(test)]
+    pub(crate) fn from(floor: u64) -> Horizon {
+        Horizon { revision: floor, floor, pinned: Vec::new() }
+    }
+
+    /// Whether a reader may need what a key held from one revision until another one.
+    pub(crate) fn sees(&self, since: u64, until: u64) -> bool {
+        let next = self.pinned.partition_point(|pinned| *pinned < since);
+        until > self.floor || self.pinned.get(next).is_some_and(|pinned| *pinned < until)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_version_is_needed_if_a_revision_that_can_be_read_sees_it() {
+        let mut pins = Pins::default();
+        let visible = |pins: &Pins, published: u64| {
+            let horizon = pins.horizon(published);
+            let sees =
+                |since| (since + 1..12).filter(|until| horizon.sees(since, *until)).collect::<Vec<_>>();
+            (1..11).map(sees).collect::<Vec<_>>()
+        };
+        let expected = |readable: &[u64]| {
+            let is_seen = |since: u64, until: u64| readable.iter().any(|at| (since..until).contains(at));
+            let sees = |since| (since + 1..12).filter(|until| is_seen(since, *until)).collect();
+            (1..11).map(sees).collect::<Vec<Vec<_>>>()
+        };
+        assert_eq!(visible(&pins, 10), expected(&[10, 11]));
+        [3, 5, 5].into_iter().for_each(|revision| pins.add(revision, Reach::One));
+        assert_eq!(visible(&pins, 10), expected(&[3, 5, 10, 11]));
+        pins.add(7, Reach::AllLater);
+        assert_eq!(visible(&pins, 10), expected(&[3, 5, 7, 8, 9, 10, 11]));
+        pins.add(4, Reach::AllLater);
+        assert_eq!(visible(&pins, 10), expected(&[3, 4, 5, 6, 7, 8, 9, 10, 11]));
+        assert_eq!(pins.horizon(10).revision, 3);
+        pins.remove(4, Reach::AllLater);
+        pins.remove(5, Reach::One);
+        assert_eq!(visible(&pins, 10), expected(&[3, 5, 7, 8, 9, 10, 11]));
+    }
+}

@@ -1,0 +1,446 @@
+//! What each key holds, in the order of the keys' hashes: one writer changes it and any number of
+//! fibers read it.
+//!
+//! ```text
+//!   hash of a key    8 bits: shard | 48 bits: place | 8 bits that are not needed
+//!   shard            lock, pages by their first places    (0, page) (7 000 000, page) ...
+//!   page             some dozens of records, see page.rs
+//! ```
+//!
+//! A reader holds the lock of a shard only while it looks for a page or starts a prefetch. It
+//! reads the page afterwards. If the writer changes this page meanwhile, it changes a copy.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use fiber_runtime::cache::prefetch;
+use fiber_runtime::sync::Spin;
+
+use super::page::{Held, HeldString, Loose, Page, Version};
+
+const SHARD_BITS: u32 = 8;
+const PLACE_BITS: u32 = 48;
+
+/// Bits of a hash behind its place.
+const UNUSED_BITS: u32 = 64 - SHARD_BITS - PLACE_BITS;
+
+/// After how many records [`Table::fill`] lets other fibers of its worker run.
+const TURN_RECORDS: usize = 4096;
+
+/// Pages that are tried one by one before a binary search. Clients can choose uneven hashes.
+const NEAR_PAGES: usize = 24;
+
+/// Keys that are prefetched together.
+pub(super) const PREFETCH_KEYS: usize = 32;
+
+/// A table with fewer records is likely to be in the cache.
+const MIN_PREFETCH_RECORDS: usize = if cfg!(test) { 0 } else { 8192 };
+
+/// Pages by their first places. The first page begins at 0.
+type Shard = Vec<(u64, Arc<Page>)>;
+
+/// The table.
+pub(super) struct Table {
+    shards: Box<[Spin<Shard>]>,
+    /// Changed by the writer alone.
+    records: AtomicUsize,
+}
+
+/// The records of a whole table, see [`Table::fill`].
+pub(super) struct Records {
+    shards: Vec<Loose>,
+}
+
+impl Records {
+    pub(super) fn new() -> Records {
+        Records { shards: (0..1 << SHARD_BITS).map(|_| Loose::default()).collect() }
+    }
+
+    /// Adds a key, see [`Loose::push`].
+    pub(super) fn push(&mut self, hash: u64, key: &[u8], revision: u64, string: HeldString<'_>, share: u64) {
+        self.shards[shard_index(hash)].push(place(hash), key, revision, string, share);
+    }
+}
+
+fn shard_index(hash: u64) -> usize {
+    (hash >> (64 - SHARD_BITS)) as usize
+}
+
+fn place(hash: u64) -> u64 {
+    hash >> UNUSED_BITS & ((1 << PLACE_BITS) - 1)
+}
+
+/// Returns about where the page of a place is, because hashes are spread evenly.
+fn likely_index(shard: &Shard, place: u64) -> usize {
+    ((u128::from(place) * shard.len() as u128) >> PLACE_BITS) as usize
+}
+
+/// Returns the page of a place in a shard that is not empty.
+fn page_index(shard: &Shard, place: u64) -> usize {
+    // Neighbours share a cache line, while most steps of a binary search wait for memory.
+    let mut index = likely_index(shard, place);
+    for _ in 0..NEAR_PAGES {
+        if shard[index].0 > place {
+            index -= 1;
+        } else if shard.get(index + 1).is_some_and(|(next, _)| *next <= place) {
+            index += 1;
+        } else {
+            return index;
+        }
+    }
+    shard.partition_point(|(first, _)| *first <= place) - 1
+}
+
+impl Table {
+    pub(super) fn new() -> Table {
+        Table {
+            shards: (0..1 << SHARD_BITS).map(|_| Spin::new(Vec::new())).collect(),
+            records: AtomicUsize::new(0),
+        }
+    }
+
+    fn shard(&self, hash: u64) -> &Spin<Shard> {
+        &self.shards[shard_index(hash)]
+    }
+
+    /// Keys, with those that are marked as removed.
+    pub(super) fn len(&self) -> usize {
+        self.records.load(Ordering::Relaxed)
+    }
+
+    /// Calls `read` with the record of a key, if it has one. No lock is held meanwhile.
+    pub(super) fn read<T>(&self, hash: u64, key: &[u8], read: impl FnOnce(Held<'_>) -> T) -> Option<T> {
+        let place = place(hash);
+        let page = self
+            .shard(hash)
+            .lock(|shard| (!shard.is_empty()).then(|| Arc::clone(&shard[page_index(shard, place)].1)))?;
+        page.get(place, key).map(read)
+    }
+
+    /// Whether [`Table::prefetch`] is worth its time.
+    pub(super) fn exceeds_cache(&self) -> bool {
+        self.len() > MIN_PREFETCH_RECORDS
+    }
+
+    /// Loads the records of up to [`PREFETCH_KEYS`] hashes into the cache.
+    ///
+    /// A lookup waits for memory four times, and each address comes from the step before. So each
+    /// step is started for all hashes before the next one.
+    pub(super) fn prefetch(&self, hashes: &[u64]) {
+        // The waits of a single key cannot overlap.
+        if hashes.len() < 2 || !self.exceeds_cache() {
+            return;
+        }
+        let mut indices = [0; PREFETCH_KEYS];
+        let mut step = |step: fn(&Shard, u64, &mut usize)| {
+            for (hash, index) in hashes.iter().zip(&mut indices) {
+                self.shard(*hash).lock(|shard| {
+                    // The writer may have joined pages since the last step.
+                    if *index < shard.len() {
+                        step(shard, place(*hash), index);
+                    }
+                });
+            }
+        };
+        step(|shard, place, _| {
+            let likely = likely_index(shard, place);
+            prefetch(&shard[likely.saturating_sub(4)..shard.len().min(likely + 4)]);
+        });
+        step(|shard, place, index| {
+            *index = page_index(shard, place);
+            prefetch::<Page>(&shard[*index].1);
+        });
+        step(|shard, _, index| shard[*index].1.prefetch_heads());
+        step(|shard, place, index| shard[*index].1.prefetch_record(place));
+    }
+
+    /// Sets what a key holds. `keep` gets what it held, before readers can find the new version.
+    pub(super) fn put<T>(
+        &self,
+        hash: u64,
+        key: &[u8],
+        version: Version,
+        keep: impl FnOnce(Held<'_>) -> T,
+    ) -> Option<T> {
+        let place = place(hash);
+        let kept = self.shard(hash).lock(|shard| {
+            if shard.is_empty() {
+                shard.push((0, Arc::default()));
+            }
+            let index = page_index(shard, place);
+            let page = Arc::make_mut(&mut shard[index].1);
+            let kept = page.put(place, key, version, keep);
+            if let Some((first, second)) = page.divide() {
+                if shard.len() == shard.capacity() {
+                    shard.reserve_exact(shard.len() / 8 + 1);
+                }
+                shard.insert(index + 1, (first, Arc::new(second)));
+            }
+            kept
+        });
+        self.records.fetch_add(usize::from(kept.is_none()), Ordering::Relaxed);
+        kept
+    }
+
+    /// Sets the records of a table that has none.
+    pub(super) fn fill(&self, records: Records) {
+        let mut since_yield = 0;
+        for (shard, records) in self.shards.iter().zip(records.shards) {
+            since_yield += records.len();
+            self.records.fetch_add(records.len(), Ordering::Relaxed);
+            let pages = records.into_pages().into_iter().map(|(first, page)| (first, Arc::new(page)));
+            let pages: Shard = pages.collect();
+            shard.lock(|shard| {
+                assert!(shard.is_empty(), "a table is filled once");
+                *shard = pages;
+            });
+            // There are other fibers on this worker.
+            if since_yield >= TURN_RECORDS {
+                since_yield = 0;
+                fiber_runtime::yield_now();
+            }
+        }
+    }
+
+    /// Removes the record of a key if it has this revision.
+    pub(super) fn remove(&self, hash: u64, key: &[u8], revision: u64) -> bool {
+        let place = place(hash);
+        let old = self.shard(hash).lock(|shard| {
+            let index = (!shard.is_empty()).then(|| page_index(shard, place))?;
+            if shard[index].1.revision(place, key) != Some(revision) {
+                return None;
+            }
+            let page = Arc::make_mut(&mut shard[index].1);
+            let old = page.remove(place, key);
+            if page.is_small() {
+                join(shard, index);
+            }
+            Some(old)
+        });
+        self.records.fetch_sub(usize::from(old.is_some()), Ordering::Relaxed);
+        old.is_some()
+    }
+
+    /// Calls `visit` with the hash, the key and the revision of each record from a hash on, in
+    /// order, until it returns false. The last bits of the hash are 0. `visit` may suspend the
+    /// fiber.
+    pub(super) fn visit(&self, from: u64, mut visit: impl FnMut(u64, &[u8], u64) -> bool) {
+        let first = from >> (64 - SHARD_BITS);
+        let mut from = place(from);
+        for (number, shard) in (first..).zip(&self.shards[first as usize..]) {
+            loop {
+                let found = shard.lock(|shard| {
+                    let index = (!shard.is_empty()).then(|| page_index(shard, from))?;
+                    Some((Arc::clone(&shard[index].1), shard.get(index + 1).map(|(first, _)| *first)))
+                });
+                let Some((page, next)) = found else { break };
+                let hash = |place| number << (64 - SHARD_BITS) | place << UNUSED_BITS;
+                if !page.visit(from, |place, key, revision| visit(hash(place), key, revision)) {
+                    return;
+                }
+                match next {
+                    Some(first) => from = first,
+                    None => break,
+                }
+            }
+            from = 0;
+        }
+    }
+}
+
+/// Joins a page that has become small with a neighbour.
+fn join(shard: &mut Shard, index: usize) {
+    for left in [Some(index), index.checked_sub(1)].into_iter().flatten() {
+        let Some((_, right)) = shard.get(left + 1) else { continue };
+        let right = Arc::clone(right);
+        if Arc::make_mut(&mut shard[left].1).join(&right) {
+            shard.remove(left + 1);
+            break;
+        }
+    }
+    if shard.len() < shard.capacity() / 2 {
+        shard.shrink_to(shard.len() + shard.len() / 8);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::sync::atomic::AtomicBool;
+
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::keyspace::contents::{Datum, Item, Value};
+    use crate::machine::tests::Random;
+
+    impl Table {
+        fn get(&self, hash: u64, key: &[u8]) -> Option<Version> {
+            self.read(hash, key, |held| held.version())
+        }
+    }
+
+    /// A version whose value tells its revision.
+    fn version(revision: u64, length: usize) -> Version {
+        let item = Item {
+            value: Value::String(Bytes::from(vec![revision as u8; length])),
+            deadline: revision % 3 * revision,
+        };
+        (revision, Some(Datum { item, hash: None }))
+    }
+
+    fn plain((revision, datum): Version) -> (u64, Option<Item>) {
+        (revision, datum.map(|datum| datum.item))
+    }
+
+    fn hashed_key(number: u64) -> (u64, Bytes) {
+        let hash = ((number / (1 + number % 2)) % 800) << 47;
+        let long = if number.is_multiple_of(19) { 1500 } else { number as usize % 7 };
+        (hash, Bytes::from(format!("{number}{}", "k".repeat(long))))
+    }
+
+    type Model = BTreeMap<(u64, Bytes), (u64, Option<Item>)>;
+
+    #[track_caller]
+    fn assert_equal(table: &Table, model: &Model, from: u64) {
+        let mut found = Vec::new();
+        table.visit(from, |hash, key, revision| {
+            found.push((hash, Bytes::copy_from_slice(key), revision));
+            true
+        });
+        let expected = model.range((from, Bytes::new())..);
+        let expected: Vec<_> = expected.map(|((hash, key), held)| (*hash, key.clone(), held.0)).collect();
+        assert_eq!(found, expected);
+        assert_eq!(table.len(), model.len());
+        for ((hash, key), held) in model {
+            assert_eq!(table.get(*hash, key).map(plain).as_ref(), Some(held), "{hash:x} {key:?}");
+        }
+    }
+
+    #[test]
+    fn a_page_is_found_however_the_pages_are_spread() {
+        let end = 1_u64 << PLACE_BITS;
+        for (from, step) in [(0, end / 100), (0, 2), (end - 200, 2)] {
+            let firsts = [0].into_iter().chain((1..100).map(|page| from + page * step));
+            let shard: Shard = firsts.map(|first| (first, Arc::default())).collect();
+            for (page, (first, _)) in shard.iter().enumerate() {
+                let last = shard.get(page + 1).map_or(end, |(next, _)| *next) - 1;
+                assert_eq!((page_index(&shard, *first), page_index(&shard, last)), (page, page));
+            }
+        }
+    }
+
+    /// All keys are in two shards, so that their pages are divided and joined. Some have equal
+    /// places.
+    #[test]
+    fn a_table_agrees_with_a_model() {
+        for seed in 1..=6 {
+            let mut random = Random(seed);
+            let (table, mut model) = (Table::new(), Model::new());
+            if seed % 2 == 0 {
+                model.extend((0..900).map(|number| {
+                    let length = if number % 50 == 0 { 3000 } else { random.below(60) as usize };
+                    (hashed_key(number), plain(version(1, length)))
+                }));
+                let mut records = Records::new();
+                for ((hash, key), (revision, item)) in &model {
+                    let datum = Datum { item: item.clone().unwrap(), hash: None };
+                    records.push(*hash, key, *revision, HeldString::of(&datum), 0);
+                }
+                table.fill(records);
+                assert_equal(&table, &model, 0);
+            }
+            for revision in 2..=4000 {
+                let (hash, key) = hashed_key(random.below(900));
+                // It grows in the first half and shrinks in the second.
+                if random.below(10) < if revision < 2000 { 8 } else { 3 } {
+                    let version = match random.below(20) {
+                        0 => (revision, None),
+                        1 => version(revision, 3000),
+                        _ => version(revision, random.below(60) as usize),
+                    };
+                    let old = table.put(hash, &key, version.clone(), |old| old.version());
+                    assert_eq!(old.map(plain), model.insert((hash, key), plain(version)));
+                } else if let Some(((hash, key), (revision, _))) = model.range((hash, key)..).next() {
+                    let (hash, key, revision) = (*hash, key.clone(), *revision);
+                    assert!(!table.remove(hash, &key, revision + 1), "seed {seed}: another revision");
+                    assert!(table.remove(hash, &key, revision), "seed {seed}");
+                    assert_eq!(table.get(hash, &key).map(plain), None, "seed {seed}");
+                    model.remove(&(hash, key));
+                }
+                if revision % 400 == 0 {
+                    assert_equal(&table, &model, random.below(800) << 47);
+                }
+            }
+            for ((hash, key), (revision, _)) in &model {
+                assert!(table.remove(*hash, key, *revision));
+            }
+            assert_equal(&table, &Model::new(), 0);
+            let pages: usize = table.shards.iter().map(|shard| shard.lock(|shard| shard.len())).sum();
+            assert!(pages <= 2, "seed {seed}: {pages} pages of nothing");
+        }
+    }
+
+    /// A large value is shared with its readers, and freed when it is replaced or removed.
+    #[test]
+    fn large_values_are_not_copied_and_are_freed() {
+        let table = Table::new();
+        let value = Bytes::from(vec![7; 5000]);
+        let datum = Datum { item: Item::lasting(value.clone()), hash: Some(1) };
+        let keys = [Bytes::from("a"), Bytes::from("b")];
+        for key in &keys {
+            assert_eq!(table.put(5, key, (1, Some(datum.clone())), |_| ()), None);
+        }
+        drop(datum);
+        let (_, read) = table.get(5, b"a").unwrap();
+        assert_eq!(read.unwrap().item.value.string().unwrap().as_ptr(), value.as_ptr());
+        table.put(5, &keys[0], version(2, 1), |_| ());
+        assert!(table.remove(5, &keys[1], 1));
+        assert!(value.is_unique());
+    }
+
+    #[test]
+    fn readers_beside_the_writer_find_every_key() {
+        let table = Table::new();
+        let key = |number: u64| (number << 50, Bytes::from(number.to_string()));
+        for number in 0..200 {
+            let (hash, key) = key(number * 5);
+            table.put(hash, &key, version(1, 8), |_| ());
+        }
+        let stop = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            let reader = scope.spawn(|| {
+                let mut rounds = 0;
+                while !stop.load(Ordering::Relaxed) || rounds == 0 {
+                    let mut lasting = 0;
+                    table.visit(0, |hash, _, _| {
+                        lasting += u64::from((hash >> 50).is_multiple_of(5));
+                        true
+                    });
+                    assert_eq!(lasting, 200);
+                    for number in 0..200 {
+                        let (hash, key) = key(number * 5);
+                        table.prefetch(&[hash, hash + 1, u64::MAX]);
+                        let (revision, item) = plain(table.get(hash, &key).expect("it is never removed"));
+                        assert_eq!(item.unwrap().value.string().unwrap()[..], [revision as u8; 8]);
+                    }
+                    rounds += 1;
+                }
+            });
+            let mut random = Random(3);
+            for revision in 2..20_000 {
+                let number = random.below(1000);
+                let (hash, key) = key(number);
+                let held = table.get(hash, &key).map(|(revision, _)| revision);
+                match held.filter(|_| !number.is_multiple_of(5)) {
+                    Some(held) => assert!(table.remove(hash, &key, held)),
+                    None => {
+                        table.put(hash, &key, version(revision, 8), |_| ());
+                    }
+                }
+            }
+            stop.store(true, Ordering::Relaxed);
+            reader.join().unwrap();
+        });
+    }
+}

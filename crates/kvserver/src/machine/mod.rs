@@ -1,0 +1,719 @@
+//! The writer: applies commands in log order, keeps the counts and the hash, and removes what is
+//! superseded.
+//!
+//! Keys end by the clock of the log: an entry may carry the leader's time, and from then on the
+//! keys whose deadline it has reached do not exist. They are removed later, some with each such
+//! entry. Only an entry of its own kind sets that clock back, and only when all of them are gone.
+
+mod ahead;
+
+mod garbage;
+
+mod snapshot;
+
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use raft_core::core::{EntryId, Index};
+use raft_core::replica::{FrozenState, StateMachine};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::command::program::{Batch, Body, DATABASES, Entry, Program, Rules, encode_replies};
+use crate::command::write::{MAX_KEY_BYTES, MAX_KEYS_PER_COMMAND, MAX_VALUE_BYTES};
+use crate::command::{Command, CommandError, Condition, DatabaseCounts, Limits, Outcome, Write};
+use crate::keyspace::changes::Fresh;
+use crate::keyspace::contents::{Contents, Datum, Item, Pin, Store, Summary, Value};
+use crate::keyspace::database::{Load, Share};
+use crate::keyspace::deadlines::{Deadlines, Ending};
+use crate::keyspace::draft::{Changes, Keyspace};
+use crate::keyspace::hashes;
+use crate::keyspace::page::{self, HeldString, own};
+use crate::keyspace::pins::Horizon;
+use crate::keyspace::sessions::{Admission, SessionTable};
+use crate::redis::parse_integer;
+use ahead::Ahead;
+use garbage::{Garbage, Version};
+pub use snapshot::{Frozen, SnapshotError};
+use snapshot::{SnapshotReader, StoredKey};
+
+/// Versions removed per published batch beyond four for each one the batch superseded: the queue
+/// shrinks faster than it grows, and no batch pays for a long pin all at once.
+const COMPACTION_STEP: usize = 256;
+
+/// Keys that one entry removes because they have ended. Part of the state machine: equal on every
+/// node.
+const EXPIRY_STEP: usize = 256;
+
+/// Other fibers of the worker get their turn after an entry has changed so many keys.
+const TURN_KEYS: usize = 4096;
+
+/// Versions of keys that are looked at after each batch when a database was emptied.
+const SWEEP_STEP: usize = 1024;
+
+/// Replaced values stay in memory until the next publication. Past so many bytes of them, it comes
+/// before the end of the batch: a thousand short appends may each replace a large value.
+const MAX_REPLACED_BYTES: u64 = 16 << 20;
+
+/// The bounds every replica shares, see [`MAX_KEY_BYTES`].
+const BOUNDS: Limits = Limits {
+    key_bytes: MAX_KEY_BYTES,
+    value_bytes: MAX_VALUE_BYTES,
+    keys: MAX_KEYS_PER_COMMAND,
+    command_bytes: usize::MAX,
+};
+
+/// The key-value state machine. Owns the state; readers share it through [`KvMachine::store`].
+///
+/// # Invariants
+/// - Its state depends on the applied entries and on nothing else.
+/// - At most one version of a key is neither superseded nor queued as garbage.
+#[derive(Debug)]
+pub struct KvMachine {
+    store: Store,
+    contents: Arc<Contents>,
+    sessions: SessionTable,
+    garbage: Garbage,
+    /// Keys that were removed since the last publication, with their databases and the revisions.
+    tombstones: Vec<(u8, Arc<[u8]>, u64)>,
+    /// Bytes of the keys and values that were replaced or removed since the last publication.
+    replaced_bytes: u64,
+    index: u64,
+    revision: u64,
+    databases: [Totals; DATABASES as usize],
+    /// See [`Summary::time`].
+    time: u64,
+    /// See [`Summary::ended_keys`].
+    ended_keys: u64,
+    /// What is left of databases that were emptied.
+    sweeps: VecDeque<Sweep>,
+    /// What watches will be told.
+    fresh: Fresh,
+    ahead: Ahead,
+}
+
+/// The writer's side of one database.
+#[derive(Debug, Default)]
+struct Totals {
+    counts: DatabaseCounts,
+    /// Sum of the hashes of its keys.
+    hash: u64,
+    deadlines: Deadlines,
+}
+
+/// A database that was emptied: its former keys are removed from memory step by step.
+#[derive(Debug)]
+struct Sweep {
+    database: u8,
+    /// The revision that has emptied it.
+    before: u64,
+    /// The hash to go on from; `None` at the end.
+    next: Option<u64>,
+    /// `None` when their memory is free.
+    deadlines: Option<Deadlines>,
+}
+
+impl Default for KvMachine {
+    fn default() -> KvMachine {
+        KvMachine::new()
+    }
+}
+
+impl KvMachine {
+    /// An empty state.
+    pub fn new() -> KvMachine {
+        let contents = Arc::new(Contents::new());
+        KvMachine {
+            store: Store::new(Arc::clone(&contents)),
+            contents,
+            sessions: SessionTable::default(),
+            garbage: Garbage::default(),
+            tombstones: Vec::new(),
+            replaced_bytes: 0,
+            index: 0,
+            revision: 0,
+            databases: Default::default(),
+            time: 0,
+            ended_keys: 0,
+            sweeps: VecDeque::new(),
+            fresh: Fresh::default(),
+            ahead: Ahead::default(),
+        }
+    }
+
+    /// An empty state behind `store`: all clones of it read this state from now on.
+    pub(crate) fn behind(store: Store) -> KvMachine {
+        let machine = KvMachine::new();
+        store.replace(Arc::clone(&machine.contents));
+        store.changes().restart(0);
+        KvMachine { store, ..machine }
+    }
+
+    /// The read side. Stays valid across restores.
+    pub fn store(&self) -> Store {
+        self.store.clone()
+    }
+
+    /// Applies the command of entry `index`. Readers see it after [`KvMachine::publish`].
+    ///
+    /// # Panics
+    /// If `index` is not above every one before it.
+    pub fn apply_command(&mut self, index: u64, command: Bytes) -> Outcome {
+        match Entry::decode(command) {
+            Ok(entry) => self.apply_entry(index, entry),
+            Err(_) => {
+                self.index = index;
+                Outcome::Failed(CommandError::Malformed)
+            }
+        }
+    }
+
+    fn apply_entry(&mut self, index: u64, Entry { time, body }: Entry) -> Outcome {
+        assert!(index > self.index, "entry {index} comes after entry {} was applied", self.index);
+        self.fresh.bound(self.index, self.store.changes().limit());
+        if (index - 1).is_multiple_of(hashes::STEP) {
+            self.contents.hashes.note(index - 1, self.state_hash());
+        }
+        self.index = index;
+        #[cfg(test)]
+        if self.contents.skips_entry.swap(false, std::sync::atomic::Ordering::Relaxed) {
+            return Outcome::Done { revision: index };
+        }
+        let Some(time) = time else { return self.apply_body(index, body) };
+        // 0 stands for a log without a clock.
+        let time = time.max(1);
+        let may_go_back = || matches!(body, Body::SetBack) && !self.has_ended_keys();
+        if time > self.time || (time < self.time && may_go_back()) {
+            self.set_time(index, time);
+        }
+        let outcome = self.apply_body(index, body);
+        self.remove_ended(index);
+        outcome
+    }
+
+    fn apply_body(&mut self, index: u64, body: Body) -> Outcome {
+        let (rules, value_bytes, Command { session, write }) = match body {
+            Body::Command(command) => (Rules::Original, MAX_VALUE_BYTES, command),
+            Body::Bounded { rules, value_bytes, command } => (rules, value_bytes, command),
+            Body::Programs(batch) => return self.run(index, &batch),
+            Body::SetBack => return Outcome::Done { revision: index },
+        };
+        let Some(session) = session else {
+            return self.change(index, write, rules, value_bytes);
+        };
+        match self.sessions.admit(&self.contents, session, &write) {
+            Admission::Answered(outcome) => outcome,
+            Admission::New => {
+                let outcome = self.change(index, write, rules, value_bytes);
+                self.sessions.remember(&self.contents, session, index, outcome.clone(), &mut |old| {
+                    self.garbage.push(index, Version::Session(old.client_id, old.revision));
+                });
+                outcome
+            }
+        }
+    }
+
+    /// Executes programs and stores their changes.
+    fn run(&mut self, index: u64, batch: &Batch) -> Outcome {
+        let contents = Arc::clone(&self.contents);
+        let counts = self.counts();
+        let mut keyspace = Keyspace::newest(&contents, index, self.time, counts, batch);
+        let replies = keyspace.run(&batch.programs, batch.reply_bytes);
+        let Changes { keys, emptied } = keyspace.into_changes();
+        for database in (0..DATABASES).filter(|database| emptied[usize::from(*database)]) {
+            self.empty(index, database);
+        }
+        for (position, ((database, key), item)) in keys.into_iter().enumerate() {
+            // The owner of the log may run on this worker, and has to send heartbeats.
+            if position % TURN_KEYS == TURN_KEYS - 1 {
+                fiber_runtime::yield_now();
+            }
+            if batch.rules >= Rules::Watched && self.may_vanish(database, &key, item.as_ref()) {
+                self.contents.removals.note_key(database, &key, index);
+            }
+            match item {
+                Some(item) => self.set(index, database, &key, item),
+                None => drop(self.unset(index, database, &key)),
+            }
+        }
+        Outcome::Stored { stored: true, previous: Some(encode_replies(&replies)) }
+    }
+
+    /// Whether a key that is about to hold `item` may be gone before a removal is noted for it: the
+    /// entry has set and removed it, or it gets its first deadline. A key that has expired is
+    /// removed only later.
+    fn may_vanish(&self, database: u8, key: &[u8], item: Option<&Item>) -> bool {
+        let Some(item) = item else { return true };
+        let is_noted = |(_, old): (u64, Datum)| old.item.deadline > self.time;
+        item.deadline != 0 && !self.contents.database(database).get(key, u64::MAX).is_some_and(is_noted)
+    }
+
+    /// Whether keys have ended and wait to be removed.
+    fn has_ended_keys(&self) -> bool {
+        self.databases.iter().any(|totals| totals.deadlines.first() <= self.time)
+    }
+
+    fn set_time(&mut self, index: u64, time: u64) {
+        if let Some((revision, _)) = self.contents.clock.insert(0, index, Some(time)) {
+            self.garbage.push(index, Version::Time(revision));
+        }
+        self.time = time;
+    }
+
+    /// Removes some of the keys that have ended. None of them was set by this entry: such a
+    /// deadline is in the future.
+    fn remove_ended(&mut self, index: u64) {
+        let mut left = EXPIRY_STEP;
+        for database in 0..DATABASES {
+            while left > 0
+                && let Some(key) = self.databases[usize::from(database)].deadlines.reached(self.time)
+            {
+                self.unset(index, database, &key);
+                self.ended_keys += 1;
+                left -= 1;
+            }
+        }
+    }
+
+    /// Removes all keys of a database, in constant time.
+    fn empty(&mut self, index: u64, database: u8) {
+        let totals = &mut self.databases[usize::from(database)];
+        if totals.counts.keys == 0 {
+            return;
+        }
+        let Totals { counts, deadlines, .. } = std::mem::take(totals);
+        self.replaced_bytes += counts.bytes;
+        if database == 0 {
+            // Naming each key would take longer the more of them are still in memory.
+            self.fresh.note_all_removed(index);
+        }
+        if self.time > 0 {
+            self.contents.removals.note_all(database, index);
+        }
+        self.contents.empty(database, index);
+        let (next, deadlines) = (Some(0), Some(deadlines));
+        self.sweeps.push_back(Sweep { database, before: index, next, deadlines });
+        self.revision = index;
+    }
+
+    /// Removes some of what emptied databases have left in memory. `horizon` is the oldest revision
+    /// that can be read.
+    fn sweep(&mut self, horizon: u64) {
+        let Some(sweep) = self.sweeps.front_mut().filter(|sweep| sweep.before <= horizon) else { return };
+        sweep.deadlines.take_if(|deadlines| !deadlines.discard(SWEEP_STEP));
+        if let Some(from) = sweep.next {
+            sweep.next = self.contents.database(sweep.database).sweep(from, sweep.before, SWEEP_STEP);
+        }
+        if sweep.next.is_none() && sweep.deadlines.is_none() {
+            self.sweeps.pop_front();
+        }
+    }
+
+    /// Shows readers everything applied so far; `index` is the last applied entry, whatever
+    /// its kind. Then removes some of the versions that no reader can see any more.
+    pub fn publish(&mut self, index: u64) {
+        self.index = self.index.max(index);
+        self.replaced_bytes = 0;
+        self.contents.publish(self.summary());
+        self.store.changes().publish(self.index, &mut self.fresh);
+        let horizon = self.contents.advance_horizon();
+        (0..DATABASES).for_each(|database| self.settle(database, &horizon));
+        let horizon = horizon.revision;
+        // Behind the versions that they hide.
+        for (database, key, revision) in std::mem::take(&mut self.tombstones) {
+            self.garbage.push(revision, Version::Tombstone(database, key, revision));
+        }
+        self.sweep(horizon);
+        self.contents.note_sweep(self.sweeps.front().map(|sweep| sweep.before));
+        for _ in 0..COMPACTION_STEP + 4 * self.garbage.take_added() {
+            match self.garbage.pop(horizon) {
+                Some(Version::Datum(database, key, revision)) => {
+                    self.contents.database(database).remove(&key, revision);
+                }
+                Some(Version::Tombstone(database, key, revision)) => {
+                    self.contents.database(database).remove_tombstone(&key, revision);
+                }
+                Some(Version::Time(revision)) => self.contents.clock.remove(0, revision),
+                Some(Version::Session(client_id, revision)) => {
+                    self.contents.sessions.remove(client_id, revision);
+                }
+                None => break,
+            }
+        }
+    }
+
+    /// The counts after the last applied entry.
+    pub fn summary(&self) -> Summary {
+        let databases = self.counts();
+        let versions: usize =
+            (0..DATABASES).map(|database| self.contents.database(database).versions()).sum();
+        let deadlines = self.databases.iter().map(|totals| &totals.deadlines);
+        Summary {
+            applied_index: self.index,
+            revision: self.revision,
+            keys: databases.iter().map(|counts| counts.keys).sum(),
+            live_bytes: databases.iter().map(|counts| counts.bytes).sum(),
+            sessions: self.sessions.len() as u64,
+            state_hash: self.state_hash(),
+            versions: (versions + self.contents.sessions.len()) as u64,
+            databases,
+            time: self.time,
+            next_deadline: deadlines.map(|all| all.after(self.time)).min().unwrap_or(u64::MAX),
+            has_ended: self.has_ended_keys(),
+            ended_keys: self.ended_keys,
+            is_sweeping: !self.sweeps.is_empty(),
+        }
+    }
+
+    fn state_hash(&self) -> u64 {
+        let mut hash = self.sessions.hash().wrapping_add(self.contents.removals.hash());
+        if self.time > 0 {
+            hash = hash.wrapping_add(xxh3_64_with_seed(&self.time.to_be_bytes(), 0));
+        }
+        self.databases.iter().fold(hash, |hash, totals| hash.wrapping_add(totals.hash))
+    }
+
+    fn counts(&self) -> [DatabaseCounts; DATABASES as usize] {
+        std::array::from_fn(|database| self.databases[database].counts)
+    }
+
+    /// The state as it is now, in constant time; it can be written out while entries are applied.
+    pub fn frozen(&self) -> Frozen {
+        Frozen::new(Pin::at(&self.contents, self.index), self.summary(), self.contents.removals.all())
+    }
+
+    /// Replaces the state by what [`Frozen::write`] wrote. Readers see the old state or the new
+    /// one.
+    ///
+    /// # Errors
+    /// The snapshot cannot be read or is damaged. The state is then what it was.
+    pub fn restore_from(&mut self, source: &mut dyn std::io::Read) -> Result<(), SnapshotError> {
+        let mut reader = SnapshotReader::open(source)?;
+        let mut fresh = KvMachine::new();
+        fresh.index = reader.header().applied_index;
+        fresh.revision = reader.header().revision;
+        if reader.header().time > 0 {
+            fresh.contents.clock.insert(0, fresh.index, Some(reader.header().time));
+            fresh.time = reader.header().time;
+        }
+        let mut loads: Vec<(u8, Load, Ending)> = Vec::new();
+        while let Some(block) = reader.next_block(|stored| fresh.load(stored, &mut loads))? {
+            fresh.contents.removals.restore(&block.removals);
+            for (client_id, record) in block.sessions {
+                if !fresh.sessions.restore(client_id, &record) {
+                    return Err(reader.damaged(format!("entry {} used two sessions", record.used)));
+                }
+                fresh.contents.sessions.insert(client_id, record.used, Some(record));
+            }
+        }
+        for (database, load, ending) in loads {
+            fresh.contents.database(database).fill(load);
+            fresh.databases[usize::from(database)].deadlines.insert_all(ending);
+        }
+        reader.verify(fresh.summary())?;
+        fresh.contents.publish(fresh.summary());
+        self.store.replace(Arc::clone(&fresh.contents));
+        self.store.changes().restart(fresh.index);
+        fresh.store = self.store.clone();
+        *self = fresh;
+        Ok(())
+    }
+
+    /// Counts a key of a snapshot, and adds it to the load of its database.
+    fn load(&mut self, stored: StoredKey<'_>, loads: &mut Vec<(u8, Load, Ending)>) {
+        let StoredKey { database, key, revision, string } = stored;
+        if loads.last().is_none_or(|(last, ..)| *last != database) {
+            loads.push((database, Load::new(), Ending::default()));
+        }
+        let (_, load, ending) = loads.last_mut().expect("there is one for each database");
+        if string.deadline != 0 {
+            ending.push(string.deadline, key);
+            if ending.is_full() {
+                self.databases[usize::from(database)].deadlines.insert_all(std::mem::take(ending));
+            }
+        }
+        let share = share(database, key, revision, string);
+        self.count(database, &share);
+        load.push(key, revision, string, share.hash);
+    }
+
+    /// Makes a change. Only a [`Choice`](crate::command::Choice) has rules, and a limit of its own
+    /// for values.
+    fn change(&mut self, index: u64, write: Write, rules: Rules, value_bytes: usize) -> Outcome {
+        if let Err(error) = write.check(&BOUNDS) {
+            return Outcome::Failed(error);
+        }
+        match write {
+            Write::Put { key, value } => {
+                self.set(index, 0, &key, Item::lasting(own(&key, value)));
+                Outcome::Done { revision: index }
+            }
+            Write::Append { key, value } => self.append(index, &key, &value),
+            Write::Delete { keys } => {
+                Outcome::Count(keys.iter().filter(|key| self.unset(index, 0, key).is_some()).count() as u64)
+            }
+            Write::CompareAndSwap { key, expected, value } => {
+                let current = self.get(&key);
+                if current != expected {
+                    return Outcome::Swapped { swapped: false, current };
+                }
+                self.set(index, 0, &key, Item::lasting(own(&key, value)));
+                Outcome::Swapped { swapped: true, current: None }
+            }
+            Write::PutIf { key, value, condition, return_old } => {
+                let current = self.get(&key);
+                let stored = condition.holds(current.is_some());
+                if stored {
+                    self.set(index, 0, &key, Item::lasting(own(&key, value)));
+                }
+                Outcome::Stored { stored, previous: current.filter(|_| return_old) }
+            }
+            Write::Increment { key, delta } => self.increment(index, &key, delta),
+            Write::PutMany { pairs, condition } => {
+                let stored = condition == Condition::Always
+                    || pairs.iter().all(|(key, _)| condition.holds(self.get(key).is_some()));
+                if stored {
+                    for (key, value) in last_of_each(&pairs) {
+                        self.set(index, 0, key, Item::lasting(own(key, value.clone())));
+                    }
+                }
+                Outcome::Stored { stored, previous: None }
+            }
+            Write::Take { key } => {
+                let previous = self.unset(index, 0, &key);
+                Outcome::Stored { stored: previous.is_some(), previous }
+            }
+            Write::OpenSession => Outcome::Done { revision: index },
+            Write::Choose(choice) => {
+                let programs = vec![Program::Choice(choice)];
+                self.run(index, &Batch { rules, value_bytes, reply_bytes: usize::MAX, programs })
+            }
+        }
+    }
+
+    fn append(&mut self, index: u64, key: &Bytes, suffix: &Bytes) -> Outcome {
+        let (current, deadline) = self.get_string(key).unwrap_or_default();
+        let length = current.len() + suffix.len();
+        if length > MAX_VALUE_BYTES {
+            return Outcome::Failed(CommandError::ValueTooLarge);
+        }
+        let mut value = BytesMut::with_capacity(length);
+        value.extend_from_slice(&current);
+        value.extend_from_slice(suffix);
+        let value = Value::String(value.freeze());
+        self.set(index, 0, key, Item { value, deadline });
+        Outcome::Length(length as u64)
+    }
+
+    fn increment(&mut self, index: u64, key: &Bytes, delta: i64) -> Outcome {
+        let (current, deadline) = self.get_string(key).unwrap_or((Bytes::from_static(b"0"), 0));
+        let Some(current) = parse_integer(&current) else {
+            return Outcome::Failed(CommandError::NotAnInteger);
+        };
+        let Some(sum) = current.checked_add(delta) else {
+            return Outcome::Failed(CommandError::Overflow);
+        };
+        let value = Value::String(Bytes::from(sum.to_string()));
+        self.set(index, 0, key, Item { value, deadline });
+        Outcome::Integer(sum)
+    }
+
+    /// The value after the last applied entry, published or not.
+    fn get(&self, key: &Bytes) -> Option<Bytes> {
+        self.get_string(key).map(|(value, _)| value)
+    }
+
+    /// The same with the deadline.
+    fn get_string(&self, key: &Bytes) -> Option<(Bytes, u64)> {
+        let item = self.contents.database(0).get(key, u64::MAX)?.1.item;
+        if item.has_ended(self.time) {
+            return None;
+        }
+        item.value.string().map(|value| (value.clone(), item.deadline))
+    }
+
+    /// Sets a key. An entry sets a key at most once.
+    fn set(&mut self, index: u64, database: u8, key: &[u8], item: Item) {
+        if database == 0 {
+            if self.has_ended(key) {
+                self.fresh.note_removed(index, key);
+            }
+            self.fresh.note_set(index, key, &item);
+        }
+        self.insert(database, key, index, item);
+        self.revision = index;
+    }
+
+    /// Whether a key of the first database has ended and was not removed yet.
+    fn has_ended(&self, key: &[u8]) -> bool {
+        self.databases[0].deadlines.first() <= self.time
+            && self
+                .contents
+                .database(0)
+                .get(key, u64::MAX)
+                .is_some_and(|(_, old)| old.item.has_ended(self.time))
+    }
+
+    /// Removes a key and gives its value, if it was there and had not ended.
+    fn unset(&mut self, index: u64, database: u8, key: &[u8]) -> Option<Bytes> {
+        let (_, old) = self.contents.database(database).get(key, u64::MAX)?;
+        if database == 0 {
+            self.fresh.note_removed(index, key);
+        }
+        self.put(database, key, (index, None));
+        // Nodes of the first release, whose logs have no time, do not have the table.
+        if self.time > 0 {
+            self.contents.removals.note_key(database, key, index);
+        }
+        self.tombstones.push((database, key.into(), index));
+        self.revision = index;
+        if old.item.has_ended(self.time) { None } else { old.item.value.string().cloned() }
+    }
+
+    /// Adds a value to the state, the counts and the hash.
+    fn insert(&mut self, database: u8, key: &[u8], revision: u64, item: Item) {
+        let datum = datum(database, key, item, revision);
+        let added = share(database, key, revision, HeldString::of(&datum));
+        // First, because the value before may have the same deadline.
+        self.put(database, key, (revision, Some(datum)));
+        self.count(database, &added);
+        if added.deadline != 0 {
+            self.databases[usize::from(database)].deadlines.insert(added.deadline, key);
+        }
+    }
+
+    /// Replaces what a key holds, and takes that out of the counts and the hash.
+    fn put(&mut self, database: u8, key: &[u8], version: page::Version) {
+        let share = |revision, old: HeldString<'_>| share(database, key, revision, old);
+        let replaced = self.contents.database(database).put(key, version, share);
+        self.discount(database, key, replaced.share);
+        if replaced.must_settle {
+            self.settle(database, &self.contents.horizon());
+        }
+    }
+
+    /// Removes values that were replaced since the last publication and that no reader needs.
+    fn settle(&mut self, database: u8, horizon: &Horizon) {
+        self.contents.database(database).settle(horizon, |key, revision, superseded_at| {
+            self.garbage.push(superseded_at, Version::Datum(database, key, revision));
+        });
+    }
+
+    /// Adds a version to the counts and the hash.
+    fn count(&mut self, database: u8, Share { bytes, deadline, hash: share }: &Share) {
+        let Totals { counts, hash, .. } = &mut self.databases[usize::from(database)];
+        counts.keys += 1;
+        counts.bytes += bytes;
+        counts.ending += u64::from(*deadline != 0);
+        *hash = hash.wrapping_add(*share);
+    }
+
+    /// Takes a version that is not live any more out of the counts and the hash.
+    fn discount(&mut self, database: u8, key: &[u8], share: Option<Share>) {
+        let Some(Share { bytes, deadline, hash: share }) = share else { return };
+        let Totals { counts, hash, deadlines } = &mut self.databases[usize::from(database)];
+        counts.keys -= 1;
+        counts.bytes -= bytes;
+        self.replaced_bytes += bytes;
+        if deadline != 0 {
+            counts.ending -= 1;
+            deadlines.remove(deadline, key);
+        }
+        *hash = hash.wrapping_sub(share);
+    }
+}
+
+impl StateMachine for KvMachine {
+    type Output = Outcome;
+
+    fn apply(&mut self, id: EntryId, command: Bytes) -> Outcome {
+        self.apply_command(id.index, command)
+    }
+
+    /// To skip a command that another release knows would give this node another state than the
+    /// others.
+    fn try_apply(&mut self, id: EntryId, command: Bytes) -> io::Result<Outcome> {
+        let entry = self.ahead.decode(id, command).map_err(|error| {
+            let advice = "A newer release wrote it. Start the node with that release: nothing is lost";
+            io::Error::new(io::ErrorKind::Unsupported, format!("{error}. {advice}"))
+        })?;
+        if self.replaced_bytes >= MAX_REPLACED_BYTES {
+            self.publish(self.index);
+        }
+        Ok(self.apply_entry(id.index, entry))
+    }
+
+    fn look_ahead(&mut self, entries: &[raft_core::core::Entry]) {
+        self.ahead.look(entries, &self.contents);
+    }
+
+    fn applied(&mut self, index: Index) {
+        self.publish(index);
+    }
+
+    fn freeze(&mut self) -> Box<dyn FrozenState> {
+        Box::new(self.frozen())
+    }
+
+    fn restore(&mut self, source: &mut dyn io::Read) -> io::Result<()> {
+        self.restore_from(source).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    }
+}
+
+impl FrozenState for Frozen {
+    fn write_to(self: Box<Self>, sink: &mut dyn io::Write) -> io::Result<()> {
+        self.write(sink)
+    }
+}
+
+impl Condition {
+    fn holds(self, exists: bool) -> bool {
+        match self {
+            Condition::Always => true,
+            Condition::IfAbsent => !exists,
+            Condition::IfPresent => exists,
+        }
+    }
+}
+
+/// The pairs without those whose key comes again later.
+fn last_of_each(pairs: &[(Bytes, Bytes)]) -> Vec<&(Bytes, Bytes)> {
+    let mut order: Vec<usize> = (0..pairs.len()).collect();
+    order.sort_unstable_by(|a, b| pairs[*a].0.cmp(&pairs[*b].0).then(b.cmp(a)));
+    order.dedup_by(|later, kept| pairs[*later].0 == pairs[*kept].0);
+    order.into_iter().map(|place| &pairs[place]).collect()
+}
+
+/// What a key holds, with its share in the state hash.
+fn datum(database: u8, key: &[u8], item: Item, revision: u64) -> Datum {
+    let Value::String(value) = &item.value;
+    let hash = Some(hash_string(database, key, value, item.deadline, revision));
+    Datum { item, hash }
+}
+
+/// What a version of a key adds to the counts and the hash.
+fn share(
+    database: u8,
+    key: &[u8],
+    revision: u64,
+    HeldString { value, deadline, hash, .. }: HeldString<'_>,
+) -> Share {
+    let hash = hash.unwrap_or_else(|| hash_string(database, key, value, deadline, revision));
+    Share { bytes: (key.len() + value.len()) as u64, deadline, hash }
+}
+
+/// The share of one key in the state hash.
+fn hash_string(database: u8, key: &[u8], value: &[u8], deadline: u64, revision: u64) -> u64 {
+    let hash = xxh3_64_with_seed(value, xxh3_64_with_seed(key, revision));
+    if database == 0 && deadline == 0 {
+        // As in the first release, so that its nodes agree.
+        return hash;
+    }
+    let mut place = [database; 9];
+    place[1..].copy_from_slice(&deadline.to_be_bytes());
+    xxh3_64_with_seed(&place, hash)
+}

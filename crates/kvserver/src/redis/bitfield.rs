@@ -1,0 +1,178 @@
+//! `BITFIELD`: a string as an array of integers of any width.
+
+use bytes::Bytes;
+
+use super::strings::grown;
+use super::{Keyspace, Options, Reply, Result, SYNTAX, Words, number, string};
+use crate::keyspace::contents::{Item, Value};
+
+const BAD_TYPE: &str =
+    "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.";
+const BAD_OFFSET: &str = "ERR bit offset is not an integer or out of range";
+
+/// Offsets beyond a string of 512 MiB are refused as in Redis.
+const MAX_BITS: u64 = 512 * 1024 * 1024 * 8;
+
+/// What to do with a number that does not fit.
+#[derive(Clone, Copy)]
+enum Overflow {
+    Wrap,
+    Saturate,
+    Fail,
+}
+
+/// An integer in the string.
+#[derive(Clone, Copy)]
+struct Field {
+    is_signed: bool,
+    bits: u32,
+    offset: usize,
+}
+
+enum Action {
+    Get,
+    Set(i64),
+    Add(i64),
+}
+
+impl Field {
+    /// Reads a type such as `i16` and an offset such as `7` or `#2`, which counts fields.
+    fn parse(kind: &[u8], offset: &[u8]) -> Result<Field> {
+        let (is_signed, bits) = match kind {
+            [b'i', bits @ ..] => (true, bits),
+            [b'u', bits @ ..] => (false, bits),
+            _ => return Err(BAD_TYPE.into()),
+        };
+        let most = if is_signed { 64 } else { 63 };
+        let bits =
+            number::parse_integer(bits).filter(|bits| (1..=most).contains(bits)).ok_or(BAD_TYPE)? as u32;
+        let (scale, offset) = match offset {
+            [b'#', offset @ ..] => (u64::from(bits), offset),
+            offset => (1, offset),
+        };
+        let offset = number::parse_integer(offset).and_then(|offset| u64::try_from(offset).ok());
+        let offset = offset.and_then(|offset| offset.checked_mul(scale));
+        let fits = |offset: &u64| offset.checked_add(u64::from(bits)).is_some_and(|end| end <= MAX_BITS);
+        let offset = offset.filter(fits).ok_or(BAD_OFFSET)?;
+        Ok(Field { is_signed, bits, offset: offset as usize })
+    }
+
+    /// Bytes that a string with the field has at least.
+    fn end(self) -> usize {
+        (self.offset + self.bits as usize).div_ceil(8)
+    }
+
+    fn get(self, value: &[u8]) -> i64 {
+        let bit = |place: usize| value.get(place / 8).is_some_and(|byte| byte & (0x80 >> (place % 8)) != 0);
+        let number = (0..self.bits as usize)
+            .fold(0_u64, |number, place| number << 1 | u64::from(bit(self.offset + place)));
+        self.wrapped(i128::from(number)) as i64
+    }
+
+    fn set(self, value: &mut [u8], number: i64) {
+        for place in 0..self.bits as usize {
+            let is_set = number as u64 >> (self.bits as usize - 1 - place) & 1 == 1;
+            let (byte, mask) = (&mut value[(self.offset + place) / 8], 0x80 >> ((self.offset + place) % 8));
+            *byte = if is_set { *byte | mask } else { *byte & !mask };
+        }
+    }
+
+    fn range(self) -> (i128, i128) {
+        if self.is_signed {
+            (-(1 << (self.bits - 1)), (1 << (self.bits - 1)) - 1)
+        } else {
+            (0, (1 << self.bits) - 1)
+        }
+    }
+
+    fn wrapped(self, number: i128) -> i128 {
+        let low = number & ((1 << self.bits) - 1);
+        if self.is_signed && low >> (self.bits - 1) == 1 { low - (1 << self.bits) } else { low }
+    }
+
+    /// The number as the field can hold it.
+    fn fit(self, number: i128, overflow: Overflow) -> Option<i64> {
+        let (least, most) = self.range();
+        let number = match overflow {
+            _ if (least..=most).contains(&number) => number,
+            Overflow::Wrap => self.wrapped(number),
+            Overflow::Saturate => number.clamp(least, most),
+            Overflow::Fail => return None,
+        };
+        Some(number as i64)
+    }
+}
+
+pub(super) fn bitfield(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
+    run(space, words, false)
+}
+
+pub(super) fn bitfield_ro(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
+    run(space, words, true)
+}
+
+fn run(space: &mut Keyspace<'_>, words: Words<'_>, only_gets: bool) -> Result {
+    let mut actions = Vec::new();
+    let mut overflow = Overflow::Wrap;
+    let mut options = Options::new(words, 2);
+    while let Some(option) = options.next() {
+        if option == "overflow" {
+            overflow = match words.get(options.value()?).to_ascii_lowercase().as_slice() {
+                b"wrap" => Overflow::Wrap,
+                b"sat" => Overflow::Saturate,
+                b"fail" => Overflow::Fail,
+                _ => return Err("ERR Invalid OVERFLOW type specified".into()),
+            };
+            continue;
+        }
+        let least = if option == "get" { 2 } else { 3 };
+        if !matches!(option.as_str(), "get" | "set" | "incrby") || options.left() < least {
+            return Err(SYNTAX);
+        }
+        let (kind, offset) = (options.value()?, options.value()?);
+        let field = Field::parse(words.get(kind), words.get(offset))?;
+        let action = match option.as_str() {
+            "get" => Action::Get,
+            "set" => Action::Set(words.integer(options.value()?)?),
+            _ => Action::Add(words.integer(options.value()?)?),
+        };
+        actions.push((field, action, overflow));
+    }
+    let writes = |action: &Action| !matches!(action, Action::Get);
+    let needed = actions.iter().filter(|(_, action, _)| writes(action)).map(|(field, ..)| field.end()).max();
+    if only_gets && needed.is_some() {
+        return Err("ERR BITFIELD_RO only supports the GET subcommand".into());
+    }
+    let (value, deadline) = string(space, words.get(1))?.unwrap_or_default();
+    let mut value = match needed {
+        Some(bytes) => grown(space, words.get(1), value, bytes)?,
+        None => {
+            return Ok(Reply::Array(
+                actions.iter().map(|(field, ..)| Reply::Integer(field.get(&value))).collect(),
+            ));
+        }
+    };
+    let replies = actions.into_iter().map(|(field, action, overflow)| {
+        let before = field.get(&value);
+        let (reply, new) = match action {
+            Action::Get => return Reply::Integer(before),
+            Action::Set(number) => (before, field.fit(set_number(field, number), overflow)),
+            Action::Add(number) => {
+                let sum = field.fit(i128::from(before) + i128::from(number), overflow);
+                (sum.unwrap_or(0), sum)
+            }
+        };
+        let Some(new) = new else { return Reply::Null };
+        field.set(&mut value, new);
+        Reply::Integer(reply)
+    });
+    let replies = replies.collect();
+    let value: Bytes = value.freeze();
+    space.set(words.get(1), Item { value: Value::String(value), deadline })?;
+    Ok(Reply::Array(replies))
+}
+
+/// Redis takes the number for an unsigned field as unsigned.
+fn set_number(field: Field, number: i64) -> i128 {
+    if field.is_signed { i128::from(number) } else { i128::from(number as u64) }
+}

@@ -1,0 +1,149 @@
+//! Commands on the bits of a string. Bit 0 is the highest one of the first byte.
+
+use bytes::Bytes;
+
+use super::strings::{copied, grown};
+use super::{Keyspace, Reply, Result, SYNTAX, Words, count, flag, number, string};
+use crate::keyspace::contents::{Item, Value};
+
+/// Offsets beyond a string of 512 MiB are refused as in Redis, whatever the longest value is.
+const MAX_OFFSET: i64 = 512 * 1024 * 1024 * 8;
+
+const BAD_OFFSET: &str = "ERR bit offset is not an integer or out of range";
+
+fn offset(word: &[u8]) -> Result<usize> {
+    let offset = number::parse_integer(word).filter(|offset| (0..MAX_OFFSET).contains(offset));
+    offset.and_then(|offset| usize::try_from(offset).ok()).ok_or_else(|| BAD_OFFSET.into())
+}
+
+pub(super) fn setbit(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
+    let offset = offset(words.get(2))?;
+    let is_set = match words.get(3).as_ref() {
+        b"0" => false,
+        b"1" => true,
+        _ => return Err("ERR bit is not an integer or out of range".into()),
+    };
+    let (value, deadline) = string(space, words.get(1))?.unwrap_or_default();
+    let mut value = grown(space, words.get(1), value, offset / 8 + 1)?;
+    let (byte, mask) = (&mut value[offset / 8], 0x80 >> (offset % 8));
+    let before = *byte & mask != 0;
+    *byte = if is_set { *byte | mask } else { *byte & !mask };
+    space.set(words.get(1), Item { value: Value::String(value.freeze()), deadline })?;
+    Ok(flag(before))
+}
+
+pub(super) fn getbit(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
+    let offset = offset(words.get(2))?;
+    let value = string(space, words.get(1))?.unwrap_or_default().0;
+    Ok(flag(value.get(offset / 8).is_some_and(|byte| byte & (0x80 >> (offset % 8)) != 0)))
+}
+
+/// The part of a value that `start end [BYTE | BIT]` names, in bits.
+fn part(words: Words<'_>, first: usize, bytes: usize) -> Result<std::ops::Range<usize>> {
+    let start = words.integer(first)?;
+    let end = if words.len() > first + 1 { words.integer(first + 1)? } else { -1 };
+    let unit = match words.len() {
+        length if length <= first + 2 => 8,
+        length if length == first + 3 && words.is(first + 2, "bit") => 1,
+        length if length == first + 3 && words.is(first + 2, "byte") => 8,
+        _ => return Err(SYNTAX),
+    };
+    let length = (bytes * 8 / unit) as i64;
+    let absolute = |place: i64| if place < 0 { place.saturating_add(length).max(0) } else { place };
+    let (first, last) = (absolute(start), absolute(end).min(length - 1));
+    if first > last {
+        return Ok(0..0);
+    }
+    Ok(first as usize * unit..(last as usize + 1) * unit)
+}
+
+/// `BITCOUNT key [start end [BYTE | BIT]]`
+pub(super) fn bitcount(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
+    let Some((value, _)) = string(space, words.get(1))? else { return Ok(Reply::Integer(0)) };
+    let range = match words.len() {
+        2 => 0..value.len() * 8,
+        3 => return Err(SYNTAX),
+        _ => {
+            let range = part(words, 2, value.len())?;
+            // BITPOS does not compare negative places with each other.
+            let (start, end) = (words.integer(2)?, words.integer(3)?);
+            if start < 0 && end < 0 && start > end { 0..0 } else { range }
+        }
+    };
+    if range.is_empty() {
+        return Ok(Reply::Integer(0));
+    }
+    space.count_work(range.len() / 8);
+    let (first, last) = (range.start / 8, (range.end - 1) / 8);
+    let whole: usize = value[first..=last].iter().map(|byte| byte.count_ones() as usize).sum();
+    let before = value[first] & !(0xff >> (range.start % 8));
+    let behind = value[last] & (0x7f_u8 >> ((range.end - 1) % 8));
+    Ok(count(whole - (before.count_ones() + behind.count_ones()) as usize))
+}
+
+/// `BITPOS key bit [start [end [BYTE | BIT]]]`
+pub(super) fn bitpos(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
+    let wanted = match words.integer(2)? {
+        0 => false,
+        1 => true,
+        _ => return Err("ERR The bit argument must be 1 or 0.".into()),
+    };
+    let Some((value, _)) = string(space, words.get(1))? else {
+        return Ok(Reply::Integer(if wanted { -1 } else { 0 }));
+    };
+    let range = if words.len() == 3 { 0..value.len() * 8 } else { part(words, 3, value.len())? };
+    if range.is_empty() {
+        return Ok(Reply::Integer(-1));
+    }
+    space.count_work(range.len() / 8);
+    // Whole bytes without such a bit are passed over.
+    let empty = if wanted { 0 } else { 0xff };
+    let mut place = range.start;
+    while place < range.end {
+        if place % 8 == 0 && value[place / 8] == empty {
+            place += 8;
+            continue;
+        }
+        if (value[place / 8] & (0x80 >> (place % 8)) != 0) == wanted {
+            return Ok(count(place));
+        }
+        place += 1;
+    }
+    // Behind a string without a given end there are zeros.
+    let has_end = words.len() > 4;
+    Ok(if wanted || has_end { Reply::Integer(-1) } else { count(range.end) })
+}
+
+/// `BITOP AND | OR | XOR | NOT destination source...`
+pub(super) fn bitop(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
+    let operation: fn(u8, u8) -> u8 = match words.get(1).to_ascii_lowercase().as_slice() {
+        b"and" => |a, b| a & b,
+        b"or" => |a, b| a | b,
+        b"xor" => |a, b| a ^ b,
+        b"not" if words.len() != 4 => {
+            return Err("ERR BITOP NOT must be called with a single source key.".into());
+        }
+        b"not" => |a, _| !a,
+        _ => return Err(SYNTAX),
+    };
+    let is_not = words.is(1, "not");
+    let sources: Result<Vec<Bytes>> =
+        words.tail(3).iter().map(|key| Ok(string(space, key)?.unwrap_or_default().0)).collect();
+    let sources = sources?;
+    let length = sources.iter().map(Bytes::len).max().unwrap_or(0);
+    if length == 0 {
+        space.remove(words.get(2));
+        return Ok(Reply::Integer(0));
+    }
+    let mut result = copied(space, &sources[0], length)?;
+    if is_not {
+        result.iter_mut().for_each(|byte| *byte = operation(*byte, 0));
+    }
+    for source in &sources[1..] {
+        space.count_work(length);
+        let bytes = source.iter().copied().chain(std::iter::repeat(0));
+        result.iter_mut().zip(bytes).for_each(|(byte, other)| *byte = operation(*byte, other));
+    }
+    space.set(words.get(2), Item::lasting(result.freeze()))?;
+    Ok(count(length))
+}

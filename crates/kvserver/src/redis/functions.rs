@@ -1,0 +1,377 @@
+//! Functions: libraries of scripts that are kept with the data.
+//!
+//! They are keys of the last database that only this file uses, see
+//! [`RESERVED`](crate::keyspace::RESERVED):
+//!
+//! ```text
+//!   library    name      code
+//!   function   name      digest of the code, rights, name of the library; the name is in lower case
+//!   script     digest    text, see `SCRIPT LOAD`
+//! ```
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::scripts::{self, Rights, help, session};
+use super::{Keyspace, Reply, Result, Words, count, wrong_arguments};
+use crate::command::glob;
+use crate::keyspace::{RESERVED, RESERVED_DATABASE};
+use crate::script::{self, Code, Function, Invocation, Session};
+use crate::{rdb, resp};
+
+const LIBRARY: &str = "library";
+const FUNCTION: &str = "function";
+
+/// Rights of functions, as they are kept. Earlier releases know the first two, and take others for
+/// the second.
+const MAY_READ: &str = "r";
+const MAY_WRITE: &str = "w";
+const MAY_EXCEED_MEMORY: &str = "m";
+
+const NOT_FOUND: &str = "ERR Library not found";
+
+/// A key that clients do not see.
+pub(super) fn reserved(kind: &str, name: &[u8]) -> Bytes {
+    Bytes::from([RESERVED, kind.as_bytes(), b"\xff", name].concat())
+}
+
+/// Whether such a key holds the code of a library.
+pub(crate) fn is_library(key: &[u8]) -> bool {
+    key.starts_with(&reserved(LIBRARY, b""))
+}
+
+/// Whether such a key leads from a function to its library.
+pub(crate) fn is_function(key: &[u8]) -> bool {
+    key.starts_with(&reserved(FUNCTION, b""))
+}
+
+/// The key of a function, which is found in any case of its letters.
+fn function_key(name: &str) -> Bytes {
+    reserved(FUNCTION, name.to_ascii_lowercase().as_bytes())
+}
+
+/// The value of such a key.
+pub(super) fn kept(space: &mut Keyspace<'_>, key: &Bytes) -> Option<Bytes> {
+    space.within(RESERVED_DATABASE, |space| space.get(key)?.value.string().cloned())
+}
+
+/// Sets or removes such a key.
+///
+/// # Errors
+/// A member of the cluster does not know them, or the value is too long.
+pub(super) fn keep(
+    space: &mut Keyspace<'_>,
+    session: &Session,
+    key: Bytes,
+    value: Option<Bytes>,
+) -> Result<()> {
+    if !session.keeps {
+        return Err("ERR this command needs a newer release on all nodes".into());
+    }
+    let words = match value {
+        Some(value) => vec![Bytes::from("SET"), key, value],
+        None => vec![Bytes::from("DEL"), key],
+    };
+    match space.within(RESERVED_DATABASE, |space| space.traced(&words)) {
+        Reply::Error(error) => Err(super::Failure(error)),
+        _ => Ok(()),
+    }
+}
+
+/// The names of one kind of such keys.
+pub(super) fn names(space: &mut Keyspace<'_>, kind: &str) -> Vec<Bytes> {
+    let prefix = reserved(kind, b"");
+    let keys = space.within(RESERVED_DATABASE, |space| space.keys(&prefix, |_| true)).unwrap_or_default();
+    keys.into_iter().map(|key| key.slice(prefix.len()..)).collect()
+}
+
+/// A library with its functions.
+struct Library {
+    name: String,
+    code: Bytes,
+    digest: String,
+    functions: Vec<Function>,
+}
+
+impl Library {
+    fn load(session: &Session, code: &Bytes) -> Result<Library> {
+        let name = library_name(code)?;
+        let digest = script::digest(code);
+        let functions = script::load(session, &digest, code)?;
+        Ok(Library { name, code: code.clone(), digest, functions })
+    }
+
+    fn kept(space: &mut Keyspace<'_>, session: &Session, name: &[u8]) -> Result<Option<Library>> {
+        let code = kept(space, &reserved(LIBRARY, name));
+        code.map(|code| Library::load(session, &code)).transpose()
+    }
+
+    /// Adds the library in place of `old`.
+    fn keep(self, space: &mut Keyspace<'_>, session: &Session, old: Option<Library>) -> Result<()> {
+        let is_new = |name: &str| {
+            let mut own = old.iter().flat_map(|old| &old.functions);
+            own.all(|own| !own.name.eq_ignore_ascii_case(name))
+        };
+        for function in self.functions.iter().filter(|function| is_new(&function.name)) {
+            if kept(space, &function_key(&function.name)).is_some() {
+                return Err(format!("ERR Function {} already exists", function.name).into());
+            }
+        }
+        if let Some(old) = old {
+            old.remove(space, session)?;
+        }
+        for function in &self.functions {
+            let flags = [("no-writes", MAY_READ), ("allow-oom", MAY_EXCEED_MEMORY)];
+            let rights = flags.iter().find(|(flag, _)| function.has_flag(flag));
+            let rights = rights.map_or(MAY_WRITE, |(_, rights)| *rights);
+            let value = format!("{} {rights} {}", self.digest, self.name);
+            keep(space, session, function_key(&function.name), Some(value.into()))?;
+        }
+        keep(space, session, reserved(LIBRARY, self.name.as_bytes()), Some(self.code))
+    }
+
+    fn remove(self, space: &mut Keyspace<'_>, session: &Session) -> Result<()> {
+        for function in &self.functions {
+            keep(space, session, function_key(&function.name), None)?;
+        }
+        keep(space, session, reserved(LIBRARY, self.name.as_bytes()), None)
+    }
+}
+
+/// The name in the first line of a library.
+fn library_name(code: &[u8]) -> Result<String> {
+    if !code.starts_with(b"#!") {
+        return Err("ERR Missing library metadata".into());
+    }
+    let end = code.iter().position(|byte| *byte == b'\n').ok_or("ERR Invalid library metadata")?;
+    let words = resp::split_line(&code[..end]).ok_or("ERR Invalid library metadata")?;
+    let mut words = words.iter().map(String::as_str);
+    let engine = words.next().and_then(|word| word.strip_prefix("#!")).unwrap_or_default();
+    if !engine.eq_ignore_ascii_case("lua") {
+        return Err(format!("ERR Engine '{engine}' not found").into());
+    }
+    let mut name = None;
+    for word in words {
+        match word.strip_prefix("name=") {
+            Some(_) if name.is_some() => {
+                return Err("ERR Invalid metadata value, name argument was given multiple times".into());
+            }
+            Some(given) => name = Some(given),
+            None => return Err(format!("ERR Invalid metadata value given: {word}").into()),
+        }
+    }
+    let name = name.ok_or("ERR Library name was not given")?;
+    if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
+        let rule = "Library names can only contain letters, numbers, or underscores(_) and must be at least one character long";
+        return Err(format!("ERR {rule}").into());
+    }
+    Ok(name.to_owned())
+}
+
+/// `FCALL function numkeys [key ...] [arg ...]`
+pub(super) fn fcall(space: &mut Keyspace<'_>, words: Words<'_>, only_reads: bool) -> Result {
+    let session = session(space)?;
+    let name = String::from_utf8_lossy(words.get(1)).into_owned();
+    let entry = kept(space, &function_key(&name)).ok_or("ERR Function not found")?;
+    words.integer(2).map_err(|_| "ERR Bad number of keys provided")?;
+    let (keys, arguments) = scripts::arguments(words)?;
+    let entry = String::from_utf8_lossy(&entry).into_owned();
+    let mut parts = entry.splitn(3, ' ');
+    let mut part = || parts.next().unwrap_or_default();
+    let (digest, rights, library) = (part(), part(), part());
+    let rights = Rights {
+        only_reads: rights == MAY_READ,
+        ignores_memory: rights == MAY_EXCEED_MEMORY,
+        has_no_flags: false,
+    };
+    if only_reads && !rights.only_reads {
+        return Err("ERR Can not execute a script with write flag using *_ro command.".into());
+    }
+    let code = kept(space, &reserved(LIBRARY, library.as_bytes())).ok_or(NOT_FOUND)?;
+    let code = Code::Function { digest, text: &code, name: &name };
+    scripts::run(space, &session, &Invocation { name: &name, code, keys, arguments }, rights)
+}
+
+/// `FUNCTION subcommand`
+pub(super) fn function(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
+    let session = session(space)?;
+    let subcommand = String::from_utf8_lossy(words.get(1)).to_ascii_lowercase();
+    match (subcommand.as_str(), words.len()) {
+        ("load", 3) => load(space, &session, words.get(2), false),
+        ("load", 4) if words.is(2, "replace") => load(space, &session, words.get(3), true),
+        ("load", 4..) => {
+            Err(format!("ERR Unknown option given: {}", String::from_utf8_lossy(words.get(2))).into())
+        }
+        ("delete", 3) => {
+            let library = Library::kept(space, &session, words.get(2))?.ok_or(NOT_FOUND)?;
+            library.remove(space, &session)?;
+            Ok(Reply::OK)
+        }
+        ("flush", 2) => flush(space, &session),
+        ("flush", 3) if words.is(2, "async") || words.is(2, "sync") => flush(space, &session),
+        ("flush", 4..) | ("restore", 5..) => {
+            let problem = "unknown subcommand or wrong number of arguments for";
+            let subcommand = String::from_utf8_lossy(words.get(1));
+            Err(format!("ERR {problem} '{subcommand}'. Try FUNCTION HELP.").into())
+        }
+        ("flush", _) => Err("ERR FUNCTION FLUSH only supports SYNC|ASYNC option".into()),
+        ("list", _) => list(space, &session, words),
+        ("dump", 2) => {
+            let names = names(space, LIBRARY);
+            let codes = names.iter().filter_map(|name| kept(space, &reserved(LIBRARY, name)));
+            Ok(Reply::Bulk(rdb::functions::write(codes).into()))
+        }
+        ("restore", 3 | 4) => restore(space, &session, words),
+        ("stats", 2) => {
+            let libraries = names(space, LIBRARY).len();
+            let functions = names(space, FUNCTION).len();
+            let lua =
+                vec![text("libraries_count"), count(libraries), text("functions_count"), count(functions)];
+            let engines = Reply::Array(vec![text("LUA"), Reply::Array(lua)]);
+            Ok(Reply::Array(vec![text("running_script"), Reply::Null, text("engines"), engines]))
+        }
+        // The node stops scripts before it executes a program; there is none left.
+        ("kill", 2) => Err("NOTBUSY No scripts in execution right now.".into()),
+        ("help", 2) => Ok(help(&[
+            "FUNCTION <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+            "LOAD [REPLACE] <FUNCTION CODE>",
+            "    Keeps a library of functions.",
+            "DELETE <LIBRARY NAME>",
+            "    Removes a library.",
+            "LIST [LIBRARYNAME PATTERN] [WITHCODE]",
+            "    Shows the libraries and their functions.",
+            "STATS",
+            "    Counts them.",
+            "KILL",
+            "    Stops the scripts that are running.",
+            "FLUSH [ASYNC|SYNC]",
+            "    Removes all libraries.",
+            "DUMP",
+            "    Returns all libraries in a form for FUNCTION RESTORE.",
+            "RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]",
+            "    Adds the libraries that FUNCTION DUMP has returned, here or in Redis.",
+            "HELP",
+            "    Prints this help.",
+        ])),
+        ("load" | "delete" | "dump" | "restore" | "stats" | "kill" | "help", _) => {
+            Err(wrong_arguments(&format!("function|{subcommand}")))
+        }
+        _ => {
+            let name = String::from_utf8_lossy(words.get(1));
+            Err(format!("ERR unknown subcommand '{name}'. Try FUNCTION HELP.").into())
+        }
+    }
+}
+
+fn text(text: &str) -> Reply {
+    Reply::Bulk(Bytes::copy_from_slice(text.as_bytes()))
+}
+
+fn load(space: &mut Keyspace<'_>, session: &Session, code: &Bytes, replaces: bool) -> Result {
+    let name = library_name(code)?;
+    let old = Library::kept(space, session, name.as_bytes())?;
+    if old.is_some() && !replaces {
+        return Err(format!("ERR Library '{name}' already exists").into());
+    }
+    Library::load(session, code)?.keep(space, session, old)?;
+    Ok(text(&name))
+}
+
+fn flush(space: &mut Keyspace<'_>, session: &Session) -> Result {
+    for kind in [FUNCTION, LIBRARY] {
+        for name in names(space, kind) {
+            keep(space, session, reserved(kind, &name), None)?;
+        }
+    }
+    Ok(Reply::OK)
+}
+
+/// `FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]`
+fn list(space: &mut Keyspace<'_>, session: &Session, words: Words<'_>) -> Result {
+    let (mut pattern, mut has_code, mut place) = (None, false, 2);
+    while place < words.len() {
+        if !has_code && words.is(place, "withcode") {
+            has_code = true;
+        } else if pattern.is_none() && words.is(place, "libraryname") {
+            place += 1;
+            if place >= words.len() {
+                return Err("ERR library name argument was not given".into());
+            }
+            pattern = Some(words.get(place));
+        } else {
+            return Err(format!("ERR Unknown argument {}", String::from_utf8_lossy(words.get(place))).into());
+        }
+        place += 1;
+    }
+    let mut libraries = Vec::new();
+    for name in names(space, LIBRARY) {
+        if pattern.is_some_and(|pattern| !glob::matches(pattern, &name)) {
+            continue;
+        }
+        let Some(library) = Library::kept(space, session, &name)? else { continue };
+        let functions = library.functions.iter().map(|function| {
+            let flags = function.flags.iter().map(|flag| Reply::Status(flag.clone().into()));
+            let description = function.description.as_deref().map_or(Reply::Null, text);
+            Reply::Array(vec![
+                text("name"),
+                text(&function.name),
+                text("description"),
+                description,
+                text("flags"),
+                Reply::Array(flags.collect()),
+            ])
+        });
+        let functions = Reply::Array(functions.collect());
+        let mut fields = vec![text("library_name"), Reply::Bulk(name), text("engine"), text("LUA")];
+        fields.extend([text("functions"), functions]);
+        if has_code {
+            fields.extend([text("library_code"), Reply::Bulk(library.code)]);
+        }
+        libraries.push(Reply::Array(fields));
+    }
+    Ok(Reply::Array(libraries))
+}
+
+/// `FUNCTION RESTORE payload [FLUSH|APPEND|REPLACE]`
+fn restore(space: &mut Keyspace<'_>, session: &Session, words: Words<'_>) -> Result {
+    let policy = if words.len() > 3 {
+        String::from_utf8_lossy(words.get(3)).to_ascii_lowercase()
+    } else {
+        "append".into()
+    };
+    if !matches!(policy.as_str(), "flush" | "append" | "replace") {
+        return Err("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.".into());
+    }
+    let codes = rdb::functions::read(words.get(2))?;
+    let mut libraries = Vec::with_capacity(codes.len());
+    for code in codes {
+        libraries.push(Library::load(session, &code.into())?);
+    }
+    if policy == "append" {
+        for library in &libraries {
+            if kept(space, &reserved(LIBRARY, library.name.as_bytes())).is_some() {
+                return Err(format!("ERR Library {} already exists", library.name).into());
+            }
+        }
+    }
+    // Nothing is changed unless everything can be.
+    let mut names = BTreeSet::new();
+    for function in libraries.iter().flat_map(|library| &library.functions) {
+        let owner = if policy == "flush" { None } else { kept(space, &function_key(&function.name)) };
+        let owner = owner.as_deref().and_then(|entry| entry.splitn(3, |byte| *byte == b' ').nth(2));
+        let is_replaced = |owner: &[u8]| libraries.iter().any(|library| library.name.as_bytes() == owner);
+        if !names.insert(function.name.to_ascii_lowercase()) || owner.is_some_and(|owner| !is_replaced(owner))
+        {
+            return Err(format!("ERR Function {} already exists", function.name).into());
+        }
+    }
+    if policy == "flush" {
+        flush(space, session)?;
+    }
+    for library in libraries {
+        let old = Library::kept(space, session, library.name.as_bytes())?;
+        library.keep(space, session, old)?;
+    }
+    Ok(Reply::OK)
+}

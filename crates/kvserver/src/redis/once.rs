@@ -1,0 +1,75 @@
+//! `ONCE`: a command that a client may send again when it does not know whether it was executed.
+
+use bytes::Bytes;
+
+use super::{Failure, Item, Keyspace, Reply, Result, Words, execute, is_script, string, writes_words};
+use crate::command::program::{decode_replies, encode_replies};
+use crate::keyspace::contents::Value;
+
+/// Begins the value of a key that holds a reply.
+const MARK: &[u8] = b"\xffonce\x01";
+
+/// A longer reply is not kept.
+const MAX_REPLY_BYTES: usize = 1 << 20;
+
+/// Longest time that a reply is kept: a year.
+const MAX_SECONDS: i64 = 366 * 24 * 3600;
+
+/// `ONCE key seconds command [arg ...]`
+pub(super) fn once(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
+    let (key, seconds, command) = (words.get(1), words.integer(2)?, words.tail(3));
+    if !(1..=MAX_SECONDS).contains(&seconds) {
+        return Err("ERR invalid expire time in 'once' command".into());
+    }
+    if !writes_words(command) || is_script(command) || command[0].eq_ignore_ascii_case(b"once") {
+        return Err("ERR ONCE takes one command that changes keys, and no script".into());
+    }
+    if command.contains(key) {
+        return Err("ERR the command of ONCE must not name the key that holds its reply".into());
+    }
+    if let Some((kept, _)) = string(space, key)? {
+        return read(&kept)
+            .ok_or_else(|| Failure::from("ERR the key holds something else than a reply of ONCE"));
+    }
+    space.check(key, 0)?;
+    let reply = execute(space, command);
+    // A command that fails has changed nothing: it may be tried again.
+    if !matches!(reply, Reply::Error(_)) {
+        let deadline = space.time() + seconds as u64 * 1000;
+        let value = Value::String(kept(&reply, space.value_bytes()));
+        space.set_stored(key, Item { value, deadline })?;
+    }
+    Ok(reply)
+}
+
+/// The value that holds a reply. It has at most `value_bytes`, unless the error for long replies
+/// has more.
+fn kept(reply: &Reply, value_bytes: usize) -> Bytes {
+    let most = MAX_REPLY_BYTES.min(value_bytes);
+    if reply.bytes() <= most {
+        let value = marked(reply);
+        if value.len() <= most {
+            return value;
+        }
+    }
+    marked(&Reply::Error("ERR the command was executed before. Its reply was too long to be kept.".into()))
+}
+
+fn marked(reply: &Reply) -> Bytes {
+    [MARK, &encode_replies(std::slice::from_ref(reply))].concat().into()
+}
+
+fn read(kept: &Bytes) -> Option<Reply> {
+    let replies = kept.starts_with(MARK).then(|| kept.slice(MARK.len()..))?;
+    let reply = decode_replies(Bytes::copy_from_slice(&replies)).ok()?.pop()?;
+    is_sendable(&reply).then_some(reply)
+}
+
+/// Whether a reply has the form of one that a command gives: a client may have written the value.
+fn is_sendable(reply: &Reply) -> bool {
+    match reply {
+        Reply::Status(text) | Reply::Error(text) => !text.contains(['\r', '\n']),
+        Reply::Array(replies) => replies.iter().all(is_sendable),
+        Reply::Bulk(_) | Reply::Integer(_) | Reply::Null | Reply::NullArray => true,
+    }
+}
