@@ -8,6 +8,7 @@ use fiber_runtime::sync::oneshot;
 
 use crate::core::{EntryId, Index, Membership, Message, NodeId, SnapshotMeta, Term};
 
+use super::appender::Place;
 use super::apply::ApplyJob;
 use super::error::{ProposeError, ReadError};
 use super::members::{ChangeRequest, TransferRequest};
@@ -58,6 +59,8 @@ pub(super) struct Delivery {
 /// Commands that must be appended together.
 pub(super) struct Proposal<O> {
     pub(super) commands: Vec<Bytes>,
+    /// `None` if they may be appended anywhere.
+    pub(super) place: Option<Place>,
     pub(super) deadline: Instant,
     pub(super) reply: ProposalReply<O>,
     pub(super) admission: Admission,

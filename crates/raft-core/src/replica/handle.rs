@@ -15,6 +15,7 @@ use crate::core::{Body, Entry, EntryId, Index, Member, Membership, Message, Node
 use crate::snapshot::{SnapshotAck, SnapshotChunk};
 use crate::wal::Identity;
 
+use super::appender::{Outcome, Place};
 use super::config::ReplicaConfig;
 use super::error::{ProposeError, ReadError, ReplicaError};
 use super::event::{Delivery, Proposal, ReadRequest, ReplicaEvent};
@@ -88,17 +89,13 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 ///     }
 /// }
 ///
-/// // In a simulation; a node with `RealDisk` in a `fiber_runtime::Runtime` is started in the same way.
-/// Sim::new(1).run(|| {
-///     let config = ReplicaConfig::new(NodeId(0), vec![NodeId(0)], "/data");
-///     let replica =
-///         Replica::start(config, Sum(0), Arc::new(SimDisk::new(1)), Arc::new(NoPeers)).unwrap();
-///     let deadline = time::now() + Duration::from_secs(5);
-///     assert_eq!(replica.wait_leader(deadline), Some(NodeId(0)));
-///     let commands = vec![Bytes::from("three"), Bytes::from("two")];
-///     assert_eq!(replica.propose(commands, deadline).unwrap(), [5, 8]);
-///     replica.stop();
-/// });
+/// // In a simulation; a node with `RealDisk` in a `fiber_runtime::Runtime` is started in the same
+/// way. Sim::new(1).run(|| { let config = ReplicaConfig::new(NodeId(0), vec![NodeId(0)], "/data");
+/// let replica = Replica::start(config, Sum(0), Arc::new(SimDisk::new(1)),
+/// Arc::new(NoPeers)).unwrap(); let deadline = time::now() + Duration::from_secs(5);
+/// assert_eq!(replica.wait_leader(deadline), Some(NodeId(0))); let commands =
+/// vec![Bytes::from("three"), Bytes::from("two")]; assert_eq!(replica.propose(commands,
+/// deadline).unwrap(), [5, 8]); replica.stop(); });
 /// ```
 pub struct Replica<S: StateMachine> {
     pub(super) shared: Arc<Shared>,
@@ -188,15 +185,24 @@ impl<S: StateMachine> Replica<S> {
         commands: Vec<Bytes>,
         deadline: Instant,
     ) -> Result<(Index, Vec<S::Output>), ProposeError> {
+        await_results(&self.queue_proposal(commands, None, deadline)?, deadline)
+    }
+
+    pub(super) fn queue_proposal(
+        &self,
+        commands: Vec<Bytes>,
+        place: Option<Place>,
+        deadline: Instant,
+    ) -> Result<Outcome<S::Output>, ProposeError> {
         let admission = self.admit(&commands)?;
         let (reply, client) = oneshot::channel();
-        let proposal = Proposal { commands, deadline, reply, admission, span: self.span("raft propose") };
+        let proposal =
+            Proposal { commands, place, deadline, reply, admission, span: self.span("raft propose") };
         match self.events.send_until(ReplicaEvent::Propose(proposal), deadline) {
-            Ok(()) => {}
-            Err(SendTimeoutError::Timeout(_)) => return Err(ProposeError::Overloaded),
-            Err(SendTimeoutError::Closed(_)) => return Err(ProposeError::Stopped),
+            Ok(()) => Ok(client),
+            Err(SendTimeoutError::Timeout(_)) => Err(ProposeError::Overloaded),
+            Err(SendTimeoutError::Closed(_)) => Err(ProposeError::Stopped),
         }
-        await_results(&client, deadline)
     }
 
     /// Waits until the local state machine may be read: its state then includes every command that

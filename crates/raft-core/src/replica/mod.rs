@@ -3,10 +3,10 @@
 //!
 //! ```text
 //!  clients ── propose, read_barrier ──►┐
-//!  peers ──── deliver ────────────────►│ owner fiber: core ├── Persist ──► log thread ── durable ──►┐
-//!  ticks ─────────────────────────────►│                   ├── Send ─────► transport               │
-//!       ▲                              └───────────────────┴── Apply ────► apply fiber ─ applied ─►│
-//!       └──────────────────────────────────────────────────────────────────────────────────────────┘
+//!  peers ──── deliver ────────────────►│ owner fiber: core ├── Persist ──► log thread ── durable
+//! ──►┐ ticks ─────────────────────────────►│                   ├── Send ─────► transport
+//! │ ▲                              └───────────────────┴── Apply ────► apply fiber ─ applied ─►│
+//! └──────────────────────────────────────────────────────────────────────────────────────────┘
 //! ```
 //!
 //! Each part owns the state that it changes: the owner fiber the core, the log thread the files,
@@ -23,6 +23,7 @@ mod state_machine;
 mod status;
 mod transport;
 
+mod appender;
 mod apply;
 mod event;
 mod forward;
@@ -56,6 +57,7 @@ mod rpc_transport;
 /// heartbeat would wake two threads.
 const WORKER: usize = 0;
 
+pub use appender::{Appender, Appending};
 pub use config::ReplicaConfig;
 pub use error::{ProposeError, ReadError, ReplicaError};
 pub use handle::Replica;

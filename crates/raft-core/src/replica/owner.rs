@@ -19,6 +19,7 @@ use crate::core::{
 use crate::snapshot::SnapshotStore;
 use crate::wal::{Disk, Identity, WalJob, Write};
 
+use super::appender::Place;
 use super::apply::ApplyJob;
 use super::config::ReplicaConfig;
 use super::error::{ProposeError, ReadError, ReplicaError};
@@ -327,7 +328,12 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         }
         let now = time::now();
         let mut group = Group::default();
-        for proposal in std::mem::take(&mut self.proposals) {
+        for mut proposal in std::mem::take(&mut self.proposals) {
+            if let Some(place) = proposal.place.take() {
+                self.propose_group(std::mem::take(&mut group));
+                self.propose_at(&place, proposal, now);
+                continue;
+            }
             if proposal.deadline <= now {
                 // The client may give up at this moment.
                 let _ = proposal.reply.send(Err(ProposeError::Overloaded));
@@ -338,12 +344,31 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                 self.propose_group(std::mem::take(&mut group));
             }
         }
-        if !group.clients.is_empty() {
-            self.propose_group(group);
+        self.propose_group(group);
+    }
+
+    /// Passes a proposal to the core if it is appended at `place` or not at all.
+    fn propose_at(&mut self, place: &Place, proposal: Proposal<O>, now: Instant) {
+        let last = self.core.last().index;
+        let fits = place.is(EntryId { term: self.core.term(), index: last + 1 }) && proposal.deadline > now;
+        // The core refuses it if this node does not lead, and names the leader.
+        if !fits && self.core.role() == Role::Leader {
+            place.refuse();
+            let _ = proposal.reply.send(Err(ProposeError::Overloaded));
+            return;
+        }
+        let mut group = Group::default();
+        group.push(proposal);
+        self.propose_group(group);
+        if self.core.last().index == last {
+            place.refuse();
         }
     }
 
     fn propose_group(&mut self, group: Group<O>) {
+        if group.clients.is_empty() {
+            return;
+        }
         let tag = self.tag();
         self.proposed.insert(tag, group.clients);
         self.core.step(Event::Propose { tag, commands: group.commands });

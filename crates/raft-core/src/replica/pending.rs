@@ -46,6 +46,12 @@ impl Gauge {
         (fits || commands_before == 0).then_some(admission)
     }
 
+    /// Whether [`Gauge::admit`] would take them now.
+    pub(super) fn has_room(&self, commands: usize, bytes: usize) -> bool {
+        let (before, bytes_before) = (self.commands(), self.bytes.load(Ordering::Relaxed));
+        before == 0 || (before + commands <= self.max_commands && bytes_before + bytes <= self.max_bytes)
+    }
+
     pub(super) fn commands(&self) -> usize {
         self.commands.load(Ordering::Relaxed)
     }

@@ -1,0 +1,41 @@
+//! Commands at indices that are known beforehand.
+
+use super::*;
+
+#[test]
+fn batches_in_flight_get_their_indices_and_none_follows_one_whose_place_is_taken() {
+    simulate(41, plain, |cluster| {
+        let leader = cluster.leader();
+        let last = cluster.propose(leader, &[1]).unwrap()[0];
+        let replica = cluster.replica(leader);
+        let mut appender = replica.append_at(EntryId { term: replica.standing().1, index: last + 1 });
+        let first = appender.append(vec![command(2), command(3)], soon());
+        let second = appender.append(vec![command(4)], soon());
+        assert_eq!(cluster.propose(leader, &[5]), Ok(vec![last + 4]));
+        assert_eq!((first.wait(), second.wait()), (Ok(vec![last + 1, last + 2]), Ok(vec![last + 3])));
+        // The second of these names the index that is free.
+        for appending in [6, 7].map(|value| appender.append(vec![command(value)], soon())) {
+            assert_eq!(appending.wait(), Err(ProposeError::Overloaded));
+        }
+        assert!(appender.is_broken());
+        cluster.wait_equal(Some(&[1, 2, 3, 4, 5]));
+        cluster.end();
+    });
+}
+
+#[test]
+fn nothing_is_appended_in_another_term_or_at_a_follower() {
+    simulate(42, plain, |cluster| {
+        let leader = cluster.leader();
+        let index = cluster.propose(leader, &[1]).unwrap()[0] + 1;
+        cluster.wait_equal(Some(&[1]));
+        let term = cluster.replica(leader).standing().1;
+        for (node, term) in [(leader, term - 1), ((leader + 1) % 3, term)] {
+            let mut appender = cluster.replica(node).append_at(EntryId { term, index });
+            assert!(appender.append(vec![command(2)], soon()).wait().unwrap_err().is_not_appended());
+            assert!(appender.is_broken());
+        }
+        cluster.wait_equal(Some(&[1]));
+        cluster.end();
+    });
+}
