@@ -18,6 +18,10 @@ mod acl;
 
 mod machine;
 
+mod legacy;
+
+mod group;
+
 pub mod store {
     //! The state machine, and the views from which any number of fibers read it.
 

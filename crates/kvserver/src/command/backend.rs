@@ -194,8 +194,8 @@ pub trait Backend: Send + Sync + 'static {
         vec![Err(KvError::Invalid { message }); programs.len()]
     }
 
-    /// The users that clients have made, as [`View::users`](crate::keyspace::View::users) gives them.
-    /// `None` if they have made none.
+    /// The users that clients have made, as [`View::users`](crate::keyspace::View::users) gives
+    /// them. `None` if they have made none.
     fn users(&self) -> Option<Bytes> {
         None
     }
@@ -245,7 +245,7 @@ pub trait Backend: Send + Sync + 'static {
         vec![DatabaseCounts { keys: self.status().keys, ..DatabaseCounts::default() }]
     }
 
-    /// Scripts that `EVALSHA` finds because this node remembers them.
+    /// Scripts that `EVALSHA` finds.
     fn remembered_scripts(&self) -> usize {
         0
     }
@@ -261,9 +261,26 @@ pub trait Backend: Send + Sync + 'static {
         None
     }
 
-    /// Changes that limit until the next start.
+    /// Changes that limit of this node until its next start. One of
+    /// [`Backend::keep_settings`] takes precedence.
     fn set_max_memory(&self, bytes: u64) {
         let _ = bytes;
+    }
+
+    /// The value that `CONFIG SET` has given a setting on all nodes.
+    fn setting(&self, name: &str) -> Option<i64> {
+        let _ = name;
+        None
+    }
+
+    /// Changes settings on all nodes, all of them or none. Returns false if they cannot be kept
+    /// with the data: the caller then changes its own.
+    ///
+    /// # Errors
+    /// As a write.
+    fn keep_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, KvError> {
+        let _ = (settings, deadline);
+        Ok(false)
     }
 
     /// Why no command can be queued for a transaction now. Others may take another way.

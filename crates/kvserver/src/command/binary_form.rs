@@ -184,6 +184,14 @@ impl Outcome {
         }
     }
 
+    /// The place of the value that it may carry.
+    pub(crate) fn value_mut(&mut self) -> Option<&mut Option<Bytes>> {
+        match self {
+            Outcome::Swapped { current: value, .. } | Outcome::Stored { previous: value, .. } => Some(value),
+            _ => None,
+        }
+    }
+
     pub(crate) fn put(&self, out: &mut Vec<u8>) {
         match self {
             Outcome::Done { revision } => {

@@ -265,7 +265,7 @@ impl Reader {
         &self.bytes
     }
 
-    fn length(&mut self, what: &'static str, limit: usize) -> Result<usize, DecodeError> {
+    pub(super) fn length(&mut self, what: &'static str, limit: usize) -> Result<usize, DecodeError> {
         self.advance(|rest| take_length(rest, what, limit))
     }
 

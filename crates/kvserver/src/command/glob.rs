@@ -6,26 +6,42 @@
 /// Takes time in the order of the product of both lengths at worst: of several stars only the last
 /// one is ever taken back, so a pattern like `*a*a*a*b` cannot be used to hold a worker.
 pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
+    matches_within(pattern, text, |_| true)
+}
+
+/// As [`matches`]. Reports to `spend` the steps that it takes beyond a few for each byte of `text`,
+/// and gives up with false when `spend` does.
+pub(crate) fn matches_within(pattern: &[u8], text: &[u8], mut spend: impl FnMut(usize) -> bool) -> bool {
     let (mut p, mut t) = (0, 0);
     let mut star: Option<(usize, usize)> = None;
-    while t < text.len() {
+    let (mut steps, mut paid) = (0, 4 * text.len() + 64);
+    while t < text.len() || pattern.get(p) == Some(&b'*') {
+        if steps > paid {
+            if !spend(steps - paid + text.len()) {
+                return false;
+            }
+            paid = steps + text.len();
+        }
         if pattern.get(p) == Some(&b'*') {
             p += 1;
+            steps += 1;
             star = Some((p, t));
             continue;
         }
-        if let Some(next) = one(&pattern[p..], text[t]) {
-            p += next;
+        let (is_hit, length) = one(&pattern[p..], text[t]);
+        steps += length;
+        if is_hit {
+            p += length;
             t += 1;
             continue;
         }
-        let Some((after_star, taken)) = star else { return false };
+        let Some((after_star, taken)) = star else { break };
         // The star swallows one byte more and the rest is tried again.
         p = after_star;
         t = taken + 1;
         star = Some((after_star, t));
     }
-    pattern[p..].iter().all(|&byte| byte == b'*')
+    (steps <= paid || spend(steps - paid)) && t == text.len() && p == pattern.len()
 }
 
 /// The bytes every match must begin with.
@@ -47,18 +63,18 @@ pub(crate) fn literal_prefix(pattern: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Matches `byte` against the first element of `pattern`, which is no star; gives the element's
-/// length.
-fn one(pattern: &[u8], byte: u8) -> Option<usize> {
+/// Matches `byte` against the first element of `pattern`, which is no star. Returns the verdict and
+/// the element's length.
+fn one(pattern: &[u8], byte: u8) -> (bool, usize) {
     match *pattern {
-        [] => None,
-        [b'?', ..] => Some(1),
+        [] => (false, 0),
+        [b'?', ..] => (true, 1),
         [b'[', ref class @ ..] => {
             let (hit, length) = class_matches(class, byte);
-            hit.then_some(length + 1)
+            (hit, length + 1)
         }
-        [b'\\', literal, ..] => (literal == byte).then_some(2),
-        [literal, ..] => (literal == byte).then_some(1),
+        [b'\\', literal, ..] => (literal == byte, 2),
+        [literal, ..] => (literal == byte, 1),
     }
 }
 

@@ -26,6 +26,10 @@ pub mod choice;
 
 pub mod change;
 
+pub(crate) mod effect;
+
+pub(crate) mod stop;
+
 pub(crate) mod cursor;
 
 pub(crate) mod glob;

@@ -1,9 +1,4 @@
-//! Commands of Redis clients as the log holds them: the words that the client sent.
-//!
-//! [`Write`](super::Write) and [`Read`](super::Read) have one variant for each thing that the store
-//! did in the first release. Everything else is a [`Call`]: the state machine executes the words
-//! (`redis`) and answers with a [`Reply`]. So a new command, or a new type of value,
-//! needs no new format.
+//! Commands of Redis clients: the words that the client sent, and the reply.
 //!
 //! ```text
 //!   Program   what is executed as one: a command, or a transaction with the keys that its client watches
@@ -11,8 +6,8 @@
 //!   Reply     what the client gets, before it is written in RESP2 or RESP3
 //! ```
 //!
-//! The log holds an entry in one of two versions. Version 2 carries the leader's clock, by which
-//! keys expire:
+//! The log holds their [effects](super::effect). Releases before 0.3.0 wrote commands, in entries
+//! of two versions. Version 2 carries the leader's clock, by which keys expire:
 //!
 //! ```text
 //!   1 | session | write                                              as in the first release
@@ -20,13 +15,10 @@
 //!   2 | time (ms) | 2 | largest value | session | write                 for a `Choice`, since version 4 of the application
 //!   2 | time (ms) | 1 | largest value | largest reply | programs     answered by the encoded replies
 //!   2 | time (ms) | 3 | largest value | largest reply | programs     the same with corrected `Rules`, since version 6
-//!   2 | time (ms) | 4 | ...                                          as 1, with `Rules::Watched`, since version 7
-//!   2 | time (ms) | 5 | ...                                          as 2, with these rules, since version 7
 //!   2 | time (ms) | 6                                                sets the time of the log back, since version 7
 //! ```
 //!
-//! A command keeps its meaning for ever, because every node applies the same log. One that must
-//! change gets a new name, or new `Rules`.
+//! In such entries a command keeps its meaning for ever, see `machine/old_entries.rs`.
 
 use std::borrow::Cow;
 
@@ -36,7 +28,8 @@ use super::backend::KvError;
 use super::binary_form::{put_answer, take_answer};
 use super::choice::Choice;
 use super::codec::{DecodeError, Reader, VERSION, put_bytes, put_signed, put_varint};
-use super::since::{CORRECTED_SINCE, WATCHED_SINCE};
+use super::effect::{self, Effects};
+use super::since::CORRECTED_SINCE;
 use super::write::{Command, CommandError, Limits, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 
 /// Databases that `SELECT` chooses from.
@@ -49,7 +42,7 @@ pub const MAX_PROGRAMS: usize = 1024;
 pub const MAX_CALLS: usize = 1 << 20;
 
 /// Most commands in a transaction that members before version 5 of the application read. Also the
-/// most in a [`Choice`], and the most changes of a script.
+/// most in a [`Choice`].
 pub const MAX_SHORT_CALLS: usize = 64 << 10;
 
 /// Most words of one command.
@@ -141,8 +134,10 @@ impl Program {
 
     /// Returns the size of the program, for the limits of queues and of the log.
     pub fn payload_bytes(&self) -> usize {
-        if let Program::Choice(choice) = self {
-            return choice.payload_bytes();
+        match self {
+            Program::Single(call) => return call.payload_bytes(),
+            Program::Choice(choice) => return choice.payload_bytes(),
+            _ => {}
         }
         let watched = self.watched().iter().map(|watched| watched.key.len() + 16).sum::<usize>();
         watched + self.calls().iter().map(Call::payload_bytes).sum::<usize>()
@@ -432,19 +427,12 @@ pub enum Rules {
     Original,
     /// Such a transaction changes nothing, and these keys are found.
     Corrected,
-    /// As `Corrected`. In addition, `WATCH` sees a key that was set and is gone again without a
-    /// removal of its own: it has expired, or the entry that has set it has removed it.
-    Watched,
 }
 
 impl Rules {
     /// Returns the newest rules that members with this version of the application read.
     pub(crate) fn of_version(version: u16) -> Rules {
-        match version {
-            WATCHED_SINCE.. => Rules::Watched,
-            CORRECTED_SINCE.. => Rules::Corrected,
-            _ => Rules::Original,
-        }
+        if version >= CORRECTED_SINCE { Rules::Corrected } else { Rules::Original }
     }
 }
 
@@ -470,10 +458,10 @@ pub(crate) struct Entry {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Body {
+    Effects(Effects),
     Command(Command),
     /// A command that executes others. No value becomes longer than `value_bytes`.
     Bounded {
-        rules: Rules,
         value_bytes: usize,
         command: Command,
     },
@@ -484,6 +472,12 @@ pub(crate) enum Body {
 
 impl Entry {
     pub(crate) fn decode(bytes: Bytes) -> Result<Entry, DecodeError> {
+        if bytes.first() == Some(&effect::EFFECTS) {
+            let mut reader = Reader::new(bytes);
+            reader.byte()?;
+            let (time, effects) = effect::take_entry(reader)?;
+            return Ok(Entry { time, body: Body::Effects(effects) });
+        }
         if bytes.first() != Some(&STAMPED) {
             return Ok(Entry { time: None, body: Body::Command(Command::decode(bytes)?) });
         }
@@ -491,18 +485,13 @@ impl Entry {
         let time = Some(reader.varint()?);
         let body = match reader.byte()? {
             0 => Body::Command(Command::take(&mut reader)?),
-            tag @ (1 | 3 | 4) => Body::Programs(Batch {
-                rules: match tag {
-                    1 => Rules::Original,
-                    3 => Rules::Corrected,
-                    _ => Rules::Watched,
-                },
+            tag @ (1 | 3) => Body::Programs(Batch {
+                rules: if tag == 1 { Rules::Original } else { Rules::Corrected },
                 value_bytes: usize::try_from(reader.varint()?).unwrap_or(usize::MAX),
                 reply_bytes: usize::try_from(reader.varint()?).unwrap_or(usize::MAX),
                 programs: reader.list(MAX_PROGRAMS, Program::take)?,
             }),
-            tag @ (2 | 5) => Body::Bounded {
-                rules: if tag == 2 { Rules::Original } else { Rules::Watched },
+            2 => Body::Bounded {
                 value_bytes: usize::try_from(reader.varint()?).unwrap_or(usize::MAX),
                 command: Command::take(&mut reader)?,
             },
@@ -526,15 +515,10 @@ pub fn stamped(time: u64, command: &Command) -> Bytes {
 
 /// As [`stamped`]; no value becomes longer than `value_bytes`. For a [`Choice`].
 pub fn bounded(time: u64, value_bytes: usize, command: &Command) -> Bytes {
-    bounded_with(Rules::Original, time, value_bytes, command)
-}
-
-/// As [`bounded`], with a choice of the rules. [`Rules::Corrected`] counts as the original ones.
-pub(crate) fn bounded_with(rules: Rules, time: u64, value_bytes: usize, command: &Command) -> Bytes {
     let mut out = Vec::with_capacity(command.write.payload_bytes() + 64);
     out.push(STAMPED);
     put_varint(&mut out, time);
-    out.push(if rules == Rules::Watched { 5 } else { 2 });
+    out.push(2);
     put_varint(&mut out, value_bytes as u64);
     command.put(&mut out);
     Bytes::from(out)
@@ -571,7 +555,6 @@ pub fn entry_with(
     out.push(match rules {
         Rules::Original => 1,
         Rules::Corrected => 3,
-        Rules::Watched => 4,
     });
     put_varint(&mut out, value_bytes as u64);
     put_varint(&mut out, reply_bytes as u64);

@@ -34,13 +34,13 @@ pub(crate) const CHOICE_SINCE: u16 = 4;
 pub(crate) const USERS_SINCE: u16 = 4;
 
 /// The first version that reads transactions of more than [`MAX_SHORT_CALLS`] commands.
-const LONG_TRANSACTIONS_SINCE: u16 = 5;
+pub(crate) const LONG_TRANSACTIONS_SINCE: u16 = 5;
 
 /// The first version that reads entries with [`Rules::Corrected`](super::program::Rules).
 pub(crate) const CORRECTED_SINCE: u16 = 6;
 
-/// The first version that reads entries with [`Rules::Watched`](super::program::Rules).
-pub(crate) const WATCHED_SINCE: u16 = 7;
+/// The first version that reads [effects](super::effect).
+pub(crate) const EFFECTS_SINCE: u16 = 7;
 
 /// The first version that reads an entry which sets the time of the log back.
 pub(crate) const SET_BACK_SINCE: u16 = 7;

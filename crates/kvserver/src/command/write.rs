@@ -102,6 +102,16 @@ pub enum Condition {
     IfPresent,
 }
 
+impl Condition {
+    pub(crate) fn holds(self, exists: bool) -> bool {
+        match self {
+            Condition::Always => true,
+            Condition::IfAbsent => !exists,
+            Condition::IfPresent => exists,
+        }
+    }
+}
+
 /// Says which client sent a command and which of its commands it is, so that one that is sent again
 /// is not applied again (thesis §6.3).
 ///
@@ -292,7 +302,7 @@ impl Limits {
     }
 }
 
-/// What a write gave. It is decided when the entry is applied, the same on every node.
+/// What a write gave.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// Done; the store's revision after it.

@@ -11,8 +11,8 @@ use super::load::{Expiry, Loaded, Preflight};
 use super::progress::Progress;
 use crate::clerk::{BlockingClerk, Clerk, ClerkError, DumpError};
 use crate::command::Limits;
+use crate::keyspace::reserved::{self, FUNCTION, LIBRARY};
 use crate::keyspace::{Totals, USERS, is_hidden};
-use crate::redis;
 use crate::resp::decode::{self, Arguments, Batch, Decoder};
 
 /// Bytes that are read from the file at a time.
@@ -102,7 +102,9 @@ pub(super) fn restore(
                 loader.key(database.into(), key, Ok(value), deadline.map_or(Expiry::Never, Expiry::At))
             }
             // `FUNCTION LOAD` has made the keys of functions.
-            Record::Hidden { key, value } if !redis::is_function(&key) => loader.hidden(key, value),
+            Record::Hidden { key, value } if reserved::name(FUNCTION, &key).is_none() => {
+                loader.hidden(key, value)
+            }
             _ => Ok(()),
         })?;
         Ok((loader.finish()?, users))
@@ -221,7 +223,7 @@ fn record(database: u8, words: Arguments<'_>, deadline: Option<u64>) -> Record {
         Record::Key { database, key, value, deadline }
     } else if key == USERS {
         Record::Users(value)
-    } else if redis::is_library(&key) {
+    } else if reserved::name(LIBRARY, &key).is_some() {
         Record::Library(value)
     } else {
         Record::Hidden { key, value }

@@ -25,16 +25,16 @@ use fiber_runtime::sync::Spin;
 
 use super::changes::Changes;
 use super::database::Database;
-use super::draft::{Keyspace, RESERVED, RESERVED_DATABASE, USERS};
 use super::hashes::Hashes;
 use super::page::HeldString;
 use super::pins::{Horizon, Pins, Reach};
 use super::removals::Removals;
+use super::reserved::{self, RESERVED, RESERVED_DATABASE, USERS};
 use super::sessions::SessionRecord;
 use super::versions::Versions;
 use crate::command::program::DATABASES;
 use crate::command::read::{MAX_SCAN_BYTES, MAX_SCAN_KEYS};
-use crate::command::{DatabaseCounts, KeyPage, Program, Read, ReadOutcome, Reply, ScanPage, Session};
+use crate::command::{DatabaseCounts, KeyPage, Read, ReadOutcome, ScanPage};
 
 /// How often a point read is tried without a pin.
 const OPTIMISTIC_READS: usize = 4;
@@ -74,6 +74,12 @@ impl Item {
     /// A string that does not end.
     pub(crate) fn lasting(value: Bytes) -> Item {
         Item { value: Value::String(value), deadline: 0 }
+    }
+
+    /// What it adds to [`DatabaseCounts::memory_bytes`] under a key.
+    pub(crate) fn memory_bytes(&self, key: &[u8]) -> u64 {
+        let bytes = (key.len() + self.value.len()) as u64;
+        DatabaseCounts { keys: 1, ending: u64::from(self.deadline != 0), bytes }.memory_bytes()
     }
 
     pub(crate) fn has_ended(&self, time: u64) -> bool {
@@ -344,8 +350,24 @@ impl View {
         self.get_from(RESERVED_DATABASE, &Bytes::from_static(USERS))
     }
 
-    /// How many of [`Summary::keys`] hold functions, scripts and users, which clients do not see.
+    /// The value that `CONFIG SET` has given a setting.
+    pub(crate) fn setting(&self, name: &str) -> Option<i64> {
+        let value = self.get_from(RESERVED_DATABASE, &reserved::key(reserved::SETTING, name.as_bytes()))?;
+        std::str::from_utf8(&value).ok()?.parse().ok()
+    }
+
+    /// How many of [`Summary::keys`] clients do not see, see [`reserved`].
     pub(crate) fn hidden_keys(&self) -> u64 {
+        self.count_hidden(|_| true)
+    }
+
+    /// How many scripts `EVALSHA` finds.
+    pub(crate) fn scripts(&self) -> u64 {
+        let is_one = |kind, key: &[u8]| reserved::name(kind, key).is_some_and(|digest| !digest.is_empty());
+        self.count_hidden(|key| is_one(reserved::SCRIPT, key) || is_one(reserved::EVALUATED, key))
+    }
+
+    fn count_hidden(&self, counts: impl Fn(&[u8]) -> bool) -> u64 {
         let mut count = 0;
         if self.summary().databases[usize::from(RESERVED_DATABASE)].keys > 0 {
             let (pin, first) = (self.pin_one(), Bytes::from_static(RESERVED));
@@ -353,7 +375,7 @@ impl View {
                 Bound::Included(&first),
                 pin.revision,
                 |key, _, _| {
-                    count += u64::from(key.starts_with(RESERVED));
+                    count += u64::from(key.starts_with(RESERVED) && counts(key));
                     key.starts_with(RESERVED)
                 },
             );
@@ -377,12 +399,6 @@ impl View {
     /// The length of a key's value, 0 if there is none.
     pub(crate) fn length(&self, key: &Bytes) -> usize {
         self.get(key).map_or(0, |value| value.len())
-    }
-
-    /// Whether this write of the session, or a later one, was applied.
-    pub(crate) fn has_applied(&self, session: Session) -> bool {
-        let record = self.contents.sessions.get(session.client_id, u64::MAX);
-        record.is_some_and(|record| record.sequence >= session.sequence)
     }
 
     /// Keeps the published revision readable, and all later ones, until the pin is dropped.
@@ -435,20 +451,14 @@ impl View {
         }
     }
 
-    /// Executes programs that change nothing, as many as about `reply_bytes` of replies belong to,
-    /// at the published revision. `None` if the log must have the time `now` first: one of them
-    /// has found a key that ends then and is still there, or watches the first key of all.
-    pub(crate) fn run(&self, programs: &[Program], now: u64, reply_bytes: usize) -> Option<Vec<Reply>> {
-        // The counts are known for the published revision only.
-        let (pin, summary) = loop {
-            let (pin, summary) = (self.pin(), self.summary());
+    /// Pins the published revision, and returns its counts.
+    pub(crate) fn pin_with_summary(&self) -> (Pin, Summary) {
+        loop {
+            let (pin, summary) = (self.pin_one(), self.summary());
             if summary.applied_index == pin.revision {
-                break (pin, summary);
+                return (pin, summary);
             }
-        };
-        let mut keyspace = Keyspace::at(&pin.contents, pin.revision, now, summary.databases);
-        let replies = keyspace.run(programs, reply_bytes);
-        (!keyspace.needs_time()).then_some(replies)
+        }
     }
 
     /// Answers one read; one that names several keys sees all of them at the same revision.
@@ -490,6 +500,10 @@ impl Pin {
         assert!(revision >= self.revision, "revision {revision} is before the pinned {}", self.revision);
         assert_eq!(self.reach, Reach::AllLater, "revision {revision} may be gone");
         Pin::new(&self.contents, Some(revision), self.reach)
+    }
+
+    pub(super) fn contents(&self) -> &Contents {
+        &self.contents
     }
 
     /// The pinned revision.

@@ -16,7 +16,7 @@ use std::io::{self, Read as _, Seek as _, SeekFrom};
 use bytes::Bytes;
 
 use super::contents::{Item, Pin, Value};
-use super::draft::is_hidden;
+use super::reserved::{is_data, is_hidden};
 use crate::command::program::DATABASES;
 
 /// Bytes of keys and values that are gathered at a time.
@@ -131,7 +131,7 @@ impl Iterator for Dump {
             };
             self.after = Some(last.clone());
             for (key, _, item) in &records {
-                if item.has_ended(self.pin.time()) {
+                if item.has_ended(self.pin.time()) || !is_data(self.database, key) {
                     continue;
                 }
                 if self.selected != self.database {

@@ -1,18 +1,15 @@
-//! The state machine: databases that one writer changes and any number of fibers read.
+//! The databases: one writer changes them, and any number of fibers read them.
 //!
 //! ```text
-//! log entry ──► KvMachine::apply ──► Database: newest, recent, past ◄── View::get / Pin::page ◄── reads
-//!                    │                              ▲                        │
-//!                    └── garbage queue ─────────────┘ removes past versions  │
-//!                          below the horizon ◄───────────────────────────────┘ pins hold it back
+//! log entry ──► KvMachine::apply ──► Database: newest, recent, past ◄── View::get / Pin::page ◄──
+//! reads │                              ▲                        │ └── garbage queue ─────────────┘
+//! removes past versions  │ below the horizon ◄───────────────────────────────┘ pins hold it back
 //! ```
 //!
-//! Commands that the first release did not have are executed on a `keyspace`: a view of the state
-//! with the changes of the entry.
+//! Commands and effects work on a [`Draft`]: a view of the state with the changes of one entry.
 //!
 //! The revision of a version is the index of the log entry that made it, so it is the same on every
-//! replica. Nothing here reads a clock, draws a random number or iterates a hash map: equal logs
-//! give equal states, which [`Summary::state_hash`] makes visible.
+//! replica.
 
 mod versions;
 
@@ -39,7 +36,9 @@ pub(crate) mod hashes;
 
 pub(crate) mod draft;
 
-mod attempt;
+mod pending;
+
+pub(crate) mod reserved;
 
 pub(crate) mod removals;
 
@@ -47,9 +46,10 @@ pub(crate) mod changes;
 
 pub(crate) mod sessions;
 
-pub(crate) use attempt::{Attempt, Cost};
 pub(crate) use changes::{Compacted, Place};
 pub use contents::{Pin, Store, Summary, View};
-pub(crate) use draft::{RESERVED, RESERVED_DATABASE, USERS, is_hidden};
+pub(crate) use draft::{Bounds, Draft};
 pub(crate) use dump::{Dump, Totals};
+pub(crate) use pending::Pending;
+pub(crate) use reserved::{RESERVED, RESERVED_DATABASE, USERS, is_hidden};
 pub use sessions::{MAX_SESSION_BYTES, MAX_SESSIONS};

@@ -53,6 +53,21 @@ pub(crate) enum Admission {
     Answered(Outcome),
 }
 
+/// Decides whether a command is to be applied. `record` is what is remembered of its session.
+pub(crate) fn admit(record: Option<SessionRecord>, session: Session, write: &Write) -> Admission {
+    let refuse = |error| Admission::Answered(Outcome::Failed(error));
+    match (record, write) {
+        (None, Write::OpenSession) => Admission::New,
+        (Some(record), Write::OpenSession) => Admission::Answered(Outcome::Done { revision: record.used }),
+        (None, _) => refuse(CommandError::UnknownSession),
+        (Some(record), _) if session.sequence == record.sequence && record.sequence > 0 => {
+            Admission::Answered(record.outcome)
+        }
+        (Some(record), _) if session.sequence <= record.sequence => refuse(CommandError::StaleSequence),
+        (Some(_), _) => Admission::New,
+    }
+}
+
 /// The writer's side of the table; the records live in [`Contents::sessions`], where snapshots read
 /// them.
 #[derive(Debug, Default)]
@@ -78,24 +93,6 @@ impl SessionTable {
 
     pub(crate) fn hash(&self) -> u64 {
         self.hash
-    }
-
-    /// Decides whether a command with a session is to be applied.
-    pub(crate) fn admit(&self, contents: &Contents, session: Session, write: &Write) -> Admission {
-        let record = contents.sessions.get(session.client_id, u64::MAX);
-        let refuse = |error| Admission::Answered(Outcome::Failed(error));
-        match (record, write) {
-            (None, Write::OpenSession) => Admission::New,
-            (Some(record), Write::OpenSession) => {
-                Admission::Answered(Outcome::Done { revision: record.used })
-            }
-            (None, _) => refuse(CommandError::UnknownSession),
-            (Some(record), _) if session.sequence == record.sequence && record.sequence > 0 => {
-                Admission::Answered(record.outcome)
-            }
-            (Some(record), _) if session.sequence <= record.sequence => refuse(CommandError::StaleSequence),
-            (Some(_), _) => Admission::New,
-        }
     }
 
     /// Notes what the write of entry `index` gave, and evicts what no longer fits. `superseded` is

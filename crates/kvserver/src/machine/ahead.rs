@@ -10,6 +10,7 @@ use raft_core::core::{self, EntryId, EntryKind};
 
 use crate::command::Write;
 use crate::command::codec::DecodeError;
+use crate::command::effect::Effect;
 use crate::command::program::{Body, Entry, Program};
 use crate::keyspace::contents::Contents;
 
@@ -60,6 +61,7 @@ fn likely_keys<'a>(body: &'a Body, found: &mut Vec<(u8, &'a Bytes)>) {
             Write::PutMany { pairs, .. } => found.extend(pairs.iter().map(|(key, _)| (0, key))),
             Write::OpenSession | Write::Choose(_) => {}
         },
+        Body::Effects(effects) => found.extend(effects.iter().filter_map(Effect::key)),
         Body::SetBack => {}
         Body::Programs(batch) => {
             // The first argument of most commands is their key.

@@ -1,5 +1,6 @@
-//! The writer: applies commands in log order, keeps the counts and the hash, and removes what is
-//! superseded.
+//! The state machine: applies effects in log order, keeps the counts and the hash, and removes what
+//! is superseded. It reads no clock, draws no random number and iterates no hash map, so equal logs
+//! give equal states.
 //!
 //! Keys end by the clock of the log: an entry may carry the leader's time, and from then on the
 //! keys whose deadline it has reached do not exist. They are removed later, some with each such
@@ -9,6 +10,8 @@ mod ahead;
 
 mod garbage;
 
+mod old_entries;
+
 mod snapshot;
 
 #[cfg(test)]
@@ -16,26 +19,26 @@ pub(crate) mod tests;
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use raft_core::core::{EntryId, Index};
 use raft_core::replica::{FrozenState, StateMachine};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::command::program::{Batch, Body, DATABASES, Entry, Program, Rules, encode_replies};
-use crate::command::write::{MAX_KEY_BYTES, MAX_KEYS_PER_COMMAND, MAX_VALUE_BYTES};
-use crate::command::{Command, CommandError, Condition, DatabaseCounts, Limits, Outcome, Write};
+use crate::command::effect::Effects;
+use crate::command::program::{Body, DATABASES, Entry};
+use crate::command::write::MAX_VALUE_BYTES;
+use crate::command::{CommandError, DatabaseCounts, Outcome, Session};
 use crate::keyspace::changes::Fresh;
 use crate::keyspace::contents::{Contents, Datum, Item, Pin, Store, Summary, Value};
 use crate::keyspace::database::{Load, Share};
 use crate::keyspace::deadlines::{Deadlines, Ending};
-use crate::keyspace::draft::{Changes, Keyspace};
+use crate::keyspace::draft::{Changes, Counts, Draft};
 use crate::keyspace::hashes;
-use crate::keyspace::page::{self, HeldString, own};
+use crate::keyspace::page::{self, HeldString};
 use crate::keyspace::pins::Horizon;
-use crate::keyspace::sessions::{Admission, SessionTable};
-use crate::redis::parse_integer;
+use crate::keyspace::sessions::SessionTable;
 use ahead::Ahead;
 use garbage::{Garbage, Version};
 pub use snapshot::{Frozen, SnapshotError};
@@ -58,14 +61,6 @@ const SWEEP_STEP: usize = 1024;
 /// Replaced values stay in memory until the next publication. Past so many bytes of them, it comes
 /// before the end of the batch: a thousand short appends may each replace a large value.
 const MAX_REPLACED_BYTES: u64 = 16 << 20;
-
-/// The bounds every replica shares, see [`MAX_KEY_BYTES`].
-const BOUNDS: Limits = Limits {
-    key_bytes: MAX_KEY_BYTES,
-    value_bytes: MAX_VALUE_BYTES,
-    keys: MAX_KEYS_PER_COMMAND,
-    command_bytes: usize::MAX,
-};
 
 /// The key-value state machine. Owns the state; readers share it through [`KvMachine::store`].
 ///
@@ -196,43 +191,37 @@ impl KvMachine {
     }
 
     fn apply_body(&mut self, index: u64, body: Body) -> Outcome {
-        let (rules, value_bytes, Command { session, write }) = match body {
-            Body::Command(command) => (Rules::Original, MAX_VALUE_BYTES, command),
-            Body::Bounded { rules, value_bytes, command } => (rules, value_bytes, command),
+        match body {
+            Body::Effects(effects) => self.apply_effects(index, effects),
+            Body::SetBack => {}
+            Body::Command(command) => return self.write(index, command, MAX_VALUE_BYTES),
+            Body::Bounded { value_bytes, command } => return self.write(index, command, value_bytes),
             Body::Programs(batch) => return self.run(index, &batch),
-            Body::SetBack => return Outcome::Done { revision: index },
-        };
-        let Some(session) = session else {
-            return self.change(index, write, rules, value_bytes);
-        };
-        match self.sessions.admit(&self.contents, session, &write) {
-            Admission::Answered(outcome) => outcome,
-            Admission::New => {
-                let outcome = self.change(index, write, rules, value_bytes);
-                self.sessions.remember(&self.contents, session, index, outcome.clone(), &mut |old| {
-                    self.garbage.push(index, Version::Session(old.client_id, old.revision));
-                });
-                outcome
-            }
         }
+        Outcome::Done { revision: index }
     }
 
-    /// Executes programs and stores their changes.
-    fn run(&mut self, index: u64, batch: &Batch) -> Outcome {
-        let contents = Arc::clone(&self.contents);
-        let counts = self.counts();
-        let mut keyspace = Keyspace::newest(&contents, index, self.time, counts, batch);
-        let replies = keyspace.run(&batch.programs, batch.reply_bytes);
-        let Changes { keys, emptied } = keyspace.into_changes();
-        for database in (0..DATABASES).filter(|database| emptied[usize::from(*database)]) {
+    fn apply_effects(&mut self, index: u64, effects: Effects) {
+        /// No effect asks for them.
+        static COUNTS: LazyLock<Counts> = LazyLock::new(Counts::default);
+        let mut draft = Draft::for_entry(&self.contents, &COUNTS, index, self.time);
+        effects.into_iter().for_each(|effect| draft.apply(effect));
+        let changes = draft.replace_changes(Changes::default());
+        self.commit(index, changes, true);
+    }
+
+    /// Stores the changes of an entry. Old entries do not note the keys that [may
+    /// vanish](KvMachine::may_vanish).
+    fn commit(&mut self, index: u64, mut changes: Changes, notes_vanishing: bool) {
+        for database in changes.emptied() {
             self.empty(index, database);
         }
-        for (position, ((database, key), item)) in keys.into_iter().enumerate() {
+        for (position, (database, key, item)) in changes.keys.drain_sorted().enumerate() {
             // The owner of the log may run on this worker, and has to send heartbeats.
             if position % TURN_KEYS == TURN_KEYS - 1 {
                 fiber_runtime::yield_now();
             }
-            if batch.rules >= Rules::Watched && self.may_vanish(database, &key, item.as_ref()) {
+            if notes_vanishing && self.may_vanish(database, &key, item.as_ref()) {
                 self.contents.removals.note_key(database, &key, index);
             }
             match item {
@@ -240,7 +229,15 @@ impl KvMachine {
                 None => drop(self.unset(index, database, &key)),
             }
         }
-        Outcome::Stored { stored: true, previous: Some(encode_replies(&replies)) }
+        if let Some((session, outcome)) = changes.remembered.map(|boxed| *boxed) {
+            self.remember(index, session, outcome);
+        }
+    }
+
+    fn remember(&mut self, index: u64, session: Session, outcome: Outcome) {
+        self.sessions.remember(&self.contents, session, index, outcome, &mut |old| {
+            self.garbage.push(index, Version::Session(old.client_id, old.revision));
+        });
     }
 
     /// Whether a key that is about to hold `item` may be gone before a removal is noted for it: the
@@ -441,101 +438,6 @@ impl KvMachine {
         load.push(key, revision, string, share.hash);
     }
 
-    /// Makes a change. Only a [`Choice`](crate::command::Choice) has rules, and a limit of its own
-    /// for values.
-    fn change(&mut self, index: u64, write: Write, rules: Rules, value_bytes: usize) -> Outcome {
-        if let Err(error) = write.check(&BOUNDS) {
-            return Outcome::Failed(error);
-        }
-        match write {
-            Write::Put { key, value } => {
-                self.set(index, 0, &key, Item::lasting(own(&key, value)));
-                Outcome::Done { revision: index }
-            }
-            Write::Append { key, value } => self.append(index, &key, &value),
-            Write::Delete { keys } => {
-                Outcome::Count(keys.iter().filter(|key| self.unset(index, 0, key).is_some()).count() as u64)
-            }
-            Write::CompareAndSwap { key, expected, value } => {
-                let current = self.get(&key);
-                if current != expected {
-                    return Outcome::Swapped { swapped: false, current };
-                }
-                self.set(index, 0, &key, Item::lasting(own(&key, value)));
-                Outcome::Swapped { swapped: true, current: None }
-            }
-            Write::PutIf { key, value, condition, return_old } => {
-                let current = self.get(&key);
-                let stored = condition.holds(current.is_some());
-                if stored {
-                    self.set(index, 0, &key, Item::lasting(own(&key, value)));
-                }
-                Outcome::Stored { stored, previous: current.filter(|_| return_old) }
-            }
-            Write::Increment { key, delta } => self.increment(index, &key, delta),
-            Write::PutMany { pairs, condition } => {
-                let stored = condition == Condition::Always
-                    || pairs.iter().all(|(key, _)| condition.holds(self.get(key).is_some()));
-                if stored {
-                    for (key, value) in last_of_each(&pairs) {
-                        self.set(index, 0, key, Item::lasting(own(key, value.clone())));
-                    }
-                }
-                Outcome::Stored { stored, previous: None }
-            }
-            Write::Take { key } => {
-                let previous = self.unset(index, 0, &key);
-                Outcome::Stored { stored: previous.is_some(), previous }
-            }
-            Write::OpenSession => Outcome::Done { revision: index },
-            Write::Choose(choice) => {
-                let programs = vec![Program::Choice(choice)];
-                self.run(index, &Batch { rules, value_bytes, reply_bytes: usize::MAX, programs })
-            }
-        }
-    }
-
-    fn append(&mut self, index: u64, key: &Bytes, suffix: &Bytes) -> Outcome {
-        let (current, deadline) = self.get_string(key).unwrap_or_default();
-        let length = current.len() + suffix.len();
-        if length > MAX_VALUE_BYTES {
-            return Outcome::Failed(CommandError::ValueTooLarge);
-        }
-        let mut value = BytesMut::with_capacity(length);
-        value.extend_from_slice(&current);
-        value.extend_from_slice(suffix);
-        let value = Value::String(value.freeze());
-        self.set(index, 0, key, Item { value, deadline });
-        Outcome::Length(length as u64)
-    }
-
-    fn increment(&mut self, index: u64, key: &Bytes, delta: i64) -> Outcome {
-        let (current, deadline) = self.get_string(key).unwrap_or((Bytes::from_static(b"0"), 0));
-        let Some(current) = parse_integer(&current) else {
-            return Outcome::Failed(CommandError::NotAnInteger);
-        };
-        let Some(sum) = current.checked_add(delta) else {
-            return Outcome::Failed(CommandError::Overflow);
-        };
-        let value = Value::String(Bytes::from(sum.to_string()));
-        self.set(index, 0, key, Item { value, deadline });
-        Outcome::Integer(sum)
-    }
-
-    /// The value after the last applied entry, published or not.
-    fn get(&self, key: &Bytes) -> Option<Bytes> {
-        self.get_string(key).map(|(value, _)| value)
-    }
-
-    /// The same with the deadline.
-    fn get_string(&self, key: &Bytes) -> Option<(Bytes, u64)> {
-        let item = self.contents.database(0).get(key, u64::MAX)?.1.item;
-        if item.has_ended(self.time) {
-            return None;
-        }
-        item.value.string().map(|value| (value.clone(), item.deadline))
-    }
-
     /// Sets a key. An entry sets a key at most once.
     fn set(&mut self, index: u64, database: u8, key: &[u8], item: Item) {
         if database == 0 {
@@ -668,24 +570,6 @@ impl FrozenState for Frozen {
     fn write_to(self: Box<Self>, sink: &mut dyn io::Write) -> io::Result<()> {
         self.write(sink)
     }
-}
-
-impl Condition {
-    fn holds(self, exists: bool) -> bool {
-        match self {
-            Condition::Always => true,
-            Condition::IfAbsent => !exists,
-            Condition::IfPresent => exists,
-        }
-    }
-}
-
-/// The pairs without those whose key comes again later.
-fn last_of_each(pairs: &[(Bytes, Bytes)]) -> Vec<&(Bytes, Bytes)> {
-    let mut order: Vec<usize> = (0..pairs.len()).collect();
-    order.sort_unstable_by(|a, b| pairs[*a].0.cmp(&pairs[*b].0).then(b.cmp(a)));
-    order.dedup_by(|later, kept| pairs[*later].0 == pairs[*kept].0);
-    order.into_iter().map(|place| &pairs[place]).collect()
 }
 
 /// What a key holds, with its share in the state hash.

@@ -8,23 +8,12 @@ use std::time::Instant;
 
 use fiber_runtime::time;
 use raft_core::core::{NodeId, Term};
-use raft_core::replica::Replica;
 use raft_core::replica::leader::{Failed, Route, until_executed};
 
-use super::routes::{Forwarded, Trouble};
-use super::runs::Run;
-use super::{Answer, Node};
-use crate::command::backend::answer_bytes;
-use crate::command::{
-    CommandError, KvError, Outcome, ReadMode, ReadOutcome, Refusal, Request, Response, Write,
-};
-use crate::config::LeaseUse;
-use crate::machine::KvMachine;
-use crate::redis;
-
-/// The error for a [`Choice`](crate::command::Choice) with scripts, whose effects are known only
-/// after they have run.
-pub(super) const NO_SCRIPTS: &str = "scripts and functions cannot be part of such a transaction";
+use super::Node;
+use super::routes::{Routed, Trouble};
+use crate::command::{KvError, ReadMode, Refusal, Request};
+use crate::group::{Answer, Terms};
 
 /// Whether a request that this node cannot execute may be sent on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +37,12 @@ pub(crate) struct ExecuteOptions {
     pub(crate) forwarding: Forwarding,
 }
 
+impl ExecuteOptions {
+    pub(super) fn terms(self) -> Terms {
+        Terms { deadline: self.deadline, reply_bytes: self.reply_bytes, read_mode: self.read_mode }
+    }
+}
+
 /// Where a request is sent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hop {
@@ -69,7 +64,7 @@ impl Node {
         batch: &[Request],
         deadline: Instant,
         forwarding: Forwarding,
-    ) -> Vec<Answer> {
+    ) -> Vec<Answer<Request>> {
         let options = ExecuteOptions {
             deadline,
             reply_bytes: self.reply_bytes(),
@@ -83,72 +78,57 @@ impl Node {
         answers
     }
 
-    /// Executes the first requests of a batch; see
+    /// Executes the first requests or programs of a batch; see
     /// [`Backend::execute_some`](crate::command::Backend::execute_some).
-    pub(crate) fn execute_first(&self, batch: &[Request], options: ExecuteOptions) -> Vec<Answer> {
+    pub(crate) fn execute_first<T: Routed>(&self, batch: &[T], options: ExecuteOptions) -> Vec<Answer<T>> {
         let Some(first) = batch.first() else { return Vec::new() };
-        if let Some(problem) = self.problem(first) {
+        let limits = self.config.settings.limits();
+        if let Err(problem) = first.check(&limits) {
             return vec![Err(problem)];
         }
         // One frame holds them when they are forwarded.
-        let most = self.config.settings.max_frame_bytes / 2;
-        let mut bytes = 0;
-        let fitting = batch.iter().take_while(|request| {
-            bytes += request.payload_bytes() + 64;
-            bytes <= most && self.problem(request).is_none()
+        let (most, mut bytes) = (self.config.settings.max_frame_bytes / 2, first.payload_bytes());
+        let fitting = batch[1..].iter().take(T::MAX_BATCH - 1).take_while(|operation| {
+            bytes += operation.payload_bytes() + 64;
+            bytes <= most && operation.check(&limits).is_ok()
         });
-        let part = &batch[..fitting.count().max(1)];
-        let mut answers = self.execute_part(part, options);
-        let failed =
-            matches!(answers.last(), Some(Err(KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. })));
-        if failed {
-            let skipped = |request| Err(self.problem(request).unwrap_or(KvError::refused(Refusal::Skipped)));
+        let part = &batch[..1 + fitting.count()];
+        // The node may join a cluster with older members between two attempts.
+        let attempt = |hop: Option<Hop>| match (self.understood(part), hop) {
+            (Err(refusal), _) => Ok(vec![Err(refusal)]),
+            (Ok(part), None) => self.execute_here(part, options),
+            (Ok(part), Some(hop)) => self.forward(hop, part, options),
+        };
+        let answers =
+            self.at_leader(options.deadline, options.forwarding, |_| attempt(None), |hop| attempt(Some(hop)));
+        let mut answers = answers.unwrap_or_else(|Trouble { reason, leader }| {
+            vec![Err(KvError::NotAppended { reason, leader }); part.len()]
+        });
+        if matches!(answers.last(), Some(Err(KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. }))) {
+            let skipped =
+                |operation: &T| operation.check(&limits).and(Err(KvError::refused(Refusal::Skipped)));
             answers.extend(batch[answers.len()..].iter().map(skipped));
         }
         answers
     }
 
-    /// Returns the error of a request that is wrong in every state.
-    fn problem(&self, request: &Request) -> Option<KvError> {
-        let result = match request {
-            Request::Write(command) => {
-                // A repeated write is answered from the table of sessions.
-                let is_repeated =
-                    || command.session.is_some_and(|session| self.store.view().has_applied(session));
-                if let Some(message) = self.refusal_for_space(&command.write)
-                    && !is_repeated()
-                {
-                    return Some(KvError::Invalid { message });
-                }
-                if let Write::Choose(choice) = &command.write
-                    && redis::run_scripts(choice.calls())
-                {
-                    return Some(KvError::Invalid { message: NO_SCRIPTS.to_owned() });
-                }
-                command.write.check(&self.config.settings.limits())
-            }
-            Request::Read(read) => read.check(&self.config.settings.limits()),
-        };
-        result.err().map(|error| KvError::Invalid { message: error.to_string() })
-    }
-
-    fn execute_part(&self, batch: &[Request], options: ExecuteOptions) -> Vec<Answer> {
-        let answers = self.at_leader(
-            options.deadline,
-            options.forwarding,
-            |term| match self.understood(batch, Request::since) {
-                Ok(batch) => self.execute_here(batch, options, term),
-                Err(refusal) => Ok(vec![Err(refusal)]),
-            },
-            |hop| match self.understood(batch, Request::since) {
-                Ok(batch) => match self.forward(hop, batch, options) {
-                    Forwarded::Answers(answers) => Ok(answers),
-                    Forwarded::NotAppended(trouble) => Err(trouble),
-                },
-                Err(refusal) => Ok(vec![Err(refusal)]),
-            },
-        );
-        answers.unwrap_or_else(|trouble| refuse(batch, trouble.reason, trouble.leader))
+    /// Executes the first operations of a batch on this node.
+    ///
+    /// # Errors
+    /// Nothing was appended or read, because this node does not lead any more.
+    fn execute_here<T: Routed>(
+        &self,
+        batch: &[T],
+        options: ExecuteOptions,
+    ) -> Result<Vec<Answer<T>>, Trouble> {
+        match self.group.execute(self, batch, options.terms()) {
+            Ok(answers) => Ok(answers),
+            Err(KvError::NotAppended {
+                reason: reason @ (Refusal::NotLeader | Refusal::Transferring),
+                leader,
+            }) => Err(Trouble { reason, leader }),
+            Err(error) => Ok(failed(batch, &error, KvError::refused(Refusal::Skipped))),
+        }
     }
 
     /// Executes something at the leader: here if this node leads, else there. Tries again for a
@@ -213,255 +193,12 @@ impl Node {
         let (role, term, leader) = replica.standing();
         Some(Route::new(self.id, (role, term, self.leader_now(leader))))
     }
-
-    /// Executes the first requests of a batch on this node, in as few [`Run`]s as possible.
-    ///
-    /// # Errors
-    /// Nothing was appended or read, because this node does not lead any more.
-    fn execute_here(
-        &self,
-        batch: &[Request],
-        options: ExecuteOptions,
-        term: Term,
-    ) -> Result<Vec<Answer>, Trouble> {
-        let reply_bytes = options.reply_bytes;
-        let mut answers: Vec<Answer> = Vec::new();
-        let mut bytes = 0;
-        // Whether the local state is at least as new as the arrival of the batch. A barrier makes
-        // it so, and so does an own write: its entry was appended after the batch arrived, so
-        // whatever was acknowledged before is committed before it.
-        let mut is_current = false;
-        while answers.len() < batch.len() && bytes < reply_bytes {
-            let rest = &batch[answers.len()..];
-            let run = Run::first_of(rest, &self.store.view(), reply_bytes - bytes);
-            let result = match run {
-                Run::Reads(count) => {
-                    let options = ExecuteOptions { reply_bytes: reply_bytes - bytes, ..options };
-                    self.read_run(&rest[..count], options, is_current)
-                }
-                Run::Writes(count) => self.write_run(&rest[..count], options, term),
-            };
-            match result {
-                Ok(all) if all.len() == batch.len() => return Ok(all),
-                Ok(more) => {
-                    bytes += more.iter().map(answer_bytes).sum::<usize>();
-                    answers.extend(more);
-                    is_current = true;
-                }
-                Err(KvError::NotAppended {
-                    reason: reason @ (Refusal::NotLeader | Refusal::Transferring),
-                    leader,
-                }) if answers.is_empty() => return Err(Trouble { reason, leader }),
-                Err(error) => {
-                    answers.extend(rest[..run.len()].iter().map(|request| match (request, &error) {
-                        // A read has no effect, so it is never in doubt.
-                        (Request::Read(_), KvError::OutcomeUnknown { .. }) => {
-                            Err(KvError::refused(Refusal::Skipped))
-                        }
-                        _ => Err(error.clone()),
-                    }));
-                    break;
-                }
-            }
-        }
-        Ok(answers)
-    }
-
-    /// Waits until the local state has everything that was acknowledged before this call. With a
-    /// lease it has.
-    pub(super) fn await_current(
-        &self,
-        replica: &Replica<KvMachine>,
-        deadline: Instant,
-        mode: ReadMode,
-    ) -> Result<(), KvError> {
-        if !(self.may_use_lease(mode) && replica.has_lease()) {
-            replica.read_barrier(deadline).map_err(super::routes::from_read)?;
-        }
-        Ok(())
-    }
-
-    /// Whether a lease is enough for such reads, if this node has one.
-    pub(super) fn may_use_lease(&self, mode: ReadMode) -> bool {
-        match mode {
-            ReadMode::Configured => self.config.settings.read_mode == LeaseUse::Always,
-            ReadMode::Quorum => false,
-            ReadMode::Lease => true,
-        }
-    }
-
-    /// Answers reads behind one barrier, until there are `reply_bytes` of answers.
-    fn read_run(
-        &self,
-        reads: &[Request],
-        ExecuteOptions { deadline, reply_bytes, read_mode, .. }: ExecuteOptions,
-        is_current: bool,
-    ) -> Result<Vec<Answer>, KvError> {
-        if !is_current {
-            self.await_current(self.replica(), deadline, read_mode)?;
-        }
-        self.end_keys(reads, deadline)?;
-        let view = self.store.view();
-        let mut answers = Vec::with_capacity(reads.len());
-        let mut bytes = 0;
-        let reads = reads.iter().map(|request| match request {
-            Request::Read(read) => read,
-            Request::Write(_) => unreachable!("a run of reads has no {request:?}"),
-        });
-        view.prefetch(reads.clone());
-        for read in reads {
-            let answer = self.bounded(view.read(read));
-            bytes += answer_bytes(&answer);
-            answers.push(answer);
-            if bytes >= reply_bytes {
-                break;
-            }
-        }
-        Ok(answers)
-    }
-
-    /// Executes the first requests of a run with writes: up to the first write that might make a
-    /// value too long.
-    fn write_run(
-        &self,
-        batch: &[Request],
-        options: ExecuteOptions,
-        term: Term,
-    ) -> Result<Vec<Answer>, KvError> {
-        let deadline = options.deadline;
-        let writes = batch.iter().filter_map(written);
-        let (certain, claim) = self.growth.claim(writes, &self.store.view(), term);
-        let is_write = |request: &Request| matches!(request, Request::Write(_));
-        let mut left = certain;
-        let doubtful = batch.iter().position(|request| {
-            let is_doubtful = is_write(request) && left == 0;
-            left = left.saturating_sub(usize::from(is_write(request)));
-            is_doubtful
-        });
-        match doubtful {
-            Some(0) => {
-                drop(claim);
-                self.write_exactly(&batch[0], deadline, term)
-            }
-            Some(place) if certain == 0 => {
-                let options = ExecuteOptions { reply_bytes: usize::MAX, ..options };
-                self.read_run(&batch[..place], options, false)
-            }
-            _ => {
-                let result = self.propose(&batch[..doubtful.unwrap_or(batch.len())], deadline, term);
-                if matches!(result, Err(KvError::OutcomeUnknown { .. })) {
-                    claim.leave_undecided();
-                }
-                result
-            }
-        }
-    }
-
-    /// Executes a write that might make a value too long, while no other write of its keys is under
-    /// way.
-    fn write_exactly(
-        &self,
-        request: &Request,
-        deadline: Instant,
-        term: Term,
-    ) -> Result<Vec<Answer>, KvError> {
-        let Request::Write(command) = request else {
-            unreachable!("a read makes no value longer: {request:?}")
-        };
-        let late = || KvError::refused(Refusal::DeadlineExceeded);
-        let exact = self.growth.exact(&command.write, deadline).ok_or_else(late)?;
-        // An entry that changes nothing: when it is applied, so is everything that was appended
-        // before.
-        let nothing = Request::Write(Write::Delete { keys: Vec::new() }.into());
-        match self.propose(&[nothing], deadline, term) {
-            Ok(_) => exact.decided(term),
-            // The request itself was not appended.
-            Err(KvError::OutcomeUnknown { .. }) => return Err(late()),
-            Err(error) => return Err(error),
-        }
-        let view = self.store.view();
-        // A repeated write is answered from the table of sessions and changes nothing.
-        let is_repeated = command.session.is_some_and(|session| view.has_applied(session));
-        if !is_repeated && exact.is_too_long(&command.write, &view) {
-            return Ok(vec![Ok(Response::Written(Outcome::Failed(CommandError::ValueTooLarge)))]);
-        }
-        let result = self.propose(std::slice::from_ref(request), deadline, term);
-        if matches!(result, Err(KvError::OutcomeUnknown { .. })) {
-            exact.leave_undecided(&command.write);
-        }
-        result
-    }
-
-    /// Executes writes, and the reads between them, as one proposal. The entries stand one behind
-    /// the other in the log, and the store keeps the state after each of them readable, so every
-    /// read sees the writes before it and no later one.
-    fn propose(&self, batch: &[Request], deadline: Instant, term: Term) -> Result<Vec<Answer>, KvError> {
-        self.wait_for_scripts(deadline);
-        self.learn_deadlines(deadline, term)?;
-        let leading = batch.iter().take_while(|request| matches!(request, Request::Read(_))).count();
-        self.end_keys(&batch[..leading], deadline)?;
-        let commands = batch.iter().filter_map(|request| match request {
-            Request::Write(command) => Some(command),
-            Request::Read(_) => None,
-        });
-        let (commands, _stamp) = self.entries(commands, deadline)?;
-        let writes = commands.len();
-        // Taken before the entries are appended: from here on nothing that the reads may see is
-        // removed.
-        let pin = (writes < batch.len()).then(|| self.store.view().pin());
-        let (first, outcomes) =
-            self.replica().propose_indexed(commands, deadline).map_err(super::routes::from_propose)?;
-        assert_eq!(outcomes.len(), writes, "each proposed command has an outcome");
-        // After a snapshot from another leader the entries were applied to another state than the
-        // pinned one.
-        let pin = pin.filter(|pin| self.store.has(pin));
-        let mut outcomes = outcomes.into_iter();
-        let mut revision = first - 1;
-        let answers = batch.iter().map(|request| match request {
-            Request::Write(_) => {
-                revision += 1;
-                Ok(Response::Written(outcomes.next().expect("there is an outcome for each write")))
-            }
-            Request::Read(read) => match pin.as_ref().and_then(|pin| pin.later(revision).read(read)) {
-                Some(outcome) => self.bounded(outcome),
-                None => Err(KvError::refused(Refusal::Skipped)),
-            },
-        });
-        Ok(answers.collect())
-    }
-
-    /// The answer to a read, or an error if it has many values that are larger together than what
-    /// may wait for one client: the same on every node.
-    fn bounded(&self, outcome: ReadOutcome) -> Answer {
-        let has_many = matches!(outcome, ReadOutcome::Values(_));
-        let answer = Ok(Response::Read(outcome));
-        if !has_many {
-            return answer;
-        }
-        let (bytes, limit) = (answer_bytes(&answer), self.config.settings.max_client_backlog_bytes);
-        if bytes <= limit {
-            return answer;
-        }
-        let message = format!(
-            "the reply of {bytes} bytes exceeds max_client_backlog_bytes ({limit}): ask for less at a time"
-        );
-        Err(KvError::Invalid { message })
-    }
-
-    pub(super) fn replica(&self) -> &Replica<KvMachine> {
-        self.replica.get().expect("a batch is routed here after recovery")
-    }
 }
 
-/// The change that a request makes.
-fn written(request: &Request) -> Option<&Write> {
-    match request {
-        Request::Write(command) => Some(&command.write),
-        Request::Read(_) => None,
-    }
-}
-
-/// The same refusal for every request of a batch.
-fn refuse(batch: &[Request], reason: Refusal, leader: Option<NodeId>) -> Vec<Answer> {
-    vec![Err(KvError::NotAppended { reason, leader }); batch.len()]
+/// The answers to a batch that has failed as a whole. A read is never in doubt: it gets `for_reads`
+/// in place of an unknown outcome.
+pub(super) fn failed<T: Routed>(batch: &[T], error: &KvError, for_reads: KvError) -> Vec<Answer<T>> {
+    let is_unknown = matches!(error, KvError::OutcomeUnknown { .. });
+    let error = |operation: &T| if is_unknown && !operation.needs().writes { &for_reads } else { error };
+    batch.iter().map(|operation| Err(error(operation).clone())).collect()
 }

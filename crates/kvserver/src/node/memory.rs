@@ -1,24 +1,26 @@
-//! The limit on memory: the leader refuses commands that may need more before it appends them.
+//! The limit on memory, and the settings that `CONFIG SET` changes on all nodes.
 //!
-//! Members never decide this when they apply an entry, so their states stay equal whatever their
-//! settings are.
+//! The executor refuses what would pass the limit. Members never decide this when they apply an
+//! entry, so their states stay equal whatever their conf files say.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::UNIX_EPOCH;
+use std::time::{Instant, UNIX_EPOCH};
 
+use bytes::Bytes;
 use raft_core::core::Role;
 
 use super::Node;
-use crate::command::DatabaseCounts;
 use crate::command::backend::Capacity;
+use crate::command::since::RESERVED_SINCE;
+use crate::command::stop::OUT_OF_MEMORY;
+use crate::command::{Backend as _, Call, DatabaseCounts, KvError, Program, ReadMode};
+use crate::keyspace::{RESERVED_DATABASE, Store, reserved};
 
-/// The error message. Client libraries know it, because Redis sends the same.
-pub(super) const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
+/// The name of the limit among the settings.
+const SETTING: &str = "maxmemory";
 
-/// The most bytes that keys and values may take; 0 is no limit.
-///
-/// It begins with `max_memory` of the conf file, and `CONFIG SET` changes it until the node's next
-/// start.
+/// The most bytes that keys and values may take; 0 is no limit. It is `max_memory` of the conf
+/// file, unless `CONFIG SET` has given another one.
 pub(super) struct Limit(AtomicU64);
 
 impl Limit {
@@ -26,7 +28,11 @@ impl Limit {
         Limit(AtomicU64::new(bytes as u64))
     }
 
-    pub(super) fn get(&self) -> u64 {
+    pub(super) fn get(&self, store: &Store) -> u64 {
+        store.view().setting(SETTING).map_or_else(|| self.own(), i64::cast_unsigned)
+    }
+
+    fn own(&self) -> u64 {
         // Relaxed: no other data depends on it.
         self.0.load(Ordering::Relaxed)
     }
@@ -41,12 +47,37 @@ impl Node {
     pub(crate) fn capacity(&self) -> Capacity {
         let date_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
         let time_ms = date_ms.saturating_add_signed(self.clock_offset_ms());
-        Capacity::new(self.config.settings.limits(), self.memory.get(), time_ms)
+        Capacity::new(self.config.settings.limits(), self.memory.get(&self.store), time_ms)
+    }
+
+    /// See [`Backend::keep_settings`](crate::command::Backend::keep_settings).
+    pub(super) fn store_settings(
+        &self,
+        settings: &[(&str, i64)],
+        deadline: Instant,
+    ) -> Result<bool, KvError> {
+        if self.application_version() < RESERVED_SINCE {
+            return Ok(false);
+        }
+        let call = |&(name, value): &(&str, i64)| {
+            let key = reserved::key(reserved::SETTING, name.as_bytes());
+            // With the value of the conf file, the conf files decide again.
+            let words = match name == SETTING && value.cast_unsigned() == self.memory.own() {
+                true => vec![Bytes::from("DEL"), key],
+                false => vec![Bytes::from("SET"), key, value.to_string().into()],
+            };
+            Call { database: RESERVED_DATABASE, words }
+        };
+        let transaction =
+            Program::Transaction { watched: Vec::new(), calls: settings.iter().map(call).collect() };
+        self.run(&[transaction], deadline, usize::MAX, ReadMode::Configured).remove(0)?;
+        self.await_own_state(deadline);
+        Ok(true)
     }
 
     /// Whether there is no room for a further key.
     pub(super) fn is_beyond_memory(&self) -> bool {
-        let most = self.memory.get();
+        let most = self.memory.get(&self.store);
         most > 0 && self.store.view().memory_bytes() + DatabaseCounts::KEY_BYTES > most
     }
 

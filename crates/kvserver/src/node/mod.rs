@@ -24,13 +24,13 @@ mod disk;
 
 mod execute;
 
-mod growth;
-
 mod health;
 
 mod host;
 
 mod introduction;
+
+mod leading;
 
 mod manager;
 
@@ -52,8 +52,6 @@ mod peers;
 
 mod process;
 
-mod programs;
-
 mod recovery;
 
 mod reload;
@@ -62,11 +60,7 @@ mod routes;
 
 mod running;
 
-mod runs;
-
 mod scan;
-
-mod scripts;
 
 mod signals;
 
@@ -106,9 +100,7 @@ use raft_core::wal::RealDisk;
 
 pub use certificates::check_certificates;
 pub(crate) use execute::{ExecuteOptions, Forwarding};
-use growth::Growth;
 pub use process::{NodeError, Options, check, run, run_reloading, run_with, warnings};
-pub(crate) use programs::ProgramAnswer;
 pub use recovery::Recovery;
 pub use signals::stop_signals;
 
@@ -119,10 +111,12 @@ use crate::command::{
     Backend, DatabaseCounts, Health, KeyPage, KvError, NodeStatus, Program, ReadMode, Request, Response,
 };
 use crate::config::{Config, NodeTls};
+use crate::group::{Group, Scripts};
 use crate::keyspace::{RESERVED_DATABASE, Store};
 use crate::machine::KvMachine;
 use crate::members::Roster;
 use crate::metrics::Registry;
+use crate::resp::monitor::Monitors;
 use crate::stop::Stop;
 use crate::traces::Traces;
 
@@ -132,6 +126,9 @@ const REPLY_OVERHEAD: usize = 64 << 10;
 /// The answer to one request.
 pub(crate) type Answer = Result<Response, KvError>;
 
+/// The reply to one program.
+pub(crate) type ProgramAnswer = Result<crate::command::Reply, KvError>;
+
 /// One node of a cluster. Its listeners share it.
 pub struct Node {
     id: NodeId,
@@ -139,15 +136,14 @@ pub struct Node {
     application: u16,
     config: Config,
     store: Store,
-    growth: Growth,
+    group: Group,
     memory: memory::Limit,
     clock: clock::Clock,
     findings: comparison::Findings,
-    scripts: scripts::Scripts,
+    /// Redis clients that are shown the commands of others.
+    monitors: Arc<Monitors>,
     /// Whether every member understands programs. It stays so.
     knows_programs: AtomicBool,
-    /// The last term in which this node led and had the deadlines of all earlier terms.
-    complete_term: AtomicU64,
     /// With leases: the index that a leader had applied when it last reported to a watch.
     applied_at_leader: AtomicU64,
     /// Set once the replica has recovered.
@@ -203,18 +199,18 @@ impl Node {
         let diagnostics = Diagnostics::new().pool("forward", &pool).calls(&calls);
         let path = directory::path(&config.settings.data, id);
         let roster = Arc::new(Roster::new(host::conf(&config, id, options), path, Arc::new(RealDisk)));
+        let monitors = Arc::<Monitors>::default();
         Node {
             id,
             application: options.application(),
-            growth: Growth::new(config.settings.max_value_bytes),
+            group: Group::new(Scripts::new(Arc::clone(&monitors))),
             memory: memory::Limit::new(config.settings.max_memory),
             config,
             store,
             clock: clock::Clock::new(),
             findings: comparison::Findings::default(),
-            scripts: scripts::Scripts::new(),
+            monitors,
             knows_programs: AtomicBool::new(false),
-            complete_term: AtomicU64::new(0),
             applied_at_leader: AtomicU64::new(0),
             replica: OnceLock::new(),
             stop: Stop::default(),
@@ -272,7 +268,7 @@ impl Node {
         self.stop.begin();
         self.roster.stop();
         self.forwards.stop();
-        self.scripts.close();
+        self.group.close();
         self.store.changes().tell();
     }
 
@@ -354,7 +350,7 @@ impl Backend for Node {
         read_mode: ReadMode,
     ) -> Vec<ProgramAnswer> {
         let forwarding = self.forwarding();
-        self.run_programs(programs, ExecuteOptions { deadline, reply_bytes, read_mode, forwarding })
+        self.execute_first(programs, ExecuteOptions { deadline, reply_bytes, read_mode, forwarding })
     }
 
     fn users(&self) -> Option<Bytes> {
@@ -398,7 +394,7 @@ impl Backend for Node {
     }
 
     fn remembered_scripts(&self) -> usize {
-        self.scripts.remembered()
+        self.store.view().scripts() as usize
     }
 
     fn ended_keys(&self) -> u64 {
@@ -406,7 +402,7 @@ impl Backend for Node {
     }
 
     fn max_memory(&self) -> Option<u64> {
-        Some(self.memory.get())
+        Some(self.memory.get(&self.store))
     }
 
     fn refusal_to_queue(&self) -> Option<&'static str> {
@@ -415,6 +411,14 @@ impl Backend for Node {
 
     fn set_max_memory(&self, bytes: u64) {
         self.memory.set(bytes);
+    }
+
+    fn setting(&self, name: &str) -> Option<i64> {
+        self.store.view().setting(name)
+    }
+
+    fn keep_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, KvError> {
+        self.store_settings(settings, deadline)
     }
 
     fn metrics(&self, out: &mut String) {

@@ -8,6 +8,7 @@ use raft_core::core::{NodeId, Role};
 
 use super::Node;
 use crate::command::{KvError, ReadMode, Refusal};
+use crate::group::Host as _;
 use crate::keyspace::Pin;
 
 /// How long a reply waits for the node's own state. A node that was removed may never get it.
@@ -43,7 +44,7 @@ impl Node {
         let replica = self.replica.get().ok_or(KvError::refused(Refusal::Starting))?;
         let status = replica.status();
         if status.role == Role::Leader {
-            self.await_current(replica, deadline, ReadMode::Configured)?;
+            self.confirm(deadline, ReadMode::Configured)?;
         } else {
             let leader = self.leader_now(status.leader).ok_or(KvError::refused(Refusal::NoLeader))?;
             self.catch_up_with(leader, deadline)?;

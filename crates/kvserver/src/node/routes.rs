@@ -3,15 +3,19 @@
 use std::time::Duration;
 
 use fiber_rpc::intercept::Intercepted;
-use fiber_rpc::{CallError, Code};
+use fiber_rpc::{CallError, Caller, Code};
 use fiber_runtime::time;
 use raft_core::core::NodeId;
-use raft_core::replica::{ProposeError, ReadError};
 
-use super::execute::{ExecuteOptions, Hop};
-use super::{Answer, Node};
-use crate::command::{KvError, NodeStatus, Refusal, Request};
-use crate::service::client::{self, Answers, Failure, Options};
+use super::Node;
+use super::execute::{ExecuteOptions, Hop, failed};
+use crate::command::backend::MAX_BATCH_REQUESTS;
+use crate::command::program::MAX_PROGRAMS;
+use crate::command::{Choice, CommandError, KvError, Limits, NodeStatus, Program, Refusal, Request, Write};
+use crate::group::{Answer, Operation};
+use crate::redis::{self, Needs};
+use crate::service::client::{self, Options};
+use crate::service::programs::{self, Failure};
 use crate::service::proto::{KvClient, StatusRequest};
 
 /// Why a batch was not appended anywhere.
@@ -21,13 +25,109 @@ pub(super) struct Trouble {
     pub(super) leader: Option<NodeId>,
 }
 
-/// The result of forwarding a batch.
-#[derive(Debug)]
-pub(super) enum Forwarded {
-    /// Answers to the first requests, to be given to the client as they are.
-    Answers(Vec<Answer>),
-    /// Nothing of the batch was or will be appended: it may be sent again.
-    NotAppended(Trouble),
+/// An operation that clients send to any node.
+pub(crate) trait Routed: Operation {
+    /// Most of them in one call.
+    const MAX_BATCH: usize;
+
+    /// # Errors
+    /// It is wrong in every state.
+    fn check(&self, limits: &Limits) -> Result<(), KvError>;
+
+    /// The first version of the application that understands it.
+    fn since(&self) -> u16;
+
+    /// The first operations of a batch that go into one call.
+    fn one_call(batch: &[Self]) -> &[Self] {
+        batch
+    }
+
+    /// Has another node execute the first of them.
+    fn send<C: Caller + Clone>(
+        caller: &C,
+        batch: &[Self],
+        options: Options,
+    ) -> Result<Vec<Answer<Self>>, Failure>;
+}
+
+impl Routed for Request {
+    const MAX_BATCH: usize = MAX_BATCH_REQUESTS;
+
+    fn check(&self, limits: &Limits) -> Result<(), KvError> {
+        match self {
+            Request::Read(read) => read.check(limits).map_err(invalid),
+            Request::Write(command) => {
+                if let Write::Choose(choice) = &command.write {
+                    check_choice(choice)?;
+                }
+                command.write.check(limits).map_err(invalid)
+            }
+        }
+    }
+
+    fn since(&self) -> u16 {
+        Request::since(self)
+    }
+
+    fn one_call(batch: &[Request]) -> &[Request] {
+        client::one_call(batch)
+    }
+
+    fn send<C: Caller + Clone>(
+        caller: &C,
+        batch: &[Request],
+        options: Options,
+    ) -> Result<Vec<Answer<Request>>, Failure> {
+        match client::execute(caller, batch, options) {
+            Ok(answers) => Ok(answers.answers),
+            Err(client::Failure::BadReply(reason)) => Err(Failure::Unknown(reason)),
+            Err(client::Failure::Call(CallError::Remote(status)))
+                if status.code() == Code::InvalidArgument =>
+            {
+                Ok(vec![Err(KvError::Invalid { message: status.to_string() }); batch.len()])
+            }
+            Err(client::Failure::Call(error)) => Err(error.into()),
+        }
+    }
+}
+
+impl Routed for Program {
+    const MAX_BATCH: usize = MAX_PROGRAMS;
+
+    fn check(&self, limits: &Limits) -> Result<(), KvError> {
+        if let Program::Choice(choice) = self {
+            check_choice(choice)?;
+        }
+        Program::check(self, limits).map_err(invalid)
+    }
+
+    fn since(&self) -> u16 {
+        Program::since(self)
+    }
+
+    fn send<C: Caller + Clone>(
+        caller: &C,
+        batch: &[Program],
+        options: Options,
+    ) -> Result<Vec<Answer<Program>>, Failure> {
+        programs::run(
+            caller,
+            batch,
+            options.deadline,
+            options.reply_bytes,
+            options.read_mode,
+            options.no_forward,
+        )
+    }
+}
+
+fn invalid(error: CommandError) -> KvError {
+    KvError::Invalid { message: error.to_string() }
+}
+
+fn check_choice(choice: &Choice) -> Result<(), KvError> {
+    let message = || "scripts and functions cannot be part of such a transaction".to_owned();
+    if redis::needs(choice.calls()).lua { Err(KvError::Invalid { message: message() }) } else { Ok(()) }
 }
 
 /// How long a node may take to say whether its disk has room.
@@ -43,65 +143,48 @@ impl Node {
         status.is_some_and(|status| !status.disk_full)
     }
 
-    /// Sends a batch to the leader or towards it, once. The leader answers its first requests.
-    pub(super) fn forward(
+    /// Sends a batch to the leader or towards it, once. The leader answers its first operations.
+    ///
+    /// # Errors
+    /// Nothing of the batch was or will be appended: it may be sent again.
+    pub(super) fn forward<T: Routed>(
         &self,
         Hop { to: leader, must_lead }: Hop,
-        batch: &[Request],
+        batch: &[T],
         ExecuteOptions { deadline, reply_bytes, read_mode, .. }: ExecuteOptions,
-    ) -> Forwarded {
-        let not_appended = |reason| Forwarded::NotAppended(Trouble { reason, leader: Some(leader) });
-        let Some(address) = self.target(leader) else {
-            return not_appended(Refusal::LeaderUnreachable);
-        };
+    ) -> Result<Vec<Answer<T>>, Trouble> {
+        let refuse = |reason| Err(Trouble { reason, leader: Some(leader) });
+        let Some(address) = self.target(leader) else { return refuse(Refusal::LeaderUnreachable) };
         self.forwarded.increment();
-        let batch = client::one_call(batch);
-        let only_reads = batch.iter().all(|request| matches!(request, Request::Read(_)));
+        let batch = T::one_call(batch);
+        let needs = batch.iter().map(T::needs).fold(Needs::default(), Needs::with);
+        // A read that gets no answer may go to the next leader; a write must wait for its own
+        // answer. So must a script, which may take long.
+        let is_quick = !needs.writes && !needs.lua;
         let options = Options {
             no_forward: must_lead,
             read_mode,
             reply_bytes,
             frame_bytes: self.config.settings.max_frame_bytes,
-            // A read that gets no answer may go to the next leader; a write must wait for its own
-            // answer.
-            deadline: if only_reads { deadline.min(time::now() + self.leader_patience()) } else { deadline },
+            deadline: if is_quick { deadline.min(time::now() + self.leader_patience()) } else { deadline },
         };
         let channel = self.pool.channel_to(&address);
         let _under_way = self.forwards.begin(leader, &channel);
-        let caller = self.commands_over(channel);
-        let lost = match client::execute(&caller, batch, options) {
-            Ok(Answers { answers, .. }) => {
-                return match common_refusal(&answers) {
-                    Some(trouble) => Forwarded::NotAppended(trouble),
-                    None => Forwarded::Answers(answers),
-                };
+        match T::send(&self.commands_over(channel), batch, options) {
+            Ok(answers) => common_refusal(&answers).map_or(Ok(answers), Err),
+            Err(Failure::NotStarted(reason)) => refuse(reason),
+            Err(Failure::Unknown(reason)) if needs.writes => {
+                let unreachable =
+                    KvError::NotAppended { reason: Refusal::LeaderUnreachable, leader: Some(leader) };
+                Ok(failed(batch, &KvError::OutcomeUnknown { reason }, unreachable))
             }
-            Err(Failure::BadReply(reason)) => format!("node {leader}: {reason}"),
-            Err(Failure::Call(CallError::Remote(status))) if status.code() == Code::InvalidArgument => {
-                let message = status.to_string();
-                return Forwarded::Answers(vec![Err(KvError::Invalid { message }); batch.len()]);
-            }
-            Err(Failure::Call(error)) => match client::refusal(&error) {
-                Ok(reason) => return not_appended(reason),
-                Err(lost) => lost,
-            },
-        };
-        if only_reads {
-            return not_appended(Refusal::LeaderUnreachable);
+            Err(_) => refuse(Refusal::LeaderUnreachable),
         }
-        let answers = batch.iter().map(|request| match request {
-            Request::Write(_) => Err(KvError::OutcomeUnknown { reason: lost.clone() }),
-            // Reading again is always safe.
-            Request::Read(_) => {
-                Err(KvError::NotAppended { reason: Refusal::LeaderUnreachable, leader: Some(leader) })
-            }
-        });
-        Forwarded::Answers(answers.collect())
     }
 }
 
 /// The refusal, if the whole batch was refused because the node it was sent to does not lead.
-fn common_refusal(answers: &[Answer]) -> Option<Trouble> {
+fn common_refusal<T>(answers: &[Result<T, KvError>]) -> Option<Trouble> {
     let mut common = None;
     for answer in answers {
         match answer {
@@ -119,28 +202,4 @@ fn common_refusal(answers: &[Answer]) -> Option<Trouble> {
         }
     }
     common
-}
-
-/// Converts the error of a proposal into that of the client.
-pub(super) fn from_propose(error: ProposeError) -> KvError {
-    match error {
-        ProposeError::NotLeader { leader } => KvError::NotAppended { reason: Refusal::NotLeader, leader },
-        ProposeError::Overloaded => KvError::refused(Refusal::Overloaded),
-        ProposeError::Transferring { to } => {
-            KvError::NotAppended { reason: Refusal::Transferring, leader: Some(to) }
-        }
-        error @ ProposeError::TooLarge { .. } => KvError::Invalid { message: error.to_string() },
-        ProposeError::Stopped => KvError::refused(Refusal::Stopping),
-        error @ ProposeError::OutcomeUnknown { .. } => KvError::OutcomeUnknown { reason: error.to_string() },
-    }
-}
-
-/// What a failed barrier means for the client. Reading has no effect: trying again is always safe.
-pub(super) fn from_read(error: ReadError) -> KvError {
-    match error {
-        ReadError::NotLeader { leader } => KvError::NotAppended { reason: Refusal::NotLeader, leader },
-        ReadError::Stopped => KvError::refused(Refusal::Stopping),
-        ReadError::Overloaded => KvError::refused(Refusal::Overloaded),
-        ReadError::TimedOut => KvError::refused(Refusal::DeadlineExceeded),
-    }
 }

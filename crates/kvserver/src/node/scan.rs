@@ -19,8 +19,9 @@ use raft_core::core::{NodeId, Role};
 
 use super::Node;
 use super::execute::{ExecuteOptions, Forwarding, Hop};
-use super::routes::Forwarded;
+use super::routes::Trouble;
 use crate::command::{KeyPage, KvError, NodeStatus, Read, ReadMode, Refusal, Request};
+use crate::group::Terms;
 use crate::service::proto::{self, KvClient, KvScanClient, PageRequest, StatusRequest};
 
 /// Pause before the next attempt, and between two looks at the own state.
@@ -80,8 +81,11 @@ impl Node {
         };
         match hop {
             _ if status.role == Role::Leader => {
-                self.await_current(replica, deadline, read_mode)?;
-                self.end_keys(&[Request::Read(Read::Count)], deadline)?;
+                self.group.prepare_reads(
+                    self,
+                    &[&Read::Count],
+                    Terms { deadline, reply_bytes: 0, read_mode },
+                )?;
                 Ok(self.store.view().scan(from, limit))
             }
             Some(Hop { to, must_lead }) if forwarding != Forwarding::Off => {
@@ -129,12 +133,8 @@ impl Node {
             read_mode: ReadMode::Configured,
             forwarding: Forwarding::Off,
         };
-        match self.forward(Hop::to_leader(leader), &[Request::Read(Read::Count)], options) {
-            Forwarded::Answers(answers) => answers.into_iter().try_for_each(|answer| answer.map(drop))?,
-            Forwarded::NotAppended(trouble) => {
-                return Err(KvError::NotAppended { reason: trouble.reason, leader: trouble.leader });
-            }
-        }
+        let answers = self.forward(Hop::to_leader(leader), &[Request::Read(Read::Count)], options);
+        answers.map_err(|Trouble { reason, leader }| KvError::NotAppended { reason, leader })?.remove(0)?;
         let status = self.status_at(leader, deadline)?;
         let since = time::now().saturating_duration_since(began);
         if u128::from(status.uptime_ms) <= since.as_millis() {

@@ -26,11 +26,8 @@ use raft_core::core::{Member, Role};
 use raft_core::replica::Replica;
 use raft_core::wal::{self, DiskFile as _};
 
-use super::memory::OUT_OF_MEMORY;
 use super::{Node, directory};
-use crate::command::{Program, Write};
 use crate::machine::KvMachine;
-use crate::redis;
 
 /// Interval between two checks of the free space.
 const PERIOD: Duration = Duration::from_millis(200);
@@ -197,40 +194,9 @@ fn relieve(node: &Node, replica: &Replica<KvMachine>) {
 }
 
 impl Node {
-    /// Why this node, as the leader, does not take a write now: it adds data, and the disk is full.
-    pub(super) fn refusal_for_space(&self, write: &Write) -> Option<String> {
-        match write {
-            Write::Delete { .. } | Write::Take { .. } | Write::OpenSession => None,
-            Write::Choose(choice) => {
-                self.refusal_to_grow().and_then(|_| self.refusal_for(&Program::Choice(choice.clone())))
-            }
-            _ => self.refusal_to_grow(),
-        }
-    }
-
-    /// Why this node, as the leader, does not take a program now.
-    pub(super) fn refusal_for(&self, program: &Program) -> Option<String> {
-        let is_small = redis::only_removes(program) || redis::keeps_memory(program) && !self.space.is_full();
-        // A client that repeats ONCE must learn that the command was executed.
-        let is_repeated = redis::once_key(program)
-            .is_some_and(|(database, key)| self.store.view().get_from(database, key).is_some());
-        if is_small || is_repeated { None } else { self.refusal_to_grow() }
-    }
-
-    /// Why this node, as the leader, does not take commands now that add data.
-    pub(super) fn refusal_to_grow(&self) -> Option<String> {
-        let is_beyond_memory = self.is_beyond_memory();
-        if !self.space.is_full() && !is_beyond_memory {
-            return None;
-        }
-        let leads = self.replica.get().is_some_and(|replica| replica.standing().0 == Role::Leader);
-        if is_beyond_memory { leads.then(|| OUT_OF_MEMORY.to_owned()) } else { self.refusal_for_disk() }
-    }
-
-    /// The same without regard to `max_memory`.
+    /// The error for writes that add data, if the disk is full.
     pub(super) fn refusal_for_disk(&self) -> Option<String> {
-        let leads = || self.replica.get().is_some_and(|replica| replica.standing().0 == Role::Leader);
-        (self.space.is_full() && leads()).then(|| {
+        self.space.is_full().then(|| {
             let cause = match self.space.free_bytes() >> 20 {
                 free @ 1.. if self.space.is_refused.load(Ordering::Relaxed) => {
                     format!("{free} MiB free, but writes are refused, as by a quota")

@@ -20,14 +20,13 @@ use super::comparison::{StateService, compare_states};
 use super::descriptors::{ConnectionLimits, MEMBER_CONNECTIONS, limit_connections};
 use super::health::observe_members;
 use super::host::NodeHost;
+use super::leading::remove_ended_keys;
 use super::names::{listen_addresses, target_at};
 use super::openings::Openings;
 use super::outside::follow_members;
 use super::peers::{LateRaftService, PeerService};
 use super::process::{NodeError, Options};
-use super::programs::remove_ended_keys;
 use super::running::Running;
-use super::scripts::execute_scripts;
 use super::vanished::leave_vanished_leaders;
 use super::watches::tell_watches;
 use super::{Node, certificates, directory};
@@ -42,8 +41,8 @@ use crate::service::login::LoginService;
 use crate::traces::Traces;
 use crate::{http, resp};
 
-/// What the encoding of a command adds to its keys and values, at most.
-const COMMAND_OVERHEAD: usize = 1 << 20;
+/// What a frame with one entry takes beside it, at most.
+const FRAME_OVERHEAD: usize = 64 << 10;
 /// Smaller segments of the log would cost more syncs than they free space.
 const SMALLEST_SEGMENT: u64 = 4 << 20;
 
@@ -175,8 +174,7 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
     FiberBuilder::new().name("keep-time").spawn(move || keep_time(&member)).detach();
     let member = Arc::clone(&node);
     FiberBuilder::new().name("remove-ended-keys").spawn(move || remove_ended_keys(&member)).detach();
-    let member = Arc::clone(&node);
-    FiberBuilder::new().name("execute-scripts").spawn(move || execute_scripts(&member)).detach();
+    node.group.start(Arc::<Node>::clone(&node));
     let member = Arc::clone(&node);
     FiberBuilder::new().name("tell-watches").spawn(move || tell_watches(&member)).detach();
     let member = Arc::clone(&node);
@@ -274,7 +272,7 @@ fn open_resp(
         tracing::warn!(%address, "any client that reaches the Redis port can read and write: set password_file");
     }
     let server = server.access(password, is_protected).traces(node.traces().cloned());
-    let server = server.monitors(node.scripts.monitors());
+    let server = server.monitors(Arc::clone(&node.monitors));
     let server = match tls {
         None => server,
         Some(tls) => server.tls(tls.clients.clone()),
@@ -316,7 +314,7 @@ pub(super) fn replica_config(
     replica.snapshots.keep = 1;
     replica.snapshot_wal_bytes = (4 * replica.snapshot_log_bytes).max(2 * replica.segment_bytes);
     replica.max_pending_bytes = settings.max_inflight_bytes;
-    replica.max_command_bytes = settings.max_command_bytes + COMMAND_OVERHEAD;
+    replica.max_command_bytes = settings.max_frame_bytes - FRAME_OVERHEAD;
     // A part of a snapshot must fit into a frame.
     replica.chunk_bytes = replica.chunk_bytes.min(settings.max_frame_bytes / 2);
     replica.core.max_append_bytes = replica.core.max_append_bytes.min(settings.max_frame_bytes / 2);

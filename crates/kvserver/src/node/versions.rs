@@ -5,11 +5,14 @@
 //! requests the nodes take.
 //! The member code records them.
 
+use std::sync::atomic::Ordering;
+
 use raft_core::core::Membership;
 use raft_core::replica::Replica;
 
 use super::Node;
-use crate::command::{FIRST_APPLICATION_VERSION, KvError, Request};
+use super::routes::Routed;
+use crate::command::{FIRST_APPLICATION_VERSION, KvError, Program};
 use crate::members::lowest_version;
 
 impl Node {
@@ -35,24 +38,33 @@ impl Node {
         }
     }
 
-    /// The first requests of a batch, up to the first one that some member does not understand.
-    /// `since` gives the version that a request needs.
+    /// Whether every member understands programs. The lowest version among the members never falls,
+    /// so a member remembers that they do. A node that does not take part may join older members.
+    pub(crate) fn knows_programs(&self) -> bool {
+        if self.knows_programs.load(Ordering::Relaxed) {
+            return true;
+        }
+        let members = self.replica.get().map(Replica::members).unwrap_or_default();
+        let is_known = self.version_among(&members) >= Program::SINCE;
+        if is_known && members.get(self.id).is_some() {
+            self.knows_programs.store(true, Ordering::Relaxed);
+        }
+        is_known
+    }
+
+    /// The first operations of a batch, up to the first one that some member does not understand.
     ///
     /// # Errors
-    /// If that is the first request of all: the refusal, which names the older members.
-    pub(super) fn understood<'a>(
-        &self,
-        batch: &'a [Request],
-        since: impl Fn(&Request) -> u16,
-    ) -> Result<&'a [Request], KvError> {
-        let is_new = |request: &Request| since(request) > FIRST_APPLICATION_VERSION;
-        if !batch.iter().any(is_new) {
+    /// If that is the first one of all: the refusal, which names the older members.
+    pub(super) fn understood<'a, T: Routed>(&self, batch: &'a [T]) -> Result<&'a [T], KvError> {
+        let known = if self.knows_programs() { Program::SINCE } else { FIRST_APPLICATION_VERSION };
+        if batch.iter().all(|operation| operation.since() <= known) {
             return Ok(batch);
         }
         let version = self.application_version();
-        match batch.iter().position(|request| since(request) > version) {
+        match batch.iter().position(|operation| operation.since() > version) {
             None => Ok(batch),
-            Some(0) => Err(self.refusal_for_version(since(&batch[0]))),
+            Some(0) => Err(self.refusal_for_version(batch[0].since())),
             Some(place) => Ok(&batch[..place]),
         }
     }

@@ -1,10 +1,7 @@
 //! `BITFIELD`: a string as an array of integers of any width.
 
-use bytes::Bytes;
-
-use super::strings::grown;
-use super::{Keyspace, Options, Reply, Result, SYNTAX, Words, number, string};
-use crate::keyspace::contents::{Item, Value};
+use super::strings::{patch, window};
+use super::{Draft, Options, Reply, Result, SYNTAX, Words, number};
 
 const BAD_TYPE: &str =
     "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.";
@@ -103,15 +100,15 @@ impl Field {
     }
 }
 
-pub(super) fn bitfield(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
-    run(space, words, false)
+pub(super) fn bitfield(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    run(draft, words, false)
 }
 
-pub(super) fn bitfield_ro(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
-    run(space, words, true)
+pub(super) fn bitfield_ro(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    run(draft, words, true)
 }
 
-fn run(space: &mut Keyspace<'_>, words: Words<'_>, only_gets: bool) -> Result {
+fn run(draft: &mut Draft<'_>, words: Words<'_>, only_gets: bool) -> Result {
     let mut actions = Vec::new();
     let mut overflow = Overflow::Wrap;
     let mut options = Options::new(words, 2);
@@ -143,32 +140,41 @@ fn run(space: &mut Keyspace<'_>, words: Words<'_>, only_gets: bool) -> Result {
     if only_gets && needed.is_some() {
         return Err("ERR BITFIELD_RO only supports the GET subcommand".into());
     }
-    let (value, deadline) = string(space, words.get(1))?.unwrap_or_default();
-    let mut value = match needed {
-        Some(bytes) => grown(space, words.get(1), value, bytes)?,
-        None => {
-            return Ok(Reply::Array(
-                actions.iter().map(|(field, ..)| Reply::Integer(field.get(&value))).collect(),
-            ));
+    let key = words.get(1);
+    // The string gets its length first, even if no field is changed.
+    let last = needed.map_or(0..0, |end| end - 1..end);
+    let byte = window(draft, key, last.clone())?;
+    if needed.is_some() {
+        patch(draft, key, last.start, byte.into())?;
+    }
+    let mut replies = Vec::with_capacity(actions.len());
+    for (field, action, overflow) in actions {
+        // Each field looks its key up again.
+        draft.count_work(if draft.is_old() { 0 } else { 8 * key.len() });
+        if !draft.affords(0) {
+            break;
         }
-    };
-    let replies = actions.into_iter().map(|(field, action, overflow)| {
-        let before = field.get(&value);
+        let first = field.offset / 8;
+        let mut bytes = window(draft, key, first..field.end())?;
+        let field = Field { offset: field.offset % 8, ..field };
+        let before = field.get(&bytes);
         let (reply, new) = match action {
-            Action::Get => return Reply::Integer(before),
-            Action::Set(number) => (before, field.fit(set_number(field, number), overflow)),
+            Action::Get => (Some(before), None),
+            Action::Set(number) => {
+                let new = field.fit(set_number(field, number), overflow);
+                (new.map(|_| before), new)
+            }
             Action::Add(number) => {
                 let sum = field.fit(i128::from(before) + i128::from(number), overflow);
-                (sum.unwrap_or(0), sum)
+                (sum, sum)
             }
         };
-        let Some(new) = new else { return Reply::Null };
-        field.set(&mut value, new);
-        Reply::Integer(reply)
-    });
-    let replies = replies.collect();
-    let value: Bytes = value.freeze();
-    space.set(words.get(1), Item { value: Value::String(value), deadline })?;
+        if let Some(new) = new {
+            field.set(&mut bytes, new);
+            patch(draft, key, first, bytes.into())?;
+        }
+        replies.push(reply.map_or(Reply::Null, Reply::Integer));
+    }
     Ok(Reply::Array(replies))
 }
 

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use super::strings::{copied, grown};
-use super::{Keyspace, Reply, Result, SYNTAX, Words, count, flag, number, string};
-use crate::keyspace::contents::{Item, Value};
+use super::strings::{patch, window};
+use super::{Draft, Reply, Result, SYNTAX, Words, count, flag, number, put, remove, string};
+use crate::command::CommandError;
 
 /// Offsets beyond a string of 512 MiB are refused as in Redis, whatever the longest value is.
 const MAX_OFFSET: i64 = 512 * 1024 * 1024 * 8;
@@ -16,25 +16,23 @@ fn offset(word: &[u8]) -> Result<usize> {
     offset.and_then(|offset| usize::try_from(offset).ok()).ok_or_else(|| BAD_OFFSET.into())
 }
 
-pub(super) fn setbit(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
+pub(super) fn setbit(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let offset = offset(words.get(2))?;
     let is_set = match words.get(3).as_ref() {
         b"0" => false,
         b"1" => true,
         _ => return Err("ERR bit is not an integer or out of range".into()),
     };
-    let (value, deadline) = string(space, words.get(1))?.unwrap_or_default();
-    let mut value = grown(space, words.get(1), value, offset / 8 + 1)?;
-    let (byte, mask) = (&mut value[offset / 8], 0x80 >> (offset % 8));
-    let before = *byte & mask != 0;
-    *byte = if is_set { *byte | mask } else { *byte & !mask };
-    space.set(words.get(1), Item { value: Value::String(value.freeze()), deadline })?;
+    let (place, mask) = (offset / 8, 0x80 >> (offset % 8));
+    let byte = window(draft, words.get(1), place..place + 1)?[0];
+    let before = byte & mask != 0;
+    patch(draft, words.get(1), place, vec![if is_set { byte | mask } else { byte & !mask }].into())?;
     Ok(flag(before))
 }
 
-pub(super) fn getbit(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
+pub(super) fn getbit(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let offset = offset(words.get(2))?;
-    let value = string(space, words.get(1))?.unwrap_or_default().0;
+    let value = string(draft, words.get(1))?.unwrap_or_default().0;
     Ok(flag(value.get(offset / 8).is_some_and(|byte| byte & (0x80 >> (offset % 8)) != 0)))
 }
 
@@ -58,8 +56,8 @@ fn part(words: Words<'_>, first: usize, bytes: usize) -> Result<std::ops::Range<
 }
 
 /// `BITCOUNT key [start end [BYTE | BIT]]`
-pub(super) fn bitcount(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
-    let Some((value, _)) = string(space, words.get(1))? else { return Ok(Reply::Integer(0)) };
+pub(super) fn bitcount(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let Some((value, _)) = string(draft, words.get(1))? else { return Ok(Reply::Integer(0)) };
     let range = match words.len() {
         2 => 0..value.len() * 8,
         3 => return Err(SYNTAX),
@@ -73,7 +71,7 @@ pub(super) fn bitcount(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
     if range.is_empty() {
         return Ok(Reply::Integer(0));
     }
-    space.count_work(range.len() / 8);
+    draft.count_work(range.len() / 8);
     let (first, last) = (range.start / 8, (range.end - 1) / 8);
     let whole: usize = value[first..=last].iter().map(|byte| byte.count_ones() as usize).sum();
     let before = value[first] & !(0xff >> (range.start % 8));
@@ -82,20 +80,20 @@ pub(super) fn bitcount(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
 }
 
 /// `BITPOS key bit [start [end [BYTE | BIT]]]`
-pub(super) fn bitpos(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
+pub(super) fn bitpos(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let wanted = match words.integer(2)? {
         0 => false,
         1 => true,
         _ => return Err("ERR The bit argument must be 1 or 0.".into()),
     };
-    let Some((value, _)) = string(space, words.get(1))? else {
+    let Some((value, _)) = string(draft, words.get(1))? else {
         return Ok(Reply::Integer(if wanted { -1 } else { 0 }));
     };
     let range = if words.len() == 3 { 0..value.len() * 8 } else { part(words, 3, value.len())? };
     if range.is_empty() {
         return Ok(Reply::Integer(-1));
     }
-    space.count_work(range.len() / 8);
+    draft.count_work(range.len() / 8);
     // Whole bytes without such a bit are passed over.
     let empty = if wanted { 0 } else { 0xff };
     let mut place = range.start;
@@ -115,35 +113,46 @@ pub(super) fn bitpos(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
 }
 
 /// `BITOP AND | OR | XOR | NOT destination source...`
-pub(super) fn bitop(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
-    let operation: fn(u8, u8) -> u8 = match words.get(1).to_ascii_lowercase().as_slice() {
-        b"and" => |a, b| a & b,
-        b"or" => |a, b| a | b,
-        b"xor" => |a, b| a ^ b,
+pub(super) fn bitop(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let combine: fn(&mut [u8], &[u8]) = match words.get(1).to_ascii_lowercase().as_slice() {
+        b"and" => |result, source| {
+            result.iter_mut().zip(source).for_each(|(byte, other)| *byte &= other);
+            result[source.len()..].fill(0);
+        },
+        b"or" => |result, source| result.iter_mut().zip(source).for_each(|(byte, other)| *byte |= other),
+        b"xor" => |result, source| result.iter_mut().zip(source).for_each(|(byte, other)| *byte ^= other),
         b"not" if words.len() != 4 => {
             return Err("ERR BITOP NOT must be called with a single source key.".into());
         }
-        b"not" => |a, _| !a,
+        b"not" => |result, _| result.iter_mut().for_each(|byte| *byte = !*byte),
         _ => return Err(SYNTAX),
     };
     let is_not = words.is(1, "not");
     let sources: Result<Vec<Bytes>> =
-        words.tail(3).iter().map(|key| Ok(string(space, key)?.unwrap_or_default().0)).collect();
+        words.tail(3).iter().map(|key| Ok(string(draft, key)?.unwrap_or_default().0)).collect();
     let sources = sources?;
     let length = sources.iter().map(Bytes::len).max().unwrap_or(0);
     if length == 0 {
-        space.remove(words.get(2));
+        remove(draft, words.get(2));
         return Ok(Reply::Integer(0));
     }
-    let mut result = copied(space, &sources[0], length)?;
+    if length > draft.bounds().value_bytes {
+        return Err(CommandError::ValueTooLarge.into());
+    }
+    if !draft.affords(length.saturating_mul(sources.len())) {
+        return Ok(Reply::Null);
+    }
+    draft.count_work(length);
+    let mut result = Vec::with_capacity(length);
+    result.extend_from_slice(&sources[0]);
+    result.resize(length, 0);
     if is_not {
-        result.iter_mut().for_each(|byte| *byte = operation(*byte, 0));
+        combine(&mut result, &[]);
     }
     for source in &sources[1..] {
-        space.count_work(length);
-        let bytes = source.iter().copied().chain(std::iter::repeat(0));
-        result.iter_mut().zip(bytes).for_each(|(byte, other)| *byte = operation(*byte, other));
+        draft.count_work(length);
+        combine(&mut result, source);
     }
-    space.set(words.get(2), Item::lasting(result.freeze()))?;
+    put(draft, words.get(2), &result.into(), 0)?;
     Ok(count(length))
 }

@@ -3,7 +3,7 @@
 //!
 //! Times are milliseconds since 1970 by the clock of the log. A relative time counts from there.
 
-use super::{Failure, Keyspace, Options, Reply, Result, Words, flag};
+use super::{Draft, Failure, Options, Reply, Result, Words, flag, set_deadline};
 use crate::keyspace::contents::Item;
 
 /// What the options of a command say about the deadline of a key.
@@ -63,7 +63,7 @@ fn invalid(command: &str) -> Failure {
 }
 
 /// `EXPIRE key time [NX | XX | GT | LT]` and its like; `unit` is that of the time in milliseconds.
-pub(super) fn expire(space: &mut Keyspace<'_>, words: Words<'_>, unit: i64, is_absolute: bool) -> Result {
+pub(super) fn expire(draft: &mut Draft<'_>, words: Words<'_>, unit: i64, is_absolute: bool) -> Result {
     let (mut nx, mut xx, mut gt, mut lt) = (false, false, false, false);
     for option in words.tail(3) {
         match option.to_ascii_lowercase().as_slice() {
@@ -83,13 +83,13 @@ pub(super) fn expire(space: &mut Keyspace<'_>, words: Words<'_>, unit: i64, is_a
         return Err("ERR GT and LT options at the same time are not compatible".into());
     }
     let number = words.integer(2)?;
-    let base = if is_absolute { 0 } else { space.time() as i64 };
+    let base = if is_absolute { 0 } else { draft.time() as i64 };
     let when = number.checked_mul(unit).and_then(|when| when.checked_add(base));
     let when = when.ok_or_else(|| {
         let name = String::from_utf8_lossy(words.get(0)).to_ascii_lowercase();
         invalid(&name)
     })?;
-    let Some(item) = space.get(words.get(1)) else { return Ok(flag(false)) };
+    let Some(item) = draft.get(words.get(1)) else { return Ok(flag(false)) };
     let current = (item.deadline != 0).then_some(item.deadline as i64);
     let is_refused = (nx && current.is_some())
         || (xx && current.is_none())
@@ -100,19 +100,19 @@ pub(super) fn expire(space: &mut Keyspace<'_>, words: Words<'_>, unit: i64, is_a
     }
     // One that has passed removes the key.
     let deadline = u64::try_from(when).unwrap_or(0).max(1);
-    space.set_stored(words.get(1), Item { deadline, ..item })?;
+    set_deadline(draft, words.get(1), deadline);
     Ok(flag(true))
 }
 
 /// How long a key lasts, in units of `unit` milliseconds: -1 for ever, -2 if there is none.
-pub(super) fn ttl(space: &mut Keyspace<'_>, words: Words<'_>, unit: u64) -> Result {
-    let now = space.now();
-    Ok(tell(space.get(words.get(1)), unit, |deadline| deadline.saturating_sub(now)))
+pub(super) fn ttl(draft: &mut Draft<'_>, words: Words<'_>, unit: u64) -> Result {
+    let now = draft.now();
+    Ok(tell(draft.get(words.get(1)), unit, |deadline| deadline.saturating_sub(now)))
 }
 
 /// The deadline of a key, in units of `unit` milliseconds: -1 for none, -2 if there is no key.
-pub(super) fn expiretime(space: &mut Keyspace<'_>, words: Words<'_>, unit: u64) -> Result {
-    Ok(tell(space.get(words.get(1)), unit, |deadline| deadline))
+pub(super) fn expiretime(draft: &mut Draft<'_>, words: Words<'_>, unit: u64) -> Result {
+    Ok(tell(draft.get(words.get(1)), unit, |deadline| deadline))
 }
 
 fn tell(item: Option<Item>, unit: u64, time: impl Fn(u64) -> u64) -> Reply {
@@ -124,10 +124,10 @@ fn tell(item: Option<Item>, unit: u64, time: impl Fn(u64) -> u64) -> Reply {
 }
 
 /// `PERSIST key`
-pub(super) fn persist(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
-    match space.get(words.get(1)) {
+pub(super) fn persist(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    match draft.get(words.get(1)) {
         Some(item) if item.deadline != 0 => {
-            space.set_stored(words.get(1), Item { deadline: 0, ..item })?;
+            set_deadline(draft, words.get(1), 0);
             Ok(flag(true))
         }
         _ => Ok(flag(false)),

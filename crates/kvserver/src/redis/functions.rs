@@ -1,27 +1,17 @@
 //! Functions: libraries of scripts that are kept with the data.
-//!
-//! They are keys of the last database that only this file uses, see
-//! [`RESERVED`](crate::keyspace::RESERVED):
-//!
-//! ```text
-//!   library    name      code
-//!   function   name      digest of the code, rights, name of the library; the name is in lower case
-//!   script     digest    text, see `SCRIPT LOAD`
-//! ```
+//! They are [reserved keys](crate::keyspace::reserved).
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
 use super::scripts::{self, Rights, help, session};
-use super::{Keyspace, Reply, Result, Words, count, wrong_arguments};
-use crate::command::glob;
-use crate::keyspace::{RESERVED, RESERVED_DATABASE};
+use super::{Draft, Reply, Result, Words, count, wrong_arguments};
+use crate::command::effect::Effect;
+use crate::keyspace::RESERVED_DATABASE;
+use crate::keyspace::reserved::{self, FUNCTION, LIBRARY};
 use crate::script::{self, Code, Function, Invocation, Session};
 use crate::{rdb, resp};
-
-const LIBRARY: &str = "library";
-const FUNCTION: &str = "function";
 
 /// Rights of functions, as they are kept. Earlier releases know the first two, and take others for
 /// the second.
@@ -31,58 +21,37 @@ const MAY_EXCEED_MEMORY: &str = "m";
 
 const NOT_FOUND: &str = "ERR Library not found";
 
-/// A key that clients do not see.
-pub(super) fn reserved(kind: &str, name: &[u8]) -> Bytes {
-    Bytes::from([RESERVED, kind.as_bytes(), b"\xff", name].concat())
-}
-
-/// Whether such a key holds the code of a library.
-pub(crate) fn is_library(key: &[u8]) -> bool {
-    key.starts_with(&reserved(LIBRARY, b""))
-}
-
-/// Whether such a key leads from a function to its library.
-pub(crate) fn is_function(key: &[u8]) -> bool {
-    key.starts_with(&reserved(FUNCTION, b""))
-}
-
 /// The key of a function, which is found in any case of its letters.
 fn function_key(name: &str) -> Bytes {
-    reserved(FUNCTION, name.to_ascii_lowercase().as_bytes())
+    reserved::key(FUNCTION, name.to_ascii_lowercase().as_bytes())
 }
 
-/// The value of such a key.
-pub(super) fn kept(space: &mut Keyspace<'_>, key: &Bytes) -> Option<Bytes> {
-    space.within(RESERVED_DATABASE, |space| space.get(key)?.value.string().cloned())
+/// The value of a reserved key.
+pub(super) fn kept(draft: &Draft<'_>, key: &Bytes) -> Option<Bytes> {
+    draft.get_from(RESERVED_DATABASE, key)?.value.string().cloned()
 }
 
 /// Sets or removes such a key.
 ///
 /// # Errors
 /// A member of the cluster does not know them, or the value is too long.
-pub(super) fn keep(
-    space: &mut Keyspace<'_>,
-    session: &Session,
-    key: Bytes,
-    value: Option<Bytes>,
-) -> Result<()> {
+pub(super) fn keep(draft: &mut Draft<'_>, session: &Session, key: Bytes, value: Option<Bytes>) -> Result<()> {
     if !session.keeps {
         return Err("ERR this command needs a newer release on all nodes".into());
     }
-    let words = match value {
-        Some(value) => vec![Bytes::from("SET"), key, value],
-        None => vec![Bytes::from("DEL"), key],
-    };
-    match space.within(RESERVED_DATABASE, |space| space.traced(&words)) {
-        Reply::Error(error) => Err(super::Failure(error)),
-        _ => Ok(()),
-    }
+    draft.within(RESERVED_DATABASE, |draft| match value {
+        Some(value) => super::put(draft, &key, &value, 0),
+        None => {
+            draft.apply(Effect::Remove { database: RESERVED_DATABASE, key });
+            Ok(())
+        }
+    })
 }
 
 /// The names of one kind of such keys.
-pub(super) fn names(space: &mut Keyspace<'_>, kind: &str) -> Vec<Bytes> {
-    let prefix = reserved(kind, b"");
-    let keys = space.within(RESERVED_DATABASE, |space| space.keys(&prefix, |_| true)).unwrap_or_default();
+pub(super) fn names(draft: &mut Draft<'_>, kind: &str) -> Vec<Bytes> {
+    let prefix = reserved::key(kind, b"");
+    let keys = draft.within(RESERVED_DATABASE, |draft| draft.keys(&prefix, |_| true)).unwrap_or_default();
     keys.into_iter().map(|key| key.slice(prefix.len()..)).collect()
 }
 
@@ -102,40 +71,42 @@ impl Library {
         Ok(Library { name, code: code.clone(), digest, functions })
     }
 
-    fn kept(space: &mut Keyspace<'_>, session: &Session, name: &[u8]) -> Result<Option<Library>> {
-        let code = kept(space, &reserved(LIBRARY, name));
+    fn kept(draft: &Draft<'_>, session: &Session, name: &[u8]) -> Result<Option<Library>> {
+        let code = kept(draft, &reserved::key(LIBRARY, name));
         code.map(|code| Library::load(session, &code)).transpose()
     }
 
     /// Adds the library in place of `old`.
-    fn keep(self, space: &mut Keyspace<'_>, session: &Session, old: Option<Library>) -> Result<()> {
+    fn keep(self, draft: &mut Draft<'_>, session: &Session, old: Option<Library>) -> Result<()> {
         let is_new = |name: &str| {
             let mut own = old.iter().flat_map(|old| &old.functions);
             own.all(|own| !own.name.eq_ignore_ascii_case(name))
         };
         for function in self.functions.iter().filter(|function| is_new(&function.name)) {
-            if kept(space, &function_key(&function.name)).is_some() {
+            if kept(draft, &function_key(&function.name)).is_some() {
                 return Err(format!("ERR Function {} already exists", function.name).into());
             }
         }
         if let Some(old) = old {
-            old.remove(space, session)?;
+            old.remove(draft, session)?;
         }
         for function in &self.functions {
             let flags = [("no-writes", MAY_READ), ("allow-oom", MAY_EXCEED_MEMORY)];
             let rights = flags.iter().find(|(flag, _)| function.has_flag(flag));
             let rights = rights.map_or(MAY_WRITE, |(_, rights)| *rights);
             let value = format!("{} {rights} {}", self.digest, self.name);
-            keep(space, session, function_key(&function.name), Some(value.into()))?;
+            keep(draft, session, function_key(&function.name), Some(value.into()))?;
         }
-        keep(space, session, reserved(LIBRARY, self.name.as_bytes()), Some(self.code))
+        keep(draft, session, reserved::key(LIBRARY, self.name.as_bytes()), Some(self.code))?;
+        draft.check_memory();
+        Ok(())
     }
 
-    fn remove(self, space: &mut Keyspace<'_>, session: &Session) -> Result<()> {
+    fn remove(self, draft: &mut Draft<'_>, session: &Session) -> Result<()> {
         for function in &self.functions {
-            keep(space, session, function_key(&function.name), None)?;
+            keep(draft, session, function_key(&function.name), None)?;
         }
-        keep(space, session, reserved(LIBRARY, self.name.as_bytes()), None)
+        keep(draft, session, reserved::key(LIBRARY, self.name.as_bytes()), None)
     }
 }
 
@@ -170,10 +141,10 @@ fn library_name(code: &[u8]) -> Result<String> {
 }
 
 /// `FCALL function numkeys [key ...] [arg ...]`
-pub(super) fn fcall(space: &mut Keyspace<'_>, words: Words<'_>, only_reads: bool) -> Result {
-    let session = session(space)?;
+pub(super) fn fcall(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
+    let session = session(draft)?;
     let name = String::from_utf8_lossy(words.get(1)).into_owned();
-    let entry = kept(space, &function_key(&name)).ok_or("ERR Function not found")?;
+    let entry = kept(draft, &function_key(&name)).ok_or("ERR Function not found")?;
     words.integer(2).map_err(|_| "ERR Bad number of keys provided")?;
     let (keys, arguments) = scripts::arguments(words)?;
     let entry = String::from_utf8_lossy(&entry).into_owned();
@@ -188,44 +159,44 @@ pub(super) fn fcall(space: &mut Keyspace<'_>, words: Words<'_>, only_reads: bool
     if only_reads && !rights.only_reads {
         return Err("ERR Can not execute a script with write flag using *_ro command.".into());
     }
-    let code = kept(space, &reserved(LIBRARY, library.as_bytes())).ok_or(NOT_FOUND)?;
+    let code = kept(draft, &reserved::key(LIBRARY, library.as_bytes())).ok_or(NOT_FOUND)?;
     let code = Code::Function { digest, text: &code, name: &name };
-    scripts::run(space, &session, &Invocation { name: &name, code, keys, arguments }, rights)
+    scripts::run(draft, &session, &Invocation { name: &name, code, keys, arguments }, rights)
 }
 
 /// `FUNCTION subcommand`
-pub(super) fn function(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
-    let session = session(space)?;
+pub(super) fn function(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let session = session(draft)?;
     let subcommand = String::from_utf8_lossy(words.get(1)).to_ascii_lowercase();
     match (subcommand.as_str(), words.len()) {
-        ("load", 3) => load(space, &session, words.get(2), false),
-        ("load", 4) if words.is(2, "replace") => load(space, &session, words.get(3), true),
+        ("load", 3) => load(draft, &session, words.get(2), false),
+        ("load", 4) if words.is(2, "replace") => load(draft, &session, words.get(3), true),
         ("load", 4..) => {
             Err(format!("ERR Unknown option given: {}", String::from_utf8_lossy(words.get(2))).into())
         }
         ("delete", 3) => {
-            let library = Library::kept(space, &session, words.get(2))?.ok_or(NOT_FOUND)?;
-            library.remove(space, &session)?;
+            let library = Library::kept(draft, &session, words.get(2))?.ok_or(NOT_FOUND)?;
+            library.remove(draft, &session)?;
             Ok(Reply::OK)
         }
-        ("flush", 2) => flush(space, &session),
-        ("flush", 3) if words.is(2, "async") || words.is(2, "sync") => flush(space, &session),
+        ("flush", 2) => flush(draft, &session),
+        ("flush", 3) if words.is(2, "async") || words.is(2, "sync") => flush(draft, &session),
         ("flush", 4..) | ("restore", 5..) => {
             let problem = "unknown subcommand or wrong number of arguments for";
             let subcommand = String::from_utf8_lossy(words.get(1));
             Err(format!("ERR {problem} '{subcommand}'. Try FUNCTION HELP.").into())
         }
         ("flush", _) => Err("ERR FUNCTION FLUSH only supports SYNC|ASYNC option".into()),
-        ("list", _) => list(space, &session, words),
+        ("list", _) => list(draft, &session, words),
         ("dump", 2) => {
-            let names = names(space, LIBRARY);
-            let codes = names.iter().filter_map(|name| kept(space, &reserved(LIBRARY, name)));
+            let names = names(draft, LIBRARY);
+            let codes = names.iter().filter_map(|name| kept(draft, &reserved::key(LIBRARY, name)));
             Ok(Reply::Bulk(rdb::functions::write(codes).into()))
         }
-        ("restore", 3 | 4) => restore(space, &session, words),
+        ("restore", 3 | 4) => restore(draft, &session, words),
         ("stats", 2) => {
-            let libraries = names(space, LIBRARY).len();
-            let functions = names(space, FUNCTION).len();
+            let libraries = names(draft, LIBRARY).len();
+            let functions = names(draft, FUNCTION).len();
             let lua =
                 vec![text("libraries_count"), count(libraries), text("functions_count"), count(functions)];
             let engines = Reply::Array(vec![text("LUA"), Reply::Array(lua)]);
@@ -268,27 +239,27 @@ fn text(text: &str) -> Reply {
     Reply::Bulk(Bytes::copy_from_slice(text.as_bytes()))
 }
 
-fn load(space: &mut Keyspace<'_>, session: &Session, code: &Bytes, replaces: bool) -> Result {
+fn load(draft: &mut Draft<'_>, session: &Session, code: &Bytes, replaces: bool) -> Result {
     let name = library_name(code)?;
-    let old = Library::kept(space, session, name.as_bytes())?;
+    let old = Library::kept(draft, session, name.as_bytes())?;
     if old.is_some() && !replaces {
         return Err(format!("ERR Library '{name}' already exists").into());
     }
-    Library::load(session, code)?.keep(space, session, old)?;
+    Library::load(session, code)?.keep(draft, session, old)?;
     Ok(text(&name))
 }
 
-fn flush(space: &mut Keyspace<'_>, session: &Session) -> Result {
+fn flush(draft: &mut Draft<'_>, session: &Session) -> Result {
     for kind in [FUNCTION, LIBRARY] {
-        for name in names(space, kind) {
-            keep(space, session, reserved(kind, &name), None)?;
+        for name in names(draft, kind) {
+            keep(draft, session, reserved::key(kind, &name), None)?;
         }
     }
     Ok(Reply::OK)
 }
 
 /// `FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]`
-fn list(space: &mut Keyspace<'_>, session: &Session, words: Words<'_>) -> Result {
+fn list(draft: &mut Draft<'_>, session: &Session, words: Words<'_>) -> Result {
     let (mut pattern, mut has_code, mut place) = (None, false, 2);
     while place < words.len() {
         if !has_code && words.is(place, "withcode") {
@@ -305,11 +276,11 @@ fn list(space: &mut Keyspace<'_>, session: &Session, words: Words<'_>) -> Result
         place += 1;
     }
     let mut libraries = Vec::new();
-    for name in names(space, LIBRARY) {
-        if pattern.is_some_and(|pattern| !glob::matches(pattern, &name)) {
+    for name in names(draft, LIBRARY) {
+        if pattern.is_some_and(|pattern| !super::keys::matches(draft, pattern, &name)) {
             continue;
         }
-        let Some(library) = Library::kept(space, session, &name)? else { continue };
+        let Some(library) = Library::kept(draft, session, &name)? else { continue };
         let functions = library.functions.iter().map(|function| {
             let flags = function.flags.iter().map(|flag| Reply::Status(flag.clone().into()));
             let description = function.description.as_deref().map_or(Reply::Null, text);
@@ -334,7 +305,7 @@ fn list(space: &mut Keyspace<'_>, session: &Session, words: Words<'_>) -> Result
 }
 
 /// `FUNCTION RESTORE payload [FLUSH|APPEND|REPLACE]`
-fn restore(space: &mut Keyspace<'_>, session: &Session, words: Words<'_>) -> Result {
+fn restore(draft: &mut Draft<'_>, session: &Session, words: Words<'_>) -> Result {
     let policy = if words.len() > 3 {
         String::from_utf8_lossy(words.get(3)).to_ascii_lowercase()
     } else {
@@ -350,7 +321,7 @@ fn restore(space: &mut Keyspace<'_>, session: &Session, words: Words<'_>) -> Res
     }
     if policy == "append" {
         for library in &libraries {
-            if kept(space, &reserved(LIBRARY, library.name.as_bytes())).is_some() {
+            if kept(draft, &reserved::key(LIBRARY, library.name.as_bytes())).is_some() {
                 return Err(format!("ERR Library {} already exists", library.name).into());
             }
         }
@@ -358,7 +329,7 @@ fn restore(space: &mut Keyspace<'_>, session: &Session, words: Words<'_>) -> Res
     // Nothing is changed unless everything can be.
     let mut names = BTreeSet::new();
     for function in libraries.iter().flat_map(|library| &library.functions) {
-        let owner = if policy == "flush" { None } else { kept(space, &function_key(&function.name)) };
+        let owner = if policy == "flush" { None } else { kept(draft, &function_key(&function.name)) };
         let owner = owner.as_deref().and_then(|entry| entry.splitn(3, |byte| *byte == b' ').nth(2));
         let is_replaced = |owner: &[u8]| libraries.iter().any(|library| library.name.as_bytes() == owner);
         if !names.insert(function.name.to_ascii_lowercase()) || owner.is_some_and(|owner| !is_replaced(owner))
@@ -367,11 +338,11 @@ fn restore(space: &mut Keyspace<'_>, session: &Session, words: Words<'_>) -> Res
         }
     }
     if policy == "flush" {
-        flush(space, session)?;
+        flush(draft, session)?;
     }
     for library in libraries {
-        let old = Library::kept(space, session, library.name.as_bytes())?;
-        library.keep(space, session, old)?;
+        let old = Library::kept(draft, session, library.name.as_bytes())?;
+        library.keep(draft, session, old)?;
     }
     Ok(Reply::OK)
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Keyspace, Options, Reply, Result, SYNTAX, Words, count, string};
+use super::{Draft, Options, Reply, Result, SYNTAX, Words, count, string};
 
 /// Most cells of the table that is filled: 64 MiB. Redis takes as much memory as
 /// `proto-max-bulk-len` allows.
@@ -25,7 +25,7 @@ impl Match {
 }
 
 /// `LCS key1 key2 [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]`
-pub(super) fn lcs(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
+pub(super) fn lcs(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let (mut only_length, mut wants_matches, mut with_length, mut shortest) = (false, false, false, 0);
     let mut options = Options::new(words, 3);
     while let Some(option) = options.next() {
@@ -40,7 +40,7 @@ pub(super) fn lcs(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
     if only_length && wants_matches {
         return Err("ERR If you want both the length and indexes, please just use IDX.".into());
     }
-    let value = |key: &Bytes| match string(space, key) {
+    let value = |key: &Bytes| match string(draft, key) {
         Ok(item) => Ok(item.map(|(value, _)| value).unwrap_or_default()),
         Err(_) => Err("ERR The specified keys must contain string values"),
     };
@@ -49,7 +49,7 @@ pub(super) fn lcs(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
     if cells > MAX_CELLS {
         return Err("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len".into());
     }
-    let table = Table::fill(space, &first, &second);
+    let table = Table::fill(draft, &first, &second);
     let length = table.length(first.len(), second.len());
     if only_length {
         return Ok(count(length));
@@ -72,7 +72,7 @@ struct Table {
 }
 
 impl Table {
-    fn fill(space: &Keyspace<'_>, first: &[u8], second: &[u8]) -> Table {
+    fn fill(draft: &Draft<'_>, first: &[u8], second: &[u8]) -> Table {
         let columns = second.len() + 1;
         let mut lengths = vec![0; (first.len() + 1) * columns];
         for (row, byte) in first.iter().enumerate() {
@@ -82,7 +82,7 @@ impl Table {
                 now[column + 1] =
                     if byte == other { before[column] + 1 } else { before[column + 1].max(now[column]) };
             }
-            space.count_work(columns);
+            draft.count_work(columns);
         }
         Table { lengths, columns }
     }

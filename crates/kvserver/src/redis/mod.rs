@@ -1,12 +1,15 @@
-//! The commands of Redis on keys, as the state machine executes them.
+//! The commands of Redis on keys.
 //!
-//! A command is a function of the [`Keyspace`] and its words. It looks at its arguments first and
-//! changes something last, so that one that fails has changed nothing. Nothing else than the
-//! keyspace may decide what it does: no clock, no randomness, no order of a hash map. Replies and
-//! errors are Redis' own.
+//! A command is a function of a [`Draft`] and its words. It looks at its arguments first and
+//! applies its effects last, so that one that fails has changed nothing. Only the leader executes
+//! it. Replies and errors are Redis' own.
+//!
+//! All nodes still execute the commands in entries of older releases. For those, see
+//! [`Draft::is_old`], a correction must keep the former behaviour.
 
 mod bitfield;
 mod bits;
+mod evaluated;
 mod expiry;
 mod float;
 mod functions;
@@ -14,21 +17,24 @@ mod keys;
 mod lcs;
 mod number;
 mod once;
+mod programs;
 mod scripts;
 mod strings;
 
 use std::borrow::Cow;
-use std::sync::OnceLock;
+use std::sync::LazyLock;
 
 use bytes::Bytes;
 use rustc_hash::FxHashMap;
 
 use crate::command::CommandError;
+use crate::command::effect::Effect;
 use crate::command::program::{Call, Program, Reply};
 use crate::keyspace::contents::Item;
-use crate::keyspace::draft::{Keyspace, RESERVED_DATABASE, USERS};
-pub(crate) use functions::{is_function, is_library};
+use crate::keyspace::{Draft, is_hidden};
+pub(crate) use evaluated::keep_scripts;
 pub(crate) use number::parse_integer;
+pub(crate) use programs::{choose, run};
 pub(crate) use strings::range;
 
 const SYNTAX: Failure = Failure(Cow::Borrowed("ERR syntax error"));
@@ -64,9 +70,8 @@ struct Spec {
     name: &'static str,
     /// Words of a request, the name included; negative: at least so many.
     arity: i32,
-    /// Whether it may change something.
-    writes: bool,
-    run: fn(&mut Keyspace<'_>, Words<'_>) -> Result,
+    kind: Kind,
+    run: fn(&mut Draft<'_>, Words<'_>) -> Result,
 }
 
 impl Spec {
@@ -79,97 +84,112 @@ impl Spec {
 
 macro_rules! table {
     ($($name:literal $arity:literal $kind:ident $run:expr;)*) => {
-        &[$(Spec { name: $name, arity: $arity, writes: $kind, run: $run }),*]
+        &[$(Spec { name: $name, arity: $arity, kind: Kind::$kind, run: $run }),*]
     };
 }
 
-const READS: bool = false;
-const WRITES: bool = true;
+/// What a command may do.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Reads,
+    /// It changes keys and needs next to no memory. As in Redis, it works beyond `max_memory`.
+    Changes,
+    /// It may add data.
+    Grows,
+    /// It runs a script that only reads.
+    ReadingScript,
+    /// It runs a script.
+    Script,
+    /// It loads, lists or removes scripts.
+    Manages,
+}
 
 static TABLE: &[Spec] = table! {
-    "get"          2 READS  strings::get;
-    "set"         -3 WRITES strings::set;
-    "setnx"        3 WRITES strings::setnx;
-    "setex"        4 WRITES strings::setex;
-    "psetex"       4 WRITES strings::psetex;
-    "getset"       3 WRITES strings::getset;
-    "getdel"       2 WRITES strings::getdel;
-    "getex"       -2 WRITES strings::getex;
-    "append"       3 WRITES strings::append;
-    "strlen"       2 READS  strings::strlen;
-    "getrange"     4 READS  strings::getrange;
-    "substr"       4 READS  strings::getrange;
-    "lcs"         -3 READS  lcs::lcs;
-    "setrange"     4 WRITES strings::setrange;
-    "mget"        -2 READS  strings::mget;
-    "mset"        -3 WRITES strings::mset;
-    "msetnx"      -3 WRITES strings::msetnx;
-    "incr"         2 WRITES |space, words| strings::add(space, words, 1);
-    "decr"         2 WRITES |space, words| strings::add(space, words, -1);
-    "incrby"       3 WRITES strings::incrby;
-    "decrby"       3 WRITES strings::decrby;
-    "incrbyfloat"  3 WRITES strings::incrbyfloat;
-    "cas"          4 WRITES strings::cas;
-    "delifeq"      3 WRITES strings::delifeq;
-    "delex"       -2 WRITES strings::delex;
-    "setbit"       4 WRITES bits::setbit;
-    "getbit"       3 READS  bits::getbit;
-    "bitcount"    -2 READS  bits::bitcount;
-    "bitpos"      -3 READS  bits::bitpos;
-    "bitop"       -4 WRITES bits::bitop;
-    "bitfield"    -2 WRITES bitfield::bitfield;
-    "bitfield_ro" -2 READS  bitfield::bitfield_ro;
-    "expire"      -3 WRITES |space, words| expiry::expire(space, words, 1000, false);
-    "pexpire"     -3 WRITES |space, words| expiry::expire(space, words, 1, false);
-    "expireat"    -3 WRITES |space, words| expiry::expire(space, words, 1000, true);
-    "pexpireat"   -3 WRITES |space, words| expiry::expire(space, words, 1, true);
-    "ttl"          2 READS  |space, words| expiry::ttl(space, words, 1000);
-    "pttl"         2 READS  |space, words| expiry::ttl(space, words, 1);
-    "expiretime"   2 READS  |space, words| expiry::expiretime(space, words, 1000);
-    "pexpiretime"  2 READS  |space, words| expiry::expiretime(space, words, 1);
-    "persist"      2 WRITES expiry::persist;
-    "del"         -2 WRITES keys::del;
-    "unlink"      -2 WRITES keys::del;
-    "exists"      -2 READS  keys::exists;
-    "touch"       -2 READS  keys::exists;
-    "type"         2 READS  keys::type_of;
-    "keys"         2 READS  keys::keys;
-    "scan"        -2 READS  keys::scan;
-    "randomkey"    1 READS  keys::randomkey;
-    "rename"       3 WRITES keys::rename;
-    "renamenx"     3 WRITES keys::renamenx;
-    "copy"        -3 WRITES keys::copy;
-    "move"         3 WRITES keys::move_to;
-    "object"      -2 READS  keys::object;
-    "memory"      -2 READS  keys::memory;
-    "dbsize"       1 READS  keys::dbsize;
-    "flushdb"     -1 WRITES keys::flushdb;
-    "flushall"    -1 WRITES keys::flushall;
-    "watch"       -2 READS  keys::watch;
-    "revision"     2 READS  keys::revision;
-    "once"        -4 WRITES once::once;
-    "eval"        -3 WRITES |space, words| scripts::eval(space, words, false);
-    "eval_ro"     -3 READS  |space, words| scripts::eval(space, words, true);
-    "evalsha"     -3 WRITES |space, words| scripts::evalsha(space, words, false);
-    "evalsha_ro"  -3 READS  |space, words| scripts::evalsha(space, words, true);
-    "script"      -2 WRITES scripts::script;
-    "fcall"       -3 WRITES |space, words| functions::fcall(space, words, false);
-    "fcall_ro"    -3 READS  |space, words| functions::fcall(space, words, true);
-    "function"    -2 WRITES functions::function;
+    "get"          2 Reads         strings::get;
+    "set"         -3 Grows         strings::set;
+    "setnx"        3 Grows         strings::setnx;
+    "setex"        4 Grows         strings::setex;
+    "psetex"       4 Grows         strings::psetex;
+    "getset"       3 Grows         strings::getset;
+    "getdel"       2 Changes       strings::getdel;
+    "getex"       -2 Changes       strings::getex;
+    "append"       3 Grows         strings::append;
+    "strlen"       2 Reads         strings::strlen;
+    "getrange"     4 Reads         strings::getrange;
+    "substr"       4 Reads         strings::getrange;
+    "lcs"         -3 Reads         lcs::lcs;
+    "setrange"     4 Grows         strings::setrange;
+    "mget"        -2 Reads         strings::mget;
+    "mset"        -3 Grows         strings::mset;
+    "msetnx"      -3 Grows         strings::msetnx;
+    "incr"         2 Grows         |draft, words| strings::add(draft, words, 1);
+    "decr"         2 Grows         |draft, words| strings::add(draft, words, -1);
+    "incrby"       3 Grows         strings::incrby;
+    "decrby"       3 Grows         strings::decrby;
+    "incrbyfloat"  3 Grows         strings::incrbyfloat;
+    "cas"          4 Grows         strings::cas;
+    "delifeq"      3 Changes       strings::delifeq;
+    "delex"       -2 Changes       strings::delex;
+    "setbit"       4 Grows         bits::setbit;
+    "getbit"       3 Reads         bits::getbit;
+    "bitcount"    -2 Reads         bits::bitcount;
+    "bitpos"      -3 Reads         bits::bitpos;
+    "bitop"       -4 Grows         bits::bitop;
+    "bitfield"    -2 Grows         bitfield::bitfield;
+    "bitfield_ro" -2 Reads         bitfield::bitfield_ro;
+    "expire"      -3 Changes       |draft, words| expiry::expire(draft, words, 1000, false);
+    "pexpire"     -3 Changes       |draft, words| expiry::expire(draft, words, 1, false);
+    "expireat"    -3 Changes       |draft, words| expiry::expire(draft, words, 1000, true);
+    "pexpireat"   -3 Changes       |draft, words| expiry::expire(draft, words, 1, true);
+    "ttl"          2 Reads         |draft, words| expiry::ttl(draft, words, 1000);
+    "pttl"         2 Reads         |draft, words| expiry::ttl(draft, words, 1);
+    "expiretime"   2 Reads         |draft, words| expiry::expiretime(draft, words, 1000);
+    "pexpiretime"  2 Reads         |draft, words| expiry::expiretime(draft, words, 1);
+    "persist"      2 Changes       expiry::persist;
+    "del"         -2 Changes       keys::del;
+    "unlink"      -2 Changes       keys::del;
+    "exists"      -2 Reads         keys::exists;
+    "touch"       -2 Reads         keys::exists;
+    "type"         2 Reads         keys::type_of;
+    "keys"         2 Reads         keys::keys;
+    "scan"        -2 Reads         keys::scan;
+    "randomkey"    1 Reads         keys::randomkey;
+    "rename"       3 Changes       keys::rename;
+    "renamenx"     3 Changes       keys::renamenx;
+    "copy"        -3 Grows         keys::copy;
+    "move"         3 Changes       keys::move_to;
+    "object"      -2 Reads         keys::object;
+    "memory"      -2 Reads         keys::memory;
+    "dbsize"       1 Reads         keys::dbsize;
+    "flushdb"     -1 Changes       keys::flushdb;
+    "flushall"    -1 Changes       keys::flushall;
+    "watch"       -2 Reads         keys::watch;
+    "revision"     2 Reads         keys::revision;
+    "once"        -4 Grows         once::once;
+    "eval"        -3 Script        |draft, words| scripts::eval(draft, words, false);
+    "eval_ro"     -3 ReadingScript |draft, words| scripts::eval(draft, words, true);
+    "evalsha"     -3 Script        |draft, words| scripts::evalsha(draft, words, false);
+    "evalsha_ro"  -3 ReadingScript |draft, words| scripts::evalsha(draft, words, true);
+    "script"      -2 Manages       scripts::script;
+    "fcall"       -3 Script        |draft, words| functions::fcall(draft, words, false);
+    "fcall_ro"    -3 ReadingScript |draft, words| functions::fcall(draft, words, true);
+    "function"    -2 Manages       functions::function;
 };
 
-/// Commands that the leader executes before it appends anything, see [`Attempt`](super::Attempt).
-const SCRIPTS: &[&str] =
-    &["eval", "eval_ro", "evalsha", "evalsha_ro", "script", "fcall", "fcall_ro", "function"];
-
 fn find(name: &[u8]) -> Option<&'static Spec> {
-    static INDEX: OnceLock<FxHashMap<&'static [u8], &'static Spec>> = OnceLock::new();
-    let index = INDEX.get_or_init(|| TABLE.iter().map(|spec| (spec.name.as_bytes(), spec)).collect());
-    let mut lower = [0; 16];
-    let lower = lower.get_mut(..name.len())?;
-    lower.copy_from_slice(name);
-    lower.make_ascii_lowercase();
-    index.get(&*lower).copied()
+    /// The name in lower case as one number, after a byte 1.
+    fn number(name: &[u8]) -> Option<u128> {
+        (name.len() < 16).then(|| {
+            name.iter().fold(1, |number, letter| number << 8 | u128::from(letter.to_ascii_lowercase()))
+        })
+    }
+    static INDEX: LazyLock<FxHashMap<u128, &Spec>> = LazyLock::new(|| {
+        TABLE
+            .iter()
+            .map(|spec| (number(spec.name.as_bytes()).expect("names have at most 15 letters"), spec))
+            .collect()
+    });
+    INDEX.get(&number(name)?).copied()
 }
 
 /// Whether there is such a command, and how many words it takes: negative for at least so many.
@@ -178,89 +198,63 @@ pub(crate) fn arity(name: &str) -> Option<i32> {
     find(name.as_bytes()).map(|spec| spec.arity)
 }
 
-/// Whether a command may change something.
-pub(crate) fn writes(call: &Call) -> bool {
-    writes_words(&call.words)
+fn kind(words: &[Bytes]) -> Kind {
+    words.first().and_then(|name| find(name)).map_or(Kind::Reads, |spec| spec.kind)
 }
 
-/// The same for its words.
+/// Whether a command may change something. `words` begin with its name.
 pub(crate) fn writes_words(words: &[Bytes]) -> bool {
-    words.first().and_then(|name| find(name)).is_some_and(|spec| spec.writes)
+    kind(words).writes()
 }
 
-/// Whether a command runs scripts or manages them. `words` begin with its name.
-pub(crate) fn is_script(words: &[Bytes]) -> bool {
-    words
-        .first()
-        .is_some_and(|name| SCRIPTS.iter().any(|script| name.eq_ignore_ascii_case(script.as_bytes())))
+/// Whether a command runs scripts or manages them.
+fn is_script(words: &[Bytes]) -> bool {
+    kind(words).needs_lua()
 }
 
-/// Whether a program runs scripts: only its effects belong into the log.
-pub(crate) fn has_scripts(program: &Program) -> bool {
-    run_scripts(program.calls())
+impl Kind {
+    fn writes(self) -> bool {
+        !matches!(self, Kind::Reads | Kind::ReadingScript)
+    }
+
+    fn needs_lua(self) -> bool {
+        matches!(self, Kind::ReadingScript | Kind::Script | Kind::Manages)
+    }
 }
 
-/// The same for commands.
-pub(crate) fn run_scripts(calls: &[Call]) -> bool {
-    calls.iter().any(|call| is_script(&call.words))
+/// What commands need, whatever the state.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Needs {
+    /// One of them may change something.
+    pub(crate) writes: bool,
+    /// One of them runs scripts or manages them.
+    pub(crate) lua: bool,
+}
+
+impl Needs {
+    /// What both need together.
+    pub(crate) fn with(self, other: Needs) -> Needs {
+        Needs { writes: self.writes || other.writes, lua: self.lua || other.lua }
+    }
+}
+
+pub(crate) fn needs(calls: &[Call]) -> Needs {
+    let of = |kind: Kind| Needs { writes: kind.writes(), lua: kind.needs_lua() };
+    calls.iter().map(|call| of(kind(&call.words))).fold(Needs::default(), Needs::with)
 }
 
 /// Whether a program runs scripts, whose commands are not known before.
 pub(crate) fn runs_scripts(program: &Program) -> bool {
-    let is_one =
-        |name: &Bytes| !name.eq_ignore_ascii_case(b"script") && !name.eq_ignore_ascii_case(b"function");
-    program.calls().iter().any(|call| is_script(&call.words) && is_one(&call.words[0]))
+    program.calls().iter().any(|call| matches!(kind(&call.words), Kind::Script | Kind::ReadingScript))
 }
 
 /// Whether a program changes nothing, whatever the state.
 pub(crate) fn only_reads(program: &Program) -> bool {
-    !program.calls().iter().any(writes)
+    !needs(program.calls()).writes
 }
 
-/// Commands that only remove keys.
-const REMOVALS: &[&str] = &["getdel", "delifeq", "delex", "del", "unlink", "flushdb", "flushall"];
-
-/// Commands that change keys and need next to no memory. Redis executes them beyond `maxmemory`.
-const SMALL: &[&str] =
-    &["expire", "pexpire", "expireat", "pexpireat", "persist", "getex", "rename", "renamenx", "move"];
-
-/// Whether a program adds no data: it may be executed on a full disk.
-pub(crate) fn only_removes(program: &Program) -> bool {
-    has_only(program, |name| REMOVALS.contains(&name))
-}
-
-/// Whether a program needs no memory for values: it may be executed at the limit of memory.
-pub(crate) fn keeps_memory(program: &Program) -> bool {
-    has_only(program, |name| REMOVALS.contains(&name) || SMALL.contains(&name)) || changes_users(program)
-}
-
-/// Whether a program changes the users, which must be possible as long as the node can write.
-fn changes_users(program: &Program) -> bool {
-    let is_one =
-        |call: &Call| call.database == RESERVED_DATABASE && call.words.get(1).is_some_and(|key| key == USERS);
-    program.calls().iter().all(is_one)
-}
-
-/// The database and the key of a program that is a single `ONCE`.
-pub(crate) fn once_key(program: &Program) -> Option<(u8, &Bytes)> {
-    match program {
-        Program::Limited { program, .. } => once_key(program),
-        Program::Single(Call { database, words }) if words.first()?.eq_ignore_ascii_case(b"once") => {
-            Some((*database, words.get(1)?))
-        }
-        _ => None,
-    }
-}
-
-fn has_only(program: &Program, may_write: impl Fn(&str) -> bool) -> bool {
-    program.calls().iter().all(|call| {
-        let spec = call.words.first().and_then(|name| find(name));
-        spec.is_none_or(|spec| !spec.writes || may_write(spec.name))
-    })
-}
-
-/// Executes one command.
-pub(crate) fn execute(space: &mut Keyspace<'_>, words: &[Bytes]) -> Reply {
+/// Executes one command. Stops the draft if the command passes a limit.
+pub(crate) fn execute(draft: &mut Draft<'_>, words: &[Bytes]) -> Reply {
     let name = words.first().map_or(&b""[..], |name| name);
     let Some(spec) = find(name) else {
         return Reply::Error(format!("ERR unknown command '{}'", String::from_utf8_lossy(name)).into());
@@ -268,7 +262,20 @@ pub(crate) fn execute(space: &mut Keyspace<'_>, words: &[Bytes]) -> Reply {
     if !spec.fits(words.len()) {
         return wrong_arguments(spec.name).into();
     }
-    (spec.run)(space, Words(words)).unwrap_or_else(Reply::from)
+    if !draft.affords(0) {
+        return Reply::Null;
+    }
+    let effect_bytes = draft.effect_bytes();
+    let reply = (spec.run)(draft, Words(words)).unwrap_or_else(Reply::from);
+    // Users and settings can be changed as long as the node can write.
+    if spec.kind == Kind::Grows
+        && draft.effect_bytes() > effect_bytes
+        && !is_hidden(draft.database(), &words[1])
+    {
+        draft.check_memory();
+    }
+    draft.take_turn(words.len() * crate::keyspace::draft::KEY_WORK);
+    reply
 }
 
 impl From<Failure> for Reply {
@@ -290,14 +297,8 @@ impl<'a> Words<'a> {
         self.0.len()
     }
 
-    /// A word for looking at.
     fn get(self, index: usize) -> &'a Bytes {
         &self.0[index]
-    }
-
-    /// A copy of a word: the word itself would keep the whole entry of the log in memory.
-    fn value(self, index: usize) -> Bytes {
-        Bytes::copy_from_slice(&self.0[index])
     }
 
     fn integer(self, index: usize) -> Result<i64> {
@@ -347,11 +348,32 @@ impl<'a> Options<'a> {
 }
 
 /// The value of a key that must be a string if it exists, with its deadline.
-fn string(space: &Keyspace<'_>, key: &Bytes) -> Result<Option<(Bytes, u64)>> {
-    let Some(Item { value, deadline }) = space.get(key) else { return Ok(None) };
+fn string(draft: &Draft<'_>, key: &Bytes) -> Result<Option<(Bytes, u64)>> {
+    let Some(Item { value, deadline }) = draft.get(key) else { return Ok(None) };
     let value =
         value.string().cloned().ok_or("WRONGTYPE Operation against a key holding the wrong kind of value")?;
     Ok(Some((value, deadline)))
+}
+
+/// Sets a key to a string, if the lengths are within the limits.
+fn put(draft: &mut Draft<'_>, key: &Bytes, value: &Bytes, deadline: u64) -> Result<()> {
+    draft.check(key, value.len())?;
+    draft.apply(Effect::Set { database: draft.database(), key: key.clone(), value: value.clone(), deadline });
+    Ok(())
+}
+
+/// Changes the deadline of a key that exists.
+fn set_deadline(draft: &mut Draft<'_>, key: &Bytes, deadline: u64) {
+    draft.apply(Effect::Expire { database: draft.database(), key: key.clone(), deadline });
+}
+
+/// Removes a key. Returns whether it was there.
+fn remove(draft: &mut Draft<'_>, key: &Bytes) -> bool {
+    let exists = draft.get(key).is_some();
+    if exists {
+        draft.apply(Effect::Remove { database: draft.database(), key: key.clone() });
+    }
+    exists
 }
 
 fn optional(value: Option<Bytes>) -> Reply {

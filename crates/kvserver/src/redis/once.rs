@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use super::{Failure, Item, Keyspace, Reply, Result, Words, execute, is_script, string, writes_words};
+use super::{Draft, Failure, Reply, Result, Words, execute, is_script, string, writes_words};
+use crate::command::effect::Effect;
 use crate::command::program::{decode_replies, encode_replies};
-use crate::keyspace::contents::Value;
 
 /// Begins the value of a key that holds a reply.
 const MARK: &[u8] = b"\xffonce\x01";
@@ -16,7 +16,7 @@ const MAX_REPLY_BYTES: usize = 1 << 20;
 const MAX_SECONDS: i64 = 366 * 24 * 3600;
 
 /// `ONCE key seconds command [arg ...]`
-pub(super) fn once(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
+pub(super) fn once(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let (key, seconds, command) = (words.get(1), words.integer(2)?, words.tail(3));
     if !(1..=MAX_SECONDS).contains(&seconds) {
         return Err("ERR invalid expire time in 'once' command".into());
@@ -27,17 +27,17 @@ pub(super) fn once(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
     if command.contains(key) {
         return Err("ERR the command of ONCE must not name the key that holds its reply".into());
     }
-    if let Some((kept, _)) = string(space, key)? {
+    if let Some((kept, _)) = string(draft, key)? {
         return read(&kept)
             .ok_or_else(|| Failure::from("ERR the key holds something else than a reply of ONCE"));
     }
-    space.check(key, 0)?;
-    let reply = execute(space, command);
+    draft.check(key, 0)?;
+    let reply = execute(draft, command);
     // A command that fails has changed nothing: it may be tried again.
     if !matches!(reply, Reply::Error(_)) {
-        let deadline = space.time() + seconds as u64 * 1000;
-        let value = Value::String(kept(&reply, space.value_bytes()));
-        space.set_stored(key, Item { value, deadline })?;
+        let deadline = draft.time() + seconds as u64 * 1000;
+        let value = kept(&reply, draft.bounds().value_bytes);
+        draft.apply(Effect::Set { database: draft.database(), key: key.clone(), value, deadline });
     }
     Ok(reply)
 }

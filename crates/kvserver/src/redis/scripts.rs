@@ -1,36 +1,36 @@
-//! Scripts. They run only at the leader, before anything is appended; the log has what they did.
+//! Scripts: `EVAL` and its relatives, and what `redis.call` reaches.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::functions::{keep, kept, names, reserved};
-use super::{Keyspace, NOT_AN_INTEGER, Reply, Result, Words, find, flag, writes_words, wrong_arguments};
+use super::functions::{keep, kept, names};
+use super::{Draft, NOT_AN_INTEGER, Reply, Result, Words, evaluated, execute, find, flag, wrong_arguments};
 use crate::acl::{Denied, User};
+use crate::command::stop::{OUT_OF_MEMORY, Stop};
 use crate::config::Password;
 use crate::keyspace::USERS;
+use crate::keyspace::reserved::{self, EVALUATED, SCRIPT};
 use crate::resp;
 use crate::resp::monitor::Monitors;
-use crate::script::{self, Code, Commands, Invocation, Session, Stop};
-
-/// The kind of the keys that hold scripts.
-const SCRIPT: &str = "script";
+use crate::script::{self, Code, Commands, Invocation, Session};
 
 const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
 /// `EVAL script numkeys [key ...] [arg ...]`
-pub(super) fn eval(space: &mut Keyspace<'_>, words: Words<'_>, only_reads: bool) -> Result {
-    let session = session(space)?;
+pub(super) fn eval(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
+    let session = session(draft)?;
     let (keys, arguments) = arguments(words)?;
     let text = words.get(1);
     let digest = script::digest(text);
     let rights = header(text)?.only_reading(only_reads);
-    if session.library.text(&digest).is_none() {
+    if known(draft, &session, &digest).is_none() {
         script::check(&digest, text)?;
-        session.library.add(&digest, text);
+        session.note(&digest, text);
     }
     run(
-        space,
+        draft,
         &session,
         &Invocation { name: &digest, code: Code::Script { digest: &digest, text }, keys, arguments },
         rights,
@@ -38,17 +38,20 @@ pub(super) fn eval(space: &mut Keyspace<'_>, words: Words<'_>, only_reads: bool)
 }
 
 /// `EVALSHA sha1 numkeys [key ...] [arg ...]`
-pub(super) fn evalsha(space: &mut Keyspace<'_>, words: Words<'_>, only_reads: bool) -> Result {
-    let session = session(space)?;
+pub(super) fn evalsha(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
+    let session = session(draft)?;
     if words.get(1).len() != 40 {
         return Err(NO_SCRIPT.into());
     }
     let (keys, arguments) = arguments(words)?;
     let digest = String::from_utf8_lossy(words.get(1)).to_ascii_lowercase();
-    let text = known(space, &session, &digest).ok_or(NO_SCRIPT)?;
+    let text = known(draft, &session, &digest).ok_or_else(|| {
+        session.notes.borrow_mut().has_missed = true;
+        NO_SCRIPT
+    })?;
     let rights = header(&text)?.only_reading(only_reads);
     run(
-        space,
+        draft,
         &session,
         &Invocation { name: &digest, code: Code::Script { digest: &digest, text: &text }, keys, arguments },
         rights,
@@ -56,8 +59,8 @@ pub(super) fn evalsha(space: &mut Keyspace<'_>, words: Words<'_>, only_reads: bo
 }
 
 /// `SCRIPT subcommand`
-pub(super) fn script(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
-    let session = session(space)?;
+pub(super) fn script(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let session = session(draft)?;
     let subcommand = String::from_utf8_lossy(words.get(1)).to_ascii_lowercase();
     match (subcommand.as_str(), words.len()) {
         ("load", 3) => {
@@ -65,21 +68,20 @@ pub(super) fn script(space: &mut Keyspace<'_>, words: Words<'_>) -> Result {
             let digest = script::digest(text);
             header(text)?;
             script::check(&digest, text)?;
-            session.library.add(&digest, text);
-            let key = reserved(SCRIPT, digest.as_bytes());
-            if session.keeps && kept(space, &key).is_none() {
-                keep(space, &session, key, Some(text.clone()))?;
+            let key = reserved::key(SCRIPT, digest.as_bytes());
+            if session.keeps && kept(draft, &key).is_none() {
+                keep(draft, &session, key, Some(text.clone()))?;
             }
             Ok(Reply::Bulk(digest.into()))
         }
         ("exists", 3..) => {
-            let mut is_there = |digest: &Bytes| {
-                known(space, &session, &String::from_utf8_lossy(digest).to_ascii_lowercase()).is_some()
+            let is_there = |digest: &Bytes| {
+                known(draft, &session, &String::from_utf8_lossy(digest).to_ascii_lowercase()).is_some()
             };
             Ok(Reply::Array(words.tail(2).iter().map(|digest| flag(is_there(digest))).collect()))
         }
-        ("flush", 2) => flush(space, &session),
-        ("flush", 3) if words.is(2, "async") || words.is(2, "sync") => flush(space, &session),
+        ("flush", 2) => flush(draft, &session),
+        ("flush", 3) if words.is(2, "async") || words.is(2, "sync") => flush(draft, &session),
         ("flush", _) => Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into()),
         ("debug", 3) if words.is(2, "no") => Ok(Reply::OK),
         ("debug", 3) if words.is(2, "yes") || words.is(2, "sync") => {
@@ -117,27 +119,33 @@ pub(super) fn help(lines: &[&'static str]) -> Reply {
     Reply::Array(lines.iter().map(|line| Reply::Status((*line).into())).collect())
 }
 
-/// The text of a script: what this node remembers, or what `SCRIPT LOAD` has kept.
-fn known(space: &mut Keyspace<'_>, session: &Session, digest: &str) -> Option<Bytes> {
-    let text = session.library.text(digest);
-    text.or_else(|| {
-        let text = kept(space, &reserved(SCRIPT, digest.as_bytes()))?;
-        session.library.add(digest, &text);
-        Some(text)
-    })
+/// The text of a script that `EVAL` or `SCRIPT LOAD` has brought.
+fn known(draft: &Draft<'_>, session: &Session, digest: &str) -> Option<Bytes> {
+    if let Some(text) =
+        session.noted(digest).or_else(|| kept(draft, &reserved::key(SCRIPT, digest.as_bytes())))
+    {
+        return Some(text);
+    }
+    let (text, is_newest) = evaluated::find(draft, digest)?;
+    if !is_newest {
+        session.note(digest, &text);
+    }
+    Some(text)
 }
 
-fn flush(space: &mut Keyspace<'_>, session: &Session) -> Result {
-    for digest in names(space, SCRIPT) {
-        keep(space, session, reserved(SCRIPT, &digest), None)?;
+fn flush(draft: &mut Draft<'_>, session: &Session) -> Result {
+    for kind in [SCRIPT, EVALUATED] {
+        for name in names(draft, kind) {
+            keep(draft, session, reserved::key(kind, &name), None)?;
+        }
     }
-    session.library.clear();
+    session.notes.borrow_mut().texts.clear();
     Ok(Reply::OK)
 }
 
 /// What scripts need, if this is the place for them.
-pub(super) fn session(space: &Keyspace<'_>) -> Result<Session> {
-    let session = if space.is_newest() { None } else { Session::current() };
+pub(super) fn session(draft: &Draft<'_>) -> Result<Rc<Session>> {
+    let session = if draft.is_old() { None } else { Session::current() };
     // An entry of the log has no scripts. If there is one all the same, it has no effect on any
     // node.
     session.ok_or("ERR scripts cannot run here".into())
@@ -200,45 +208,37 @@ fn header(text: &[u8]) -> Result<Rights> {
 }
 
 pub(super) fn run(
-    space: &mut Keyspace<'_>,
+    draft: &mut Draft<'_>,
     session: &Session,
     invocation: &Invocation<'_>,
     rights: Rights,
 ) -> Result {
     let Rights { only_reads, ignores_memory, has_no_flags } = rights;
-    if let Some(refusal) = session.refusal
-        && !(only_reads || ignores_memory || has_no_flags)
-    {
-        return Err(refusal.into());
+    if draft.is_full() && !(only_reads || ignores_memory || has_no_flags) {
+        return Err(OUT_OF_MEMORY.into());
     }
-    if ignores_memory {
-        space.ignore_memory();
-    }
-    let database = space.database();
-    let user = user(space, session);
-    session.limit(user.clone());
-    let mut calls = Calls { space, only_reads, database, user, monitors: &session.library.monitors };
-    match script::run(session, invocation, &mut calls) {
-        Ok(reply) => Ok(reply),
-        Err(stop) => {
-            space.note_stop(stop);
-            Ok(Reply::Null)
-        }
-    }
+    let (database, user) = (draft.database(), user(draft, session));
+    session.user.replace(user.clone());
+    draft.allow_memory(ignores_memory);
+    let reply = script::run(
+        session,
+        invocation,
+        &mut Calls { draft, only_reads, database, user, monitors: &session.monitors },
+    );
+    draft.allow_memory(false);
+    Ok(reply)
 }
 
 /// The user whose rights a script has; `None` if it may do everything.
-fn user(space: &mut Keyspace<'_>, session: &Session) -> Option<Arc<User>> {
-    let name = space.user.clone()?;
-    // The script depends on this key: if the user changes meanwhile, it runs again.
-    let record = kept(space, &Bytes::from_static(USERS));
-    let users = session.library.users.directory(record, &Password::default());
-    Some(users.user(&name).map_or_else(|| Arc::new(User::without_rights()), Arc::clone))
+fn user(draft: &Draft<'_>, session: &Session) -> Option<Arc<User>> {
+    let name = session.user_name.as_ref()?;
+    let users = session.users.directory(kept(draft, &Bytes::from_static(USERS)), &Password::default());
+    Some(users.user(name).map_or_else(|| Arc::new(User::without_rights()), Arc::clone))
 }
 
 /// What `redis.call` reaches.
 struct Calls<'a, 'b> {
-    space: &'a mut Keyspace<'b>,
+    draft: &'a mut Draft<'b>,
     only_reads: bool,
     /// The one that the script has selected.
     database: u8,
@@ -257,7 +257,11 @@ impl Commands for Calls<'_, '_> {
     }
 
     fn stopped(&self) -> Option<Stop> {
-        self.space.stopped()
+        self.draft.stopped()
+    }
+
+    fn stop(&self, stop: Stop) {
+        self.draft.stop(stop);
     }
 }
 
@@ -271,7 +275,7 @@ impl Calls<'_, '_> {
         let Some(spec) = find(&name).filter(|spec| !matches!(spec.name, "watch" | "revision")) else {
             return match (name.as_slice(), count) {
                 (b"time", 1) => {
-                    let now = self.space.now();
+                    let now = self.draft.now();
                     let parts = [now / 1000, now % 1000 * 1000];
                     Ok(Reply::Array(parts.iter().map(|part| Reply::Bulk(part.to_string().into())).collect()))
                 }
@@ -293,14 +297,14 @@ impl Calls<'_, '_> {
             return wrong_number();
         }
         // Scripts do not nest. A script that must take effect once checks a key of its own.
-        if super::SCRIPTS.contains(&spec.name) || spec.name == "once" {
+        if spec.kind.needs_lua() || spec.name == "once" {
             return Err("ERR This Redis command is not allowed from script".to_owned());
         }
-        if self.only_reads && writes_words(words) {
+        if self.only_reads && spec.kind.writes() {
             return Err("ERR Write commands are not allowed from read-only scripts.".to_owned());
         }
         let database = self.database;
-        Ok(self.space.within(database, |space| space.traced(words)))
+        Ok(self.draft.within(database, |draft| execute(draft, words)))
     }
 
     /// Checks whether a script may execute a command. The errors are those of Redis.

@@ -316,13 +316,14 @@ impl Door {
         }
     }
 
-    /// Does so whenever the users change, until the server stops.
+    /// Does so whenever the users change, and follows the settings, until the server stops.
     pub(super) fn follow_users(&self) {
         let mut last = self.users();
         while !self.front.is_stopping() {
             // Without clients there is no connection to end.
             self.front.pause(if self.front.len() == 0 { IDLE_PERIOD } else { PERIOD });
             self.knew_users();
+            self.follow_settings();
             let users = self.users();
             if !Arc::ptr_eq(&last, &users) {
                 self.end_gone(&users, None);

@@ -69,7 +69,7 @@ pub(super) fn serve(door: &Arc<Door>, stream: &Stream, connection: &Connection<C
         output: Output::new(),
         first_error: None,
         replies: Replies::Sent,
-        only_programs: false,
+        takes_programs: false,
         session: Session::new(login),
         has_newest_users: false,
         backlog: None,
@@ -98,8 +98,8 @@ struct Serving<'a> {
     first_error: Option<&'static str>,
     /// What becomes of `output`.
     replies: Replies,
-    /// Set for the rest of a batch when a request of it was a program, see [`Planned`].
-    only_programs: bool,
+    /// Whether the node took programs when the batch began.
+    takes_programs: bool,
     /// Set for the rest of a batch when the users are known that the cluster has.
     has_newest_users: bool,
     /// There while the client does not take its replies. The connection counts as busy then.

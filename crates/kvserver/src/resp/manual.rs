@@ -50,21 +50,18 @@ voters when it is elected, every two seconds, and when its date jumps:
 
 ## Scripts
 
-- A script runs at the leader and does not stop other commands. Other clients see all its changes at once. If a key that it has read
-  changes meanwhile, the script runs again, so `redis.log` may write a line twice.
+- A script runs once, at the leader, and is atomic. Other writes wait for it, and so does a read of a key that has just expired. Other reads,
+  `EVAL_RO`, `FCALL_RO` and `SCRIPT KILL` go on, so no client gets `BUSY`.
 - There is no rollback, as in Redis: a script that raises an error keeps the changes that it made before. Do not retry it blindly.
-- A script may run for `request_timeout_ms`, use 256 MiB of memory, and change as much as one command (`max_command_bytes`). One that is
+- A script may run for `request_timeout_ms`, use 256 MiB of memory, and change twice `max_command_bytes`. One that is
   stopped, by its time, by a limit or by `SCRIPT KILL`, has changed nothing.
 - The reply of a script, and the result of one of its functions such as `string.rep` or `cjson.encode`, has at most 64 MiB. A pattern
   has at most 200 parts that depend on each other; beyond it the error is `pattern too complex`.
 - `cjson` takes 128 levels of nesting, and a reply has at most 24. Settings of `cjson` hold for one script, also those of `cjson.new()`.
 - `server` is another name of `redis`, as in Valkey.
 - `redis.call` takes the commands on keys, and `TIME`, `PING`, `ECHO` and `SELECT`.
-- `KEYS`, `SCAN`, `DBSIZE` and `RANDOMKEY` in a script that also changes keys may miss keys that others add or remove while it runs.
-- `SCRIPT LOAD` and `FUNCTION LOAD` keep scripts and functions with the data: every node has them, also after a failover or a restart. The
-  leader remembers scripts of `EVAL` only for itself. After a failover `EVALSHA` may answer `NOSCRIPT` for them, and client libraries then
-  send the script.
-- When a script has run twice in vain, because others have changed its keys, other writes wait until it is done.
+- Scripts and functions are kept with the data: every node has them, also after a failover or a restart. A text of `EVAL` stays until at least
+  500 others, or 4 MiB of others, have come since its last use. `SCRIPT LOAD` keeps it until `SCRIPT FLUSH`.
 - Replies have the types of RESP2: a map is an array, and a number is an integer or a string.
 
 ## During an upgrade
@@ -83,6 +80,7 @@ const DIFFERENCES: &[(&str, &str)] = &[
         "auth",
         "The password of the user `default` is a key of the conf file until `ACL SETUSER` gives it another one.",
     ),
+    ("bitop", "Refused if the longest source times the number of sources exceeds 2 GiB."),
     ("cas", "Not in Redis."),
     (
         "client",
@@ -94,25 +92,22 @@ const DIFFERENCES: &[(&str, &str)] = &[
     ),
     (
         "config",
-        "Shows the few settings that tools ask for. `SET` changes `maxmemory`, `slowlog-log-slower-than` and `slowlog-max-len` of one node until its next start; the others are in the conf file. Only the `maxmemory` of the leader counts.",
+        "Shows the few settings that tools ask for. `SET` changes `maxmemory`, `slowlog-log-slower-than` and `slowlog-max-len` on all nodes, and they are kept with the data; the others are in the conf file.",
     ),
     ("delex", "As in Redis 8.4."),
     ("delifeq", "As in Valkey 9."),
     ("eval", "See [scripts](#scripts)."),
     (
         "exec",
-        "A transaction is discarded and changes nothing if its replies exceed 64 MiB, or if it copies more than 2 GiB. As in Redis, `max_memory` is checked before it begins.",
+        "A transaction is discarded and changes nothing if it would pass `max_memory`, if its replies exceed 64 MiB, if it copies more than 2 GiB, or if it changes more than twice `max_command_bytes`.",
     ),
     ("function", "`DUMP` and `RESTORE` exchange functions with Redis. `STATS` shows no running script."),
     ("info", "Has the fields that tools use, and a section `raft`."),
-    (
-        "keys",
-        "The reply has at most 64 MiB. In a transaction that changes keys, `KEYS` may look at 10,000 keys.",
-    ),
+    ("keys", "The reply has at most 64 MiB. A pattern that takes too long is refused."),
     ("lcs", "The lengths of both values may make up 16 million when multiplied."),
     (
         "monitor",
-        "Shows a command when the node takes it, before its reply. The leader shows what scripts do, and shows it again when a script runs again.",
+        "Shows a command when the node takes it, before its reply. The leader shows what scripts do.",
     ),
     ("object", "`IDLETIME` is 0, and `ENCODING` is that of a value that was set as a whole."),
     (

@@ -8,7 +8,6 @@ use super::data::{self, Scan};
 use super::decode::Arguments;
 use super::local::{self, Context};
 use super::reply::Shape;
-use crate::command::write::MAX_KEYS_PER_COMMAND;
 use crate::command::{Read, Write};
 
 /// One command.
@@ -62,17 +61,6 @@ impl Spec {
     /// Whether the command belongs to a category of `ACL CAT`: its group or one of its flags.
     pub(crate) fn is_in(&self, category: &str) -> bool {
         self.group == category || self.flags.contains(&category)
-    }
-
-    /// Whether a request of `words` words may be about deadlines, or about more keys than a read or
-    /// write can name or tell. Only the state machine's form of the command can do this.
-    pub(crate) fn needs_program(&self, words: usize) -> bool {
-        match self.name {
-            _ if words > MAX_KEYS_PER_COMMAND => true,
-            "set" => words > 3,
-            "ttl" | "pttl" | "keys" => true,
-            _ => false,
-        }
     }
 }
 

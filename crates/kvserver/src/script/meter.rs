@@ -26,7 +26,7 @@ thread_local! {
 }
 
 /// Begins a program. If one of its scripts is stopped, no further one of them runs.
-pub(crate) fn begin_program() {
+pub(super) fn begin_program() {
     STOP.set(None);
 }
 
@@ -42,7 +42,7 @@ pub(super) fn stop(stop: Stop) -> mlua::Error {
 }
 
 /// Why the program under way was stopped.
-pub(crate) fn stopped() -> Option<Stop> {
+pub(super) fn stopped() -> Option<Stop> {
     STOP.get()
 }
 

@@ -1,22 +1,15 @@
 //! Scripts in Lua: `EVAL` and its relatives.
 //!
-//! A script runs at the leader, on a thread that runs no fibers, against a past state. Nothing of
-//! it reaches the log but what it did: the commands that changed something, on the condition that
-//! the keys it has read are still the same.
+//! A script runs at the leader, on a thread that runs no fibers. Only the effects of its commands
+//! reach the log, so it need not be deterministic.
 //!
 //! ```text
-//!   node::scripts ──► Session::run ──► store::View::run ──► store::Keyspace ──► Engine ──► Lua
-//!     commits              on a thread for                      notes what is      │
-//!     the effects          blocking calls                       read and changed ◄─┘ redis.call
+//!   group ──► Session::run ──► redis::run ──► Engine ──► Lua ──► Commands::call ──► Draft
 //! ```
-//!
-//! So scripts need not be deterministic, and a script that takes long holds up nothing but itself.
 
 mod engine;
 
 mod libraries;
-
-mod library;
 
 mod message;
 
@@ -34,13 +27,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
+use sha1::{Digest as _, Sha1};
 
-use crate::acl::User;
+use crate::acl::{Cache, User};
 use crate::command::program::Reply;
-use crate::keyspace::Attempt;
+use crate::command::stop::Stop;
+use crate::resp::monitor::Monitors;
 use engine::Engine;
-pub(crate) use library::{Library, digest};
-pub(crate) use meter::{begin_program, stopped};
 
 /// What a script asks of the store.
 pub(crate) trait Commands {
@@ -52,6 +45,9 @@ pub(crate) trait Commands {
 
     /// Why the script has to end, if a command was too much for it.
     fn stopped(&self) -> Option<Stop>;
+
+    /// Notes that the script was stopped: no further command of its program is executed.
+    fn stop(&self, stop: Stop);
 }
 
 /// What is executed.
@@ -85,30 +81,6 @@ pub(crate) struct Invocation<'a> {
     pub(crate) arguments: &'a [Bytes],
 }
 
-/// Why a script was stopped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stop {
-    /// `SCRIPT KILL`.
-    Killed,
-    /// It took longer than it may.
-    Late,
-    /// It has done more than the log can repeat. The error says what.
-    TooMuch(&'static str),
-}
-
-impl Stop {
-    /// What the client gets.
-    pub(crate) fn error(self) -> &'static str {
-        match self {
-            Stop::Killed => "ERR Script killed by user with SCRIPT KILL. It has changed nothing.",
-            Stop::Late => {
-                "ERR Script stopped: it took longer than request_timeout_ms. It has changed nothing."
-            }
-            Stop::TooMuch(error) => error,
-        }
-    }
-}
-
 /// How long scripts may run.
 #[derive(Clone, Debug)]
 pub(crate) struct Patience {
@@ -127,69 +99,76 @@ impl Patience {
     }
 }
 
-/// What scripts need beside the state.
-#[derive(Clone, Debug)]
+/// What the scripts of one program need beside the state.
+#[derive(Debug)]
 pub(crate) struct Session {
-    pub(crate) library: Arc<Library>,
     pub(crate) patience: Patience,
-    /// Longest value that they may set.
-    pub(crate) value_bytes: usize,
-    /// What the effects of one program may weigh, see [`Program::payload_bytes`].
-    ///
-    /// [`Program::payload_bytes`]: crate::command::Program::payload_bytes
-    pub(crate) effect_bytes: usize,
     /// Whether all nodes understand the keys of functions.
     pub(crate) keeps: bool,
-    /// Why scripts with flags that may add data are refused now: the limit on memory is reached.
-    pub(crate) refusal: Option<&'static str>,
-    /// No program begins after that.
-    pub(crate) last_start: Instant,
-    /// What the programs did, in order, or why they were stopped. After a stopped program no other
-    /// begins, because it would see changes that are never made.
-    pub(crate) attempts: Rc<RefCell<Vec<Result<Attempt, Stop>>>>,
-    /// Whose rights the script under way has, see [`Session::limit`].
-    pub(crate) user: Rc<RefCell<Option<Arc<User>>>>,
+    /// Clients that are shown what scripts do.
+    pub(crate) monitors: Arc<Monitors>,
+    pub(crate) users: Arc<Cache>,
+    /// The user whose rights they have; `None` if they may do everything.
+    pub(crate) user_name: Option<Bytes>,
+    /// That user, while a script runs.
+    pub(crate) user: RefCell<Option<Arc<User>>>,
+    pub(crate) notes: RefCell<Notes>,
+}
+
+/// What the scripts of a program leave beside their replies and effects.
+#[derive(Debug, Default)]
+pub(crate) struct Notes {
+    /// Texts that `EVALSHA` must find from now on, with their digests.
+    pub(crate) texts: Vec<(String, Bytes)>,
+    /// `EVALSHA` has not found a text.
+    pub(crate) has_missed: bool,
+    /// Why a script was stopped. The program then counts as not executed.
+    pub(crate) stop: Option<Stop>,
 }
 
 thread_local! {
     /// The virtual machine of this thread. Not there while a script runs.
     static ENGINE: Cell<Option<Box<Engine>>> = const { Cell::new(None) };
-    static SESSION: RefCell<Option<Session>> = const { RefCell::new(None) };
+    static SESSION: RefCell<Option<Rc<Session>>> = const { RefCell::new(None) };
 }
 
 impl Session {
-    /// Makes scripts possible on this thread while `body` runs.
-    pub(crate) fn run<T>(self, body: impl FnOnce() -> T) -> T {
+    /// Makes scripts possible on this thread while `body` executes a program.
+    pub(crate) fn run<T>(self, body: impl FnOnce() -> T) -> (T, Notes) {
         struct End;
         impl Drop for End {
             fn drop(&mut self) {
                 SESSION.take();
             }
         }
-        SESSION.set(Some(self));
-        let _end = End;
-        body()
-    }
-
-    /// Whether the next program may begin.
-    pub(crate) fn may_begin(&self) -> bool {
-        let attempts = self.attempts.borrow();
-        attempts.is_empty() || attempts.last().is_some_and(Result::is_ok) && Instant::now() < self.last_start
-    }
-
-    pub(crate) fn end(&self, attempt: Result<Attempt, Stop>) {
-        self.attempts.borrow_mut().push(attempt);
-    }
-
-    /// Gives the next script the rights of a user; without one it may do everything.
-    pub(crate) fn limit(&self, user: Option<Arc<User>>) {
-        self.user.replace(user);
+        let (session, _end) = (Rc::new(self), End);
+        SESSION.set(Some(Rc::clone(&session)));
+        meter::begin_program();
+        let result = body();
+        (result, Notes { stop: meter::stopped(), ..session.notes.take() })
     }
 
     /// The session of this thread, if scripts are possible here.
-    pub(crate) fn current() -> Option<Session> {
+    pub(crate) fn current() -> Option<Rc<Session>> {
         SESSION.with_borrow(Clone::clone)
     }
+
+    /// Adds a text to [`Notes::texts`].
+    pub(crate) fn note(&self, digest: &str, text: &Bytes) {
+        self.notes.borrow_mut().texts.push((digest.to_owned(), text.clone()));
+    }
+
+    /// Finds a text among them.
+    pub(crate) fn noted(&self, digest: &str) -> Option<Bytes> {
+        self.notes.borrow().texts.iter().find(|(noted, _)| noted == digest).map(|(_, text)| text.clone())
+    }
+}
+
+/// The name of a script: 40 hexadecimal digits.
+pub(crate) fn digest(text: &[u8]) -> String {
+    // Each `EVAL` needs it, and `format!` for each byte would take longer than the hash.
+    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);
+    Sha1::digest(text).iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
 }
 
 /// Runs `body` with the virtual machine of this thread.
@@ -201,7 +180,7 @@ fn with_engine<T>(body: impl FnOnce(&mut Engine) -> Result<T, String>) -> Result
     // The virtual machine panics when it has no room for a further value.
     let result = std::panic::catch_unwind(AssertUnwindSafe(|| body(&mut engine)));
     let result = result.unwrap_or_else(|_| {
-        meter::stop(Stop::TooMuch("ERR the script uses too many values at once. It has changed nothing."));
+        meter::stop(Stop::Values);
         Err(String::new())
     });
     if meter::stopped().is_none() && engine.is_sound() {
@@ -226,18 +205,11 @@ pub(crate) fn load(session: &Session, digest: &str, code: &Bytes) -> Result<Vec<
     with_engine(|engine| engine.load(digest, code, &session.patience))
 }
 
-/// Runs a script.
-///
-/// # Errors
-/// Why it was stopped. Then it counts as not executed.
-pub(crate) fn run(
-    session: &Session,
-    invocation: &Invocation<'_>,
-    commands: &mut dyn Commands,
-) -> Result<Reply, Stop> {
+/// Runs a script. If it is [stopped](Notes::stop), the reply has no meaning.
+pub(crate) fn run(session: &Session, invocation: &Invocation<'_>, commands: &mut dyn Commands) -> Reply {
     let result = with_engine(|engine| engine.run(invocation, &session.patience, commands));
-    match stopped() {
-        Some(stop) => Err(stop),
-        None => Ok(result.unwrap_or_else(|text| Reply::Error(text.into()))),
+    if let Some(stop) = meter::stopped() {
+        commands.stop(stop);
     }
+    result.unwrap_or_else(|text| Reply::Error(text.into()))
 }

@@ -9,9 +9,6 @@ use crate::command::program::Reply;
 /// Arrays in arrays that a script may return. Fewer than the decoder of replies follows.
 const MAX_DEPTH: usize = 24;
 
-/// What a client gets in place of a longer reply.
-pub(crate) const TOO_LONG: &str = "ERR the reply of the script is too large. It has changed nothing.";
-
 /// The number in a value, if it is one.
 pub(super) fn number(value: &Value) -> Option<f64> {
     match value {
@@ -55,7 +52,7 @@ fn converted(value: &Value, depth: usize, bytes: &mut usize) -> mlua::Result<Rep
     *bytes += 16 + value.as_string().map_or(0, |text| text.as_bytes().len());
     meter::spend(16)?;
     if *bytes > meter::MAX_BYTES {
-        return Err(meter::stop(Stop::TooMuch(TOO_LONG)));
+        return Err(meter::stop(Stop::Replies));
     }
     Ok(match value {
         Value::String(text) => Reply::Bulk(bytes::Bytes::copy_from_slice(&text.as_bytes())),

@@ -99,7 +99,7 @@ impl proto::KvProgram for KvService {
         programs.iter().for_each(|program| gate::audit_users(cx, program.calls()));
         let options = options(&self.node, cx, &request);
         let answers = self.traced(&request, programs.iter().map(names::of_program), || {
-            self.node.run_programs(&programs, options)
+            self.node.execute_first(&programs, options)
         });
         let mut answers = encode_answers(&answers);
         while !answers.is_empty() {

@@ -51,10 +51,7 @@ fn entries_of_both_versions_are_read() {
     let expected = Batch { rules: Rules::Original, value_bytes: 5, reply_bytes: 6, programs: programs() };
     assert_eq!(bodies[2], Entry { time: Some(1_700_000_000_000), body: Body::Programs(expected) });
     let command = Command::from(Write::Choose(choice()));
-    assert_eq!(
-        bodies[3],
-        Entry { time: Some(7), body: Body::Bounded { rules: Rules::Original, value_bytes: 8, command } }
-    );
+    assert_eq!(bodies[3], Entry { time: Some(7), body: Body::Bounded { value_bytes: 8, command } });
     assert_eq!(decode_programs(encode_programs(&programs())), Ok(programs()));
 }
 

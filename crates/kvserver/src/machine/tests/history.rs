@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{Driver, Random, bytes};
-use crate::command::program::{Rules, entry_with, set_back};
+use crate::command::program::set_back;
 use crate::command::{Call, Program};
 use crate::keyspace::Pin;
 use crate::machine::KvMachine;
@@ -145,7 +145,7 @@ fn every_revision_that_is_kept_agrees_with_a_model() {
                 programs
                     .push(Program::Single(Call { database, words: line.split(' ').map(bytes).collect() }));
             }
-            let entry = entry_with(Rules::Watched, time, 1 << 20, usize::MAX, &programs);
+            let entry = driver.entry(time, &programs);
             driver.apply(entry.clone());
             other.apply_command(driver.index, entry);
             if random.below(10) == 0 {

@@ -10,6 +10,8 @@ mod clock;
 
 mod commands;
 
+mod effects;
+
 mod history;
 
 mod model;
@@ -18,11 +20,11 @@ mod programs;
 
 mod readers;
 
+mod released;
+
 mod rules;
 
 mod scan;
-
-mod scripts;
 
 mod sessions;
 

@@ -268,10 +268,10 @@ fn a_key_that_was_set_and_removed_again_has_changed() {
     assert_eq!(driver.run(START, &both)[2], Reply::NullArray);
     // As the leader answers it: without an entry.
     let view = driver.machine.store().view();
-    let read = view.run(&[single("WATCH k")], START, usize::MAX);
-    assert_eq!(read, Some(vec![driver.call(START, "WATCH k")]));
+    let read = super::effects::read(&view, &single("WATCH k"), START);
+    assert_eq!(read, Some(driver.call(START, "WATCH k")));
     let untimed = Driver::new();
-    let read = untimed.machine.store().view().run(&[single("WATCH k")], START, usize::MAX);
+    let read = super::effects::read(&untimed.machine.store().view(), &single("WATCH k"), START);
     assert_eq!(read, None, "removals are noted from the first time on");
 }
 
@@ -326,8 +326,8 @@ fn a_transaction_that_reads_sees_the_number_of_keys_at_its_revision() {
     std::thread::scope(|scope| {
         scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
-                let replies = store.view().run(&transaction, START, usize::MAX).unwrap();
-                let Reply::Array(counts) = &replies[0] else { panic!("{replies:?}") };
+                let reply = super::effects::read(&store.view(), &transaction[0], START).unwrap();
+                let Reply::Array(counts) = &reply else { panic!("{reply:?}") };
                 assert_eq!(counts[0], counts[1]);
             }
         });

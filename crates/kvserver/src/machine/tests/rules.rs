@@ -87,16 +87,19 @@ fn watch_sees_a_key_that_came_and_went_unless_the_entries_are_old() {
     let changes: [&[&str]; 4] =
         [&["SET w 1 PX 2"], &["SET w 1", "PEXPIRE w 2"], &["SET w 1", "DEL w"], &["SET w 1", "FLUSHALL"]];
     for lines in changes {
-        for (rules, expected) in
-            [(Rules::Watched, Reply::NullArray), (Rules::Corrected, Reply::Array(Vec::new()))]
-        {
+        for (is_old, expected) in [(false, Reply::NullArray), (true, Reply::Array(Vec::new()))] {
             let mut driver = Driver::new();
             let Reply::Array(revisions) = driver.call(START, "WATCH w") else { panic!() };
             let [Reply::Integer(revision)] = revisions[..] else { panic!("{revisions:?}") };
-            driver.run_with(rules, START, &[transaction(lines)]);
+            if is_old {
+                driver.run(START, &[transaction(lines)]);
+            } else {
+                let entry = driver.entry(START, &[transaction(lines)]);
+                driver.apply(entry);
+            }
             let watched = vec![Watched { database: 0, key: bytes("w"), revision: revision as u64 }];
             let exec = Program::Transaction { watched, calls: Vec::new() };
-            assert_eq!(driver.run_with(rules, START + 5, &[exec]), [expected], "{lines:?} by {rules:?}");
+            assert_eq!(driver.run(START + 5, &[exec]), [expected], "{lines:?}, old: {is_old}");
         }
     }
 }

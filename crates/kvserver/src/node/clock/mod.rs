@@ -1,7 +1,7 @@
 //! The clock of the cluster, by which keys expire. Only the leader has one, and only for its term.
 //!
 //! ```text
-//!   dates of the voters ──► rule::decide ──► Setting ──► Stamp ──► entry ──► time of the log
+//!   dates of the voters ──► rule::decide ──► Setting ──► executor ──► entry ──► time of the log
 //!                                               └── the log is ahead ──► an entry sets it back
 //! ```
 //!
@@ -24,7 +24,8 @@ use raft_core::core::{Member, Role, Term};
 use super::Node;
 use super::survey::Heard;
 use crate::command::since::SET_BACK_SINCE;
-use crate::command::{KvError, Refusal, program};
+use crate::command::{KvError, ReadMode, Refusal, program};
+use crate::group::Host as _;
 use crate::service::proto::{DateRequest, DateResponse, KvClock, KvClockClient, KvClockServer};
 use rule::{Facts, Moment, Setting, TOLERANCE_MS};
 
@@ -46,7 +47,8 @@ const SET_BACKS: usize = 8;
 /// A node's part in the clock of the cluster.
 pub(super) struct Clock {
     started: Instant,
-    leading: Spin<Leading>,
+    /// The setting of a term in which this node has led.
+    leading: Spin<Option<(Term, Setting)>>,
     /// Held during a comparison.
     comparing: Mutex<()>,
     /// When a leader has told its clock, and how far that was ahead of this node's date.
@@ -54,29 +56,6 @@ pub(super) struct Clock {
     /// Tests move the date by so many milliseconds.
     #[cfg(test)]
     pub(super) shift_ms: std::sync::atomic::AtomicI64,
-}
-
-#[derive(Default)]
-struct Leading {
-    setting: Option<(Term, Setting)>,
-    /// Shared with each [`Stamp`] since the clock last went back.
-    stamps: Arc<()>,
-    /// The same for earlier stamps.
-    stale_stamps: Vec<Arc<()>>,
-}
-
-/// A reading of the clock. Keep it until the entries that carry it are proposed: the log is not set
-/// back before that, or such an entry would move it forward again.
-pub(super) struct Stamp {
-    time: u64,
-    _counted: Arc<()>,
-}
-
-impl Stamp {
-    /// Milliseconds since 1970. The time of the log may be a little later.
-    pub(super) fn time(&self) -> u64 {
-        self.time
-    }
 }
 
 impl Clock {
@@ -99,35 +78,12 @@ impl Clock {
     }
 
     fn setting(&self, term: Term) -> Option<Setting> {
-        self.leading.lock(|leading| leading.of(term))
+        self.leading.lock(|leading| *leading).filter(|(own, _)| *own == term).map(|(_, setting)| setting)
     }
 
-    fn stamp(&self, term: Term) -> Option<Stamp> {
-        let now = self.now();
-        self.leading.lock(|leading| {
-            Some(Stamp { time: leading.of(term)?.time(now), _counted: Arc::clone(&leading.stamps) })
-        })
-    }
-
-    /// Replaces the setting. If that `may_be_earlier`, the stamps so far become stale.
-    fn set(&self, term: Term, setting: Setting, may_be_earlier: bool) {
-        self.leading.lock(|leading| {
-            leading.setting = Some((term, setting));
-            if may_be_earlier {
-                leading.stale_stamps.push(std::mem::take(&mut leading.stamps));
-            }
-            leading.stale_stamps.retain(|stamps| Arc::strong_count(stamps) > 1);
-        });
-    }
-
-    fn has_stale_stamps(&self) -> bool {
-        self.leading.lock(|leading| leading.stale_stamps.iter().any(|stamps| Arc::strong_count(stamps) > 1))
-    }
-}
-
-impl Leading {
-    fn of(&self, term: Term) -> Option<Setting> {
-        self.setting.filter(|(own, _)| *own == term).map(|(_, setting)| setting)
+    /// Milliseconds since 1970. The time of the log may be a little later.
+    fn read(&self, term: Term) -> Option<u64> {
+        Some(self.setting(term)?.time(self.now()))
     }
 }
 
@@ -136,12 +92,12 @@ impl Node {
     ///
     /// # Errors
     /// This node does not lead, or no majority has answered until `deadline`.
-    pub(super) fn stamp(&self, deadline: Instant) -> Result<Stamp, KvError> {
+    pub(super) fn read_clock(&self, deadline: Instant) -> Result<u64, KvError> {
         let late = || KvError::refused(Refusal::DeadlineExceeded);
         loop {
             let term = self.leading_term()?;
-            if let Some(stamp) = self.clock.stamp(term) {
-                return Ok(stamp);
+            if let Some(time) = self.clock.read(term) {
+                return Ok(time);
             }
             let _turn = self.clock.comparing.lock_until(deadline).ok_or_else(late)?;
             if self.clock.setting(term).is_none() && !self.set_clock(term, deadline)? {
@@ -176,13 +132,15 @@ impl Node {
     /// Compares the dates, and sets the clock and the log by the result. Returns whether the node
     /// has a clock now. The caller holds [`Clock::comparing`].
     fn set_clock(&self, term: Term, deadline: Instant) -> Result<bool, KvError> {
-        // The rule needs the time that earlier leaders have given the log.
-        self.learn_deadlines(deadline, term)?;
         let before = self.clock.setting(term);
+        if before.is_none() {
+            // The rule needs the time that earlier leaders have given the log.
+            self.confirm(deadline, ReadMode::Configured)?;
+        }
         let facts = self.gather_dates(before, deadline);
         let Some(setting) = rule::decide(before, &facts) else { return Ok(false) };
         let (time, was) = (setting.time(facts.now), before.map(|before| before.time(facts.now)));
-        self.clock.set(term, setting, was.is_none_or(|was| rule::is_ahead(was, time)));
+        self.clock.leading.lock(|leading| *leading = Some((term, setting)));
         if let Some(was) = was.filter(|was| was.abs_diff(time) > TOLERANCE_MS) {
             tracing::warn!(by_ms = time as i64 - was as i64, "the clock of the cluster jumps");
         }
@@ -233,7 +191,7 @@ impl Node {
     /// follows after the next comparison.
     fn set_log_back(&self, term: Term, deadline: Instant) {
         let ahead_ms = || {
-            let (log, time) = (self.store.summary().time, self.clock.stamp(term)?.time);
+            let (log, time) = (self.store.summary().time, self.clock.read(term)?);
             rule::is_ahead(log, time).then(|| (time, log - time))
         };
         let Some((_, by_ms)) = ahead_ms() else { return };
@@ -241,9 +199,8 @@ impl Node {
             if time::now() >= deadline || self.leading_term() != Ok(term) {
                 return;
             }
-            if self.clock.has_stale_stamps() {
-                time::sleep(SHORT_PAUSE);
-            } else if self.replica().propose(vec![program::set_back(time); SET_BACKS], deadline).is_err() {
+            // The log refuses the executor's entries after these, which may have the former time.
+            if self.replica().propose(vec![program::set_back(time); SET_BACKS], deadline).is_err() {
                 return;
             }
         }

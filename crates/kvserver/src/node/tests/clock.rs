@@ -120,19 +120,3 @@ fn a_shifted_cluster_returns_to_real_time_when_its_last_member_is_upgraded() {
         cluster.assert_equal_states();
     });
 }
-
-#[test]
-fn the_log_is_not_set_back_while_an_entry_with_the_former_time_may_follow() {
-    in_runtime(|| {
-        let cluster = Cluster::start(1, &[]);
-        let node = cluster.node(0);
-        let stamp = || node.stamp(time::now() + PATIENCE).unwrap();
-        assert_eq!(days_ahead(node), 0);
-        let former = stamp();
-        shift(node, -DAY);
-        wait("the jump", || (days(stamp().time() as i64 - real_ms()) == -1).then_some(()));
-        assert_eq!(days_ahead(node), 0);
-        drop(former);
-        wait("the log", || (days_ahead(node) == -1).then_some(()));
-    });
-}

@@ -52,12 +52,9 @@ fn asks_majority(cluster: &Cluster, node: usize, mode: ReadMode) -> Vec<bool> {
 #[test]
 fn every_request_can_choose_between_a_lease_and_a_majority() {
     let (asks, reads_alone) = ([true; 5], [false; 5]);
-    // As configured, and with a lease. Scripts of all clients are confirmed as configured.
-    let settings = [
-        ("quorum", asks, asks),
-        ("on_request", asks, [false, false, false, false, true]),
-        ("lease", reads_alone, reads_alone),
-    ];
+    // As configured, and with a lease.
+    let settings =
+        [("quorum", asks, asks), ("on_request", asks, reads_alone), ("lease", reads_alone, reads_alone)];
     for (setting, configured, lease) in settings {
         in_runtime(move || {
             let cluster = Cluster::start(3, &[("read_mode", setting)]);

@@ -2,8 +2,8 @@
 //! transactions.
 
 use super::*;
+use crate::command::stop::OUT_OF_MEMORY;
 use crate::command::{Call, Program, Reply};
-use crate::node::memory::OUT_OF_MEMORY;
 
 pub(super) fn call(line: &str) -> Program {
     let words = line.split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
@@ -86,8 +86,6 @@ fn a_counter_that_has_ended_begins_anew_under_the_next_leader() {
         let increment = Write::Increment { key: Bytes::from_static(b"n"), delta: 1 };
         let answer = execute_one(node, Request::Write(increment.into()));
         assert_eq!(answer, Ok(Response::Written(Outcome::Integer(1))));
-        let leader = cluster.node(cluster.leader());
-        assert_eq!(leader.complete_term.load(Ordering::Relaxed), leader.status().term);
         assert_eq!(run(node, "GET n"), bulk("1"));
     });
 }
@@ -227,15 +225,14 @@ fn a_leader_takes_no_more_than_its_memory_until_keys_are_removed() {
         node.set_max_memory(20_000);
         let taken = (0..100).take_while(|number| set(*number) != refused).count();
         assert!((10..=20).contains(&taken), "{taken} values of 1000 bytes");
-        assert_eq!(execute_one(node, put("other", "1")).unwrap_err().to_string(), OUT_OF_MEMORY);
+        assert_eq!(execute_one(node, put("other", &value)).unwrap_err().to_string(), OUT_OF_MEMORY);
         assert_eq!(answer("GET key0"), Ok(Reply::Bulk(value.clone().into())));
         assert_eq!(answer("EXPIRE key0 1000"), Ok(Reply::Integer(1)));
         assert_eq!(answer("PERSIST key0"), Ok(Reply::Integer(1)));
-        assert_eq!(answer("SETRANGE key0 0 x"), refused);
+        assert_eq!(answer("SETRANGE key0 5000 x"), refused);
         assert_eq!(answer("DEL key0 key1"), Ok(Reply::Integer(2)));
         assert_eq!(set(0), Ok(Reply::OK));
 
-        // As CONFIG SET does.
         node.set_max_memory(1);
         assert_eq!(node.refusal_to_queue(), Some(OUT_OF_MEMORY));
         assert_eq!(set(0), refused);
@@ -244,5 +241,76 @@ fn a_leader_takes_no_more_than_its_memory_until_keys_are_removed() {
         node.set_max_memory(0);
         assert_eq!(node.refusal_to_queue(), None);
         assert_eq!(answer(script), Ok(Reply::Null));
+    });
+}
+
+#[test]
+fn what_would_pass_a_limit_is_refused_alone_and_without_effect() {
+    in_runtime(|| {
+        let cluster = Cluster::start(1, &[("max_memory", "4MiB"), ("max_key_bytes", "16")]);
+        let node = cluster.node(cluster.leader());
+        let transaction = |lines: &[String]| {
+            let calls = lines.iter().flat_map(|line| call(line).calls().to_vec()).collect();
+            Program::Transaction { watched: Vec::new(), calls }
+        };
+        let grow: Vec<String> = (0..5).map(|key| format!("SETRANGE big{key} 1000000 x")).collect();
+        let long = "k".repeat(17);
+        let mut batch = vec![
+            (call("SETRANGE v 1000000 x"), ""),
+            (transaction(&grow), "OOM"),
+            (call(&format!("BITOP XOR d{}", " v".repeat(3000))), "does too much"),
+            (call(&format!("SET {long} 1 EX 100")), "key exceeds"),
+            (call(&format!("RENAME v {long}")), "key exceeds"),
+        ];
+        // Each of them is small enough, as long as those before it are not counted.
+        batch.extend(grow.iter().zip(["", "", "", "OOM", "OOM"]).map(|(line, error)| (call(line), error)));
+        let (programs, expected): (Vec<Program>, Vec<&str>) = batch.into_iter().unzip();
+        let answers = node.run(&programs, time::now() + PATIENCE, 1 << 20, ReadMode::Configured);
+        assert_eq!(answers.len(), programs.len());
+        for (answer, expected) in answers.iter().zip(expected) {
+            let is_done = matches!(answer, Ok(Reply::Integer(1_000_001)));
+            assert!(
+                if expected.is_empty() { is_done } else { format!("{answer:?}").contains(expected) },
+                "{answer:?}"
+            );
+        }
+        assert_eq!(run(node, "DBSIZE"), Reply::Integer(4));
+    });
+}
+
+#[test]
+fn a_setting_holds_on_all_nodes_and_after_a_change_of_the_leader() {
+    in_runtime(|| {
+        let mut cluster = Cluster::start(3, &[("max_memory", "1MiB")]);
+        let (leader, follower) = (cluster.leader(), cluster.follower());
+        assert_eq!(
+            cluster.node(follower).keep_settings(&[("maxmemory", 10)], time::now() + PATIENCE),
+            Ok(true)
+        );
+        cluster.stop(leader);
+        let node = cluster.node(cluster.leader());
+        assert_eq!(execute_one(node, put("k", "v")).unwrap_err().to_string(), OUT_OF_MEMORY);
+        node.keep_settings(&[("maxmemory", 1 << 20)], time::now() + PATIENCE).unwrap();
+        assert_eq!(
+            (node.setting("maxmemory"), node.max_memory()),
+            (None, Some(1 << 20)),
+            "the conf file decides again"
+        );
+    });
+}
+
+#[test]
+fn a_flush_frees_what_the_database_takes_with_the_entries_before_it() {
+    in_runtime(|| {
+        let cluster = Cluster::start(1, &[("max_memory", "1500000")]);
+        let node = cluster.node(cluster.leader());
+        let lines = ["SETRANGE a 1000000 x", "FLUSHDB", "SETRANGE b 1000000 x"];
+        let answers = node.run(&lines.map(call), time::now() + PATIENCE, 1 << 20, ReadMode::Configured);
+        assert!(answers.len() == 3 && answers.iter().all(Result::is_ok), "{answers:?}");
+        let lines = ["DEL b", "FLUSHDB", "SETRANGE c 1000000 x", "SETRANGE d 1000000 x"];
+        let calls = lines.iter().flat_map(|line| call(line).calls().to_vec()).collect();
+        let transaction = [Program::Transaction { watched: Vec::new(), calls }];
+        let answers = node.run(&transaction, time::now() + PATIENCE, 1 << 20, ReadMode::Configured);
+        assert_eq!(answers, [Err(KvError::Invalid { message: OUT_OF_MEMORY.to_owned() })]);
     });
 }

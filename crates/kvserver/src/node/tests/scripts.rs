@@ -42,10 +42,11 @@ fn every_node_runs_scripts_and_all_states_are_equal() {
             let reply = eval(node, &["EVALSHA", digest, "1", "a", "b"]);
             assert_eq!(reply, Reply::Array(vec![bulk("a"), bulk("b")]));
         }
-        // A script that only reads appends nothing.
-        let before = cluster.node(0).status().last_log_index;
-        eval(cluster.node(0), &["EVAL", "return redis.call('get', 'lock')", "0"]);
-        assert_eq!(cluster.node(0).status().last_log_index, before);
+        // A script that is known and only reads changes nothing.
+        let revision = || cluster.node(cluster.leader()).store.summary().revision;
+        let before = revision();
+        eval(cluster.node(0), &["EVAL", release, "1", "lock", "mine"]);
+        assert_eq!(revision(), before);
         cluster.assert_equal_states();
         cluster.stop(cluster.leader());
         let node = cluster.running().next().unwrap();
@@ -83,7 +84,7 @@ fn no_change_is_lost_when_many_clients_change_one_key() {
 }
 
 #[test]
-fn a_script_without_an_end_stops_nothing_else_and_is_killed() {
+fn a_script_without_an_end_stops_no_read_and_is_killed() {
     in_runtime(|| {
         let cluster = Cluster::start(1, &[]);
         let node = Arc::clone(cluster.node(cluster.leader()));
@@ -91,9 +92,9 @@ fn a_script_without_an_end_stops_nothing_else_and_is_killed() {
         let own = Arc::clone(&node);
         let endless = "redis.call('set', 'k', 'v') while true do pcall(function() while true do end end) end";
         let script = fiber_runtime::spawn(move || eval(&own, &["EVAL", endless, "0"]));
-        wait("a script that runs alone", || {
-            assert_eq!(eval(&node, &["EVAL", "return 1", "0"]), Reply::Integer(1));
-            assert_eq!(run(&node, "SET other 1"), Reply::OK);
+        wait("a script that runs", || {
+            assert_eq!(eval(&node, &["EVAL_RO", "return 1", "0"]), Reply::Integer(1));
+            assert_eq!(run(&node, "GET k"), Reply::Null);
             (eval(&node, &["SCRIPT", "KILL"]) == Reply::OK).then_some(())
         });
         assert!(error(script.join().unwrap()).contains("killed by user"));
@@ -103,15 +104,15 @@ fn a_script_without_an_end_stops_nothing_else_and_is_killed() {
 
 /// No function of Lua that searches can be stopped: those of the server can.
 #[test]
-fn a_search_without_an_end_stops_nothing_else_and_is_killed() {
+fn a_search_without_an_end_stops_no_read_and_is_killed() {
     in_runtime(|| {
         let cluster = Cluster::start(1, &[]);
         let node = Arc::clone(cluster.node(cluster.leader()));
         let own = Arc::clone(&node);
         let endless = "return ('a'):rep(60):find(('a?'):rep(60) .. ('a'):rep(60))";
         let script = fiber_runtime::spawn(move || eval(&own, &["EVAL", endless, "0"]));
-        wait("a script that runs alone", || {
-            assert_eq!(eval(&node, &["EVAL", "return 1", "0"]), Reply::Integer(1));
+        wait("a script that runs", || {
+            assert_eq!(eval(&node, &["EVAL_RO", "return 1", "0"]), Reply::Integer(1));
             (eval(&node, &["SCRIPT", "KILL"]) == Reply::OK).then_some(())
         });
         assert!(error(script.join().unwrap()).contains("killed by user"));
@@ -241,13 +242,6 @@ fn no_script_and_no_transaction_makes_an_entry_that_nodes_cannot_read() {
 }
 
 #[test]
-fn a_transaction_of_which_a_part_was_refused_is_no_success() {
-    let outcome = |replies| super::super::scripts::outcome_of(&Reply::Array(replies));
-    assert_eq!(outcome(vec![Reply::OK]), Ok(true));
-    assert!(outcome(vec![Reply::OK, Reply::Error("ERR not executed".into())]).is_err());
-}
-
-#[test]
 fn a_script_ends_though_others_change_its_key_all_the_time() {
     in_runtime(|| {
         let cluster = Cluster::start(1, &[]);
@@ -303,5 +297,79 @@ fn flags_of_scripts_say_what_they_may_do_at_the_limit_of_memory() {
         ] {
             assert_eq!(eval(node, arguments), Reply::Integer(1), "{arguments:?}");
         }
+    });
+}
+
+#[test]
+fn a_script_of_eval_is_known_to_the_next_leader_until_many_others_have_come() {
+    in_runtime(|| {
+        let mut cluster = Cluster::start(3, &[]);
+        let first = cluster.leader();
+        let digest = |text: &str| crate::script::digest(text.as_bytes());
+        for (command, text) in [("EVAL_RO", "return 1"), ("EVAL", "return 2")] {
+            eval(cluster.node(first), &[command, text, "0"]);
+        }
+        cluster.stop(first);
+        let node = cluster.node(cluster.leader());
+        let by_digest = |text: &str| eval(node, &["EVALSHA", &digest(text), "0"]);
+        assert_eq!((by_digest("return 1"), by_digest("return 2")), (Reply::Integer(1), Reply::Integer(2)));
+        for part in 0..3 {
+            let one = |number| words(&["EVAL", &format!("return {}", 1000 * part + number), "0"]);
+            let others = Program::Transaction { watched: Vec::new(), calls: (10..510).map(one).collect() };
+            node.run(&[others], time::now() + PATIENCE, 1 << 20, ReadMode::Configured).remove(0).unwrap();
+            assert_eq!(by_digest("return 2"), Reply::Integer(2), "it is in use");
+        }
+        assert!(error(by_digest("return 1")).starts_with("NOSCRIPT"));
+        assert!((500..=1000).contains(&node.remembered_scripts()), "{}", node.remembered_scripts());
+        eval(node, &["SCRIPT", "FLUSH"]);
+        assert!(error(by_digest("return 2")).starts_with("NOSCRIPT"));
+    });
+}
+
+#[test]
+fn functions_are_kept_with_the_data_and_a_dump_is_restored_as_a_whole_or_not_at_all() {
+    in_runtime(|| {
+        let cluster = Cluster::start(1, &[]);
+        let node = cluster.node(cluster.leader());
+        let load = |library: &str, function: &str| {
+            let code = format!(
+                "#!lua name={library}\nredis.register_function('{function}', function() return 1 end)"
+            );
+            assert_eq!(eval(node, &["FUNCTION", "LOAD", &code]), Reply::Bulk(library.to_owned().into()));
+        };
+        let send = |call| {
+            node.run(&[Program::Single(call)], time::now() + PATIENCE, 1 << 20, ReadMode::Configured)
+                .remove(0)
+                .unwrap()
+        };
+        load("a", "g");
+        load("b", "f");
+        for (line, expected) in [
+            (&["SET", "own", "1"][..], Reply::OK),
+            (&["DBSIZE"], Reply::Integer(1)),
+            (&["KEYS", "*"], Reply::Array(vec![bulk("own")])),
+            (&["FLUSHALL"], Reply::OK),
+            (&["DBSIZE"], Reply::Integer(0)),
+            (&["RANDOMKEY"], Reply::Null),
+            (&["SCAN", "0"], Reply::Array(vec![bulk("0"), Reply::Array(Vec::new())])),
+            (&["FCALL", "f", "0"], Reply::Integer(1)),
+        ] {
+            assert_eq!(send(Call { database: 15, ..words(line) }), expected, "{line:?}");
+        }
+        let Reply::Bulk(dump) = eval(node, &["FUNCTION", "DUMP"]) else { panic!("no dump") };
+        eval(node, &["FUNCTION", "FLUSH"]);
+        load("c", "F");
+        let restore = |policy: &'static str| {
+            send(Call {
+                database: 0,
+                words: vec!["FUNCTION".into(), "RESTORE".into(), dump.clone(), policy.into()],
+            })
+        };
+        assert_eq!(error(restore("append")), "ERR Function f already exists");
+        assert_eq!(error(eval(node, &["FCALL", "g", "0"])), "ERR Function not found");
+        assert_eq!(restore("flush"), Reply::OK);
+        assert_eq!(eval(node, &["FCALL", "G", "0"]), Reply::Integer(1));
+        assert_eq!(eval(node, &["FUNCTION", "DELETE", "a"]), Reply::OK);
+        assert_eq!(error(eval(node, &["FCALL", "g", "0"])), "ERR Function not found");
     });
 }

@@ -6,6 +6,14 @@ use super::*;
 fn a_node_whose_disk_hangs_stops_in_time() {
     in_runtime(|| {
         let mut cluster = Cluster::start(1, &[]);
+        // The entry that hangs must be that of the write.
+        let node = cluster.node(cluster.leader());
+        let is_recorded =
+            |member: &raft_core::core::Member| member.incarnation != 0 && member.application > 1;
+        wait("the records of the members", || {
+            (node.replica().cluster() != 0 && node.replica().members().members().iter().all(is_recorded))
+                .then_some(())
+        });
         let before = execute_one(cluster.node(0), put("key", "before"));
         let Ok(Response::Written(Outcome::Done { revision })) = before else { panic!("{before:?}") };
         let hang = Hang::new(&cluster.config.settings.data);
@@ -24,7 +32,8 @@ fn a_node_whose_disk_hangs_stops_in_time() {
         let result = stops.recv_until(time::now() + PATIENCE);
         drop(hang);
         assert!(result.is_ok(), "it waits for the disk");
-        assert!(matches!(write.join().unwrap(), Err(KvError::OutcomeUnknown { .. })));
+        let answer = write.join().unwrap();
+        assert!(matches!(answer, Err(KvError::OutcomeUnknown { .. })), "{answer:?}");
     });
 }
 

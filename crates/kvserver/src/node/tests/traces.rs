@@ -66,7 +66,7 @@ fn a_command_through_a_follower_is_one_trace_over_three_nodes() {
         let in_trace =
             |id: &[u8]| Trace(spans.iter().filter(|(_, span)| span.trace_id == id).cloned().collect());
         let trace = in_trace(&set.trace_id);
-        let call = "moon.kv.Kv/Execute";
+        let call = "moon.kv.KvProgram/Run";
         let propose = [
             format!("{follower} SET"),
             format!("{follower} {call}"),
@@ -91,7 +91,11 @@ fn a_command_through_a_follower_is_one_trace_over_three_nodes() {
         let of_clerk = in_trace(&context.trace_id().get().to_be_bytes());
         assert_eq!(
             of_clerk.ways("raft read"),
-            [[format!("{leader} {call}"), format!("{leader} GET"), format!("{leader} raft read")]]
+            [[
+                format!("{leader} moon.kv.Kv/Execute"),
+                format!("{leader} GET"),
+                format!("{leader} raft read")
+            ]]
         );
         for secret in ["my-key", "my-value", "my-password"] {
             let has_it = |body: &Vec<u8>| body.windows(secret.len()).any(|part| part == secret.as_bytes());

@@ -2,14 +2,6 @@
 
 use super::*;
 
-/// Every request that takes a key needs version 7, all releases know the others.
-fn since(request: &Request) -> u16 {
-    match request {
-        Request::Write(command) if command.write.returned_key().is_some() => 7,
-        _ => 1,
-    }
-}
-
 impl Cluster {
     /// Starts a node that pretends to understand this version.
     fn start_of_version(&mut self, id: usize, version: u16, joins: bool) {
@@ -29,16 +21,17 @@ fn a_new_kind_of_command_is_refused_until_every_member_understands_it() {
         (0..3).for_each(|id| cluster.start_of_version(id, if id == 2 { 1 } else { 7 }, false));
         cluster.leader();
         assert_eq!(cluster.versions(), [1, 1, 1]);
-        let batch = [put("k", "v"), take("k"), put("k", "v")];
+        let choice = crate::command::Choice::new(Vec::new(), Vec::new(), Vec::new());
+        let batch = [put("k", "v"), Request::Write(Write::Choose(choice).into()), put("k", "v")];
         for node in cluster.running() {
-            assert_eq!(node.understood(&batch, since), Ok(&batch[..1]), "the others wait for their turn");
-            let refusal = node.understood(&batch[1..], since).unwrap_err().to_string();
+            assert_eq!(node.understood(&batch), Ok(&batch[..1]), "the others wait for their turn");
+            let refusal = node.understood(&batch[1..]).unwrap_err().to_string();
             assert!(refusal.contains("and node 2 runs an older one"), "{refusal}");
         }
         cluster.stop(2);
         cluster.start_of_version(2, 7, false);
         wait("the version of the upgraded node", || (cluster.versions() == [7, 7, 7]).then_some(()));
-        assert_eq!(cluster.node(2).understood(&batch, since), Ok(&batch[..]));
+        assert_eq!(cluster.node(2).understood(&batch), Ok(&batch[..]));
         // The log may have such commands from now on.
         cluster.stop(2);
         let older = Options { application: Some(6), ..Options::default() };
@@ -72,25 +65,26 @@ fn a_node_that_understands_less_than_the_cluster_is_not_added() {
 }
 
 #[test]
-fn entries_have_the_corrected_rules_when_every_member_knows_them() {
+fn older_members_get_entries_that_they_read_with_the_same_effects() {
     in_runtime(|| {
         let mut cluster = Cluster::prepare(3, &[]);
-        (0..3).for_each(|id| cluster.start_of_version(id, if id == 2 { 5 } else { 6 }, false));
-        let finds_own_key = |cluster: &Cluster| {
-            let call =
-                |line: &'static str| Call { database: 0, words: line.split(' ').map(Bytes::from).collect() };
-            let calls = ["FLUSHDB", "SET k v", "RANDOMKEY"].map(call).to_vec();
-            let program = [Program::Transaction { watched: Vec::new(), calls }];
-            let run =
-                || cluster.node(0).run(&program, time::now() + PATIENCE, usize::MAX, ReadMode::Configured);
-            let reply = wait("a reply", || run().remove(0).ok());
-            matches!(reply, crate::command::Reply::Array(replies) if replies[2] != crate::command::Reply::Null)
-        };
-        assert!(!finds_own_key(&cluster));
-        cluster.stop(2);
-        cluster.start_of_version(2, 6, false);
-        wait("the version of the upgraded node", || (cluster.versions() == [6, 6, 6]).then_some(()));
-        assert!(finds_own_key(&cluster));
+        (0..3).for_each(|id| cluster.start_of_version(id, if id == 2 { 6 } else { 7 }, false));
+        wait("the versions", || (cluster.versions() == [6, 6, 6]).then_some(()));
+        let node = cluster.node(cluster.leader());
+        let run = |line: &str| super::programs::run(node, line);
+        let clerk =
+            Clerk::new(cluster.endpoints(), ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() })
+                .unwrap();
+        for round in 1..=3 {
+            assert_eq!(clerk.increment("n", 1).unwrap(), 2 * round - 1);
+            assert_eq!(
+                run("EVAL return(redis.call('incr','n')) 0"),
+                crate::command::Reply::Integer(2 * round)
+            );
+            run("APPEND text ab");
+        }
+        run("RENAME text other");
+        assert_eq!(clerk.get("other").unwrap().unwrap(), "ababab");
         cluster.assert_equal_states();
     });
 }

@@ -45,9 +45,8 @@ enum Step {
     },
 }
 
-/// Requests of a batch that the node executes together. They are of one kind: either [`Request`]s
-/// or [`Program`]s. Once a batch has needed a program, all commands behind it become programs, so
-/// that a pipeline of both kinds is not divided.
+/// Requests of a batch that the node executes together. They are programs, or [`Request`]s while
+/// the node takes no programs.
 #[derive(Default)]
 struct Planned {
     steps: Vec<Step>,
@@ -56,12 +55,11 @@ struct Planned {
 }
 
 impl Planned {
-    /// Makes room for a batch without programs, the usual one.
     fn with_capacity(requests: usize) -> Planned {
         Planned {
             steps: Vec::with_capacity(requests),
-            requests: Vec::with_capacity(requests),
-            programs: Vec::new(),
+            requests: Vec::new(),
+            programs: Vec::with_capacity(requests),
         }
     }
 
@@ -117,7 +115,7 @@ impl Serving<'_> {
         self.connection.data.note_input(batch.input_bytes());
         let mut planned = Planned::with_capacity(batch.len());
         let mut request = 0;
-        self.only_programs = false;
+        self.takes_programs = self.door.backend.takes_programs();
         while request < batch.len() && !self.session.quit {
             let read_mode = self.session.read_mode;
             let next = self.plan(batch, request, &mut planned);
@@ -265,9 +263,11 @@ impl Serving<'_> {
             }
         };
         let is_queued = self.session.queues(spec.name);
-        let is_program = !is_queued && self.is_program(spec, words.len());
-        if is_program && !planned.requests.is_empty() {
-            self.only_programs = true;
+        let is_program = !is_queued && self.is_program(spec);
+        let is_request = !is_program && matches!(spec.run, Run::Read(_) | Run::Write(_));
+        if (is_program && !planned.requests.is_empty())
+            || (is_request && !is_queued && !planned.programs.is_empty())
+        {
             return Next::SameRequest;
         }
         self.door.metrics.requests[place].increment();
@@ -276,7 +276,6 @@ impl Serving<'_> {
             self.queue(spec, words, planned);
             return Next::Request;
         }
-        self.only_programs |= is_program;
         let next = self.plan_found(words, request, (place, spec), is_program, planned);
         // `Next::Reply` is a transaction, which is shown with its reply.
         if self.door.monitors.are_there() && !matches!(next, Next::Reply) {
@@ -405,9 +404,8 @@ impl Serving<'_> {
         self.door.monitors.publish(&line);
     }
 
-    /// Whether a request is executed as a [`Program`]: because nothing else can, or because others
-    /// of the batch are.
-    fn is_program(&self, spec: &Spec, words: usize) -> bool {
+    /// Whether a request is executed as a [`Program`].
+    fn is_program(&self, spec: &Spec) -> bool {
         match spec.run {
             Run::Program => true,
             // A transaction that was not begun has nothing to execute.
@@ -415,8 +413,7 @@ impl Serving<'_> {
             Run::Read(_) | Run::Write(_) | Run::Scan(_) => {
                 // Only programs reach other databases. If a member does not know programs, the node
                 // refuses them.
-                self.session.database != 0
-                    || (spec.needs_program(words) || self.only_programs) && self.door.backend.takes_programs()
+                self.takes_programs || self.session.database != 0
             }
             Run::Local(_) | Run::Watch => false,
         }

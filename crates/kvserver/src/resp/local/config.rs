@@ -1,7 +1,9 @@
 //! `CONFIG`: the settings that Redis tools ask for.
 //!
-//! The node's own settings are in its conf file. Some can be changed while it runs, until its next
-//! start.
+//! The node's own settings are in its conf file. `CONFIG SET` changes some on all nodes: they are
+//! kept with the data.
+
+use fiber_runtime::time;
 
 use super::{Context, lower, unknown_subcommand, wrong_arguments};
 use crate::command::glob;
@@ -9,15 +11,27 @@ use crate::command::program::DATABASES;
 use crate::resp::data::integer;
 use crate::resp::decode::Arguments;
 use crate::resp::server::Door;
-use crate::resp::slow;
+use crate::resp::{reply, slow};
 
-/// A setting that `CONFIG SET` changes, with its new value.
-enum Change {
-    /// It has this value already.
-    None,
-    Memory(u64),
-    SlowThreshold(i64),
-    SlowEntries(usize),
+const MEMORY: &str = "maxmemory";
+const SLOW_THRESHOLD: &str = "slowlog-log-slower-than";
+const SLOW_ENTRIES: &str = "slowlog-max-len";
+
+impl Door {
+    /// Takes over the settings of the slow log that `CONFIG SET` has changed at any node.
+    pub(in crate::resp) fn follow_settings(&self) {
+        for name in [SLOW_THRESHOLD, SLOW_ENTRIES] {
+            self.backend.setting(name).into_iter().for_each(|value| self.change_own(name, value));
+        }
+    }
+
+    fn change_own(&self, name: &str, value: i64) {
+        match name {
+            MEMORY => self.backend.set_max_memory(value.cast_unsigned()),
+            SLOW_THRESHOLD => self.slow.set_threshold(value),
+            _ => self.slow.set_most(value.cast_unsigned() as usize),
+        }
+    }
 }
 
 /// `CONFIG subcommand ...`
@@ -42,12 +56,13 @@ pub(in crate::resp) fn config(context: &mut Context<'_>, words: Arguments<'_>) {
 
 /// All settings with their values.
 fn settings(context: &Context<'_>) -> Vec<(&'static str, String)> {
+    context.door.follow_settings();
     let Door { config, slow, .. } = &**context.door;
     vec![
         ("save", String::new()),
         ("appendonly", "yes".into()),
         ("appendfsync", "always".into()),
-        ("maxmemory", context.door.max_memory().to_string()),
+        (MEMORY, context.door.max_memory().to_string()),
         ("maxmemory-policy", "noeviction".into()),
         // Nothing is evicted, and connections have limits of their own.
         ("maxmemory-samples", "5".into()),
@@ -60,8 +75,8 @@ fn settings(context: &Context<'_>) -> Vec<(&'static str, String)> {
         ("proto-max-bulk-len", config.limits.bulk_bytes.to_string()),
         ("cluster-enabled", "no".into()),
         ("daemonize", "no".into()),
-        ("slowlog-log-slower-than", slow.threshold().to_string()),
-        ("slowlog-max-len", slow.most().to_string()),
+        (SLOW_THRESHOLD, slow.threshold().to_string()),
+        (SLOW_ENTRIES, slow.most().to_string()),
         ("bind", context.connection.local.ip().to_string()),
         ("port", context.connection.local.port().to_string()),
         // To its clients, every node is a master.
@@ -99,34 +114,43 @@ fn set(context: &Context<'_>, words: Arguments<'_>) -> Result<(), String> {
             return Err(failed("duplicate parameter"));
         }
         names.push(name);
-        changes.push(read(context.door, name, present, words.get(place + 1)).map_err(failed)?);
+        changes.extend(
+            read(context.door, name, present, words.get(place + 1))
+                .map_err(failed)?
+                .map(|value| (*name, value)),
+        );
     }
-    for change in changes {
-        match change {
-            Change::None => {}
-            Change::Memory(bytes) => context.door.backend.set_max_memory(bytes),
-            Change::SlowThreshold(microseconds) => context.door.slow.set_threshold(microseconds),
-            Change::SlowEntries(count) => context.door.slow.set_most(count),
-        }
+    let door = context.door;
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let is_kept = door
+        .backend
+        .keep_settings(&changes, time::now() + door.config.request_timeout)
+        .map_err(|error| reply::error_text(&error))?;
+    if is_kept {
+        door.follow_settings();
+    } else {
+        changes.into_iter().for_each(|(name, value)| door.change_own(name, value));
     }
     Ok(())
 }
 
-/// Reads the new value of a setting.
-fn read(door: &Door, name: &str, present: &str, value: &[u8]) -> Result<Change, &'static str> {
+/// Reads the new value of a setting. `None` if it cannot be changed, and has this value already.
+fn read(door: &Door, name: &str, present: &str, value: &[u8]) -> Result<Option<i64>, &'static str> {
     match name {
-        "maxmemory" if door.backend.max_memory().is_some() => {
-            memory(value).map(Change::Memory).ok_or("argument must be a memory value")
+        MEMORY if door.backend.max_memory().is_some() => {
+            memory(value).map(|bytes| Some(bytes.cast_signed())).ok_or("argument must be a memory value")
         }
-        "slowlog-log-slower-than" => match integer(value) {
-            Ok(microseconds @ -1..) => Ok(Change::SlowThreshold(microseconds)),
+        SLOW_THRESHOLD => match integer(value) {
+            Ok(microseconds @ -1..) => Ok(Some(microseconds)),
             _ => Err("argument must be between -1 and 9223372036854775807 inclusive"),
         },
-        "slowlog-max-len" => match integer(value).map(usize::try_from) {
-            Ok(Ok(count @ ..=slow::MAX_ENTRIES)) => Ok(Change::SlowEntries(count)),
+        SLOW_ENTRIES => match integer(value) {
+            Ok(count) if (0..=slow::MAX_ENTRIES as i64).contains(&count) => Ok(Some(count)),
             _ => Err("argument must be between 0 and 10000 inclusive"),
         },
-        _ if value.eq_ignore_ascii_case(present.as_bytes()) => Ok(Change::None),
+        _ if value.eq_ignore_ascii_case(present.as_bytes()) => Ok(None),
         "maxmemory-policy" => Err("nothing is evicted, the only policy is noeviction"),
         "notify-keyspace-events" => Err("keyspace notifications are not supported"),
         _ => Err("can't set immutable config: it is set in the node's conf file"),

@@ -6,9 +6,9 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use fiber_runtime::sync::Mutex;
-use kvserver::command::program::{decode_replies, entry, stamped};
+use kvserver::command::program::{Rules, decode_replies, entry_with, stamped};
 use kvserver::command::{
-    Backend, Command, DatabaseCounts, KvError, Member, NodeStatus, Outcome, Program, Read, ReadMode, Refusal,
+    Backend, Command, DatabaseCounts, KvError, Member, NodeStatus, Outcome, Program, ReadMode, Refusal,
     Reply, Request, Response, Role, Write,
 };
 use kvserver::metrics::{Registry, Text};
@@ -16,7 +16,7 @@ use kvserver::store::KvMachine;
 use raft_core::core::NodeId;
 
 /// Longest value, in bytes.
-const VALUE_BYTES: usize = 8 << 20;
+const VALUE_BYTES: usize = 16 << 20;
 
 /// The state machine. Executes batches in order, one at a time.
 #[derive(Default)]
@@ -57,6 +57,18 @@ impl Memory {
     }
 }
 
+/// The error that a test asks for with a word of a command.
+fn fate(word: &[u8]) -> Option<KvError> {
+    match word {
+        b"fate:refused" => Some(KvError::Invalid { message: "the test wants it".into() }),
+        b"fate:unknown" => Some(KvError::OutcomeUnknown { reason: "the test wants it".into() }),
+        _ if word.starts_with(b"fate:elsewhere") => {
+            Some(KvError::NotAppended { reason: Refusal::NotLeader, leader: Some(NodeId(2)) })
+        }
+        _ => None,
+    }
+}
+
 /// Applies an entry as the next one of the log.
 fn apply(machine: &mut KvMachine, entry: Bytes) -> Outcome {
     let index = machine.summary().applied_index + 1;
@@ -77,13 +89,6 @@ impl Backend for Memory {
         let execute = |request| {
             Ok(match request {
                 Request::Write(command) => Response::Written(apply(&mut machine, Command::encode(&command))),
-                Request::Read(Read::Get { key }) if &key[..] == b"fate:unknown" => {
-                    return Err(KvError::OutcomeUnknown { reason: "the test wants it".into() });
-                }
-                Request::Read(Read::Get { key }) if key.starts_with(b"fate:elsewhere") => {
-                    let leader = Some(NodeId(2));
-                    return Err(KvError::NotAppended { reason: Refusal::NotLeader, leader });
-                }
                 Request::Read(read) => Response::Read(machine.store().read(&read)),
             })
         };
@@ -120,14 +125,18 @@ impl Backend for Memory {
         if !self.takes_programs() {
             return vec![Err(KvError::Invalid { message: "a member is too old".into() })];
         }
-        let is_refused = |program: &Program| {
-            program.calls().iter().flat_map(|call| &call.words).any(|word| &word[..] == b"fate:refused")
+        let error = |program: &Program| {
+            program.calls().iter().flat_map(|call| &call.words).find_map(|word| fate(word))
         };
-        let programs = match programs.iter().position(is_refused) {
-            Some(0) => return vec![Err(KvError::Invalid { message: "the test wants it".into() })],
-            place => &programs[..place.unwrap_or(programs.len())],
-        };
-        let outcome = apply(&mut self.machine.lock(), entry(self.now(), VALUE_BYTES, reply_bytes, programs));
+        let programs =
+            match programs.iter().enumerate().find_map(|(place, program)| Some((place, error(program)?))) {
+                Some((0, error)) => return vec![Err(error)],
+                place => &programs[..place.map_or(programs.len(), |(place, _)| place)],
+            };
+        let outcome = apply(
+            &mut self.machine.lock(),
+            entry_with(Rules::Corrected, self.now(), VALUE_BYTES, reply_bytes, programs),
+        );
         let Outcome::Stored { previous: Some(replies), .. } = outcome else { panic!("{outcome:?}") };
         let replies = decode_replies(replies).expect("the machine has encoded them");
         self.requests.fetch_add(replies.len(), Ordering::Relaxed);

@@ -1,0 +1,50 @@
+//! Why a command, a transaction or a script is stopped before its end. It has then changed nothing.
+
+/// The error at `max_memory`. Client libraries know it, because Redis sends the same.
+pub(crate) const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
+
+/// See the module's documentation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stop {
+    /// `SCRIPT KILL`.
+    Killed,
+    /// A script took longer than it may.
+    Late,
+    /// It would pass `max_memory`.
+    Memory,
+    /// It copies or looks at too many bytes.
+    Work,
+    /// Its effects are too large for one entry of the log.
+    Effects,
+    /// Its replies are too large together.
+    Replies,
+    /// Lua has no room for a further value.
+    Values,
+}
+
+impl Stop {
+    /// The error of a single command or script; `what` says which.
+    pub(crate) fn error(self, what: &str) -> String {
+        let cause = match self {
+            Stop::Memory => return OUT_OF_MEMORY.to_owned(),
+            Stop::Killed => "Script killed by user with SCRIPT KILL".to_owned(),
+            Stop::Late => "Script stopped: it took longer than request_timeout_ms".to_owned(),
+            Stop::Work => format!("the {what} does too much at once"),
+            Stop::Effects => format!("the {what} changes too much at once"),
+            Stop::Replies => format!("the reply of the {what} is too large"),
+            Stop::Values => format!("the {what} uses too many values at once"),
+        };
+        format!("ERR {cause}. It has changed nothing.")
+    }
+
+    /// The error of a transaction. Its code tells client libraries that nothing was changed.
+    pub(crate) fn transaction_error(self) -> String {
+        let cause = match self {
+            Stop::Replies => "its replies are too large".to_owned(),
+            Stop::Work => "it takes too long".to_owned(),
+            Stop::Effects => "it changes too much at once".to_owned(),
+            _ => format!("of: {}", self.error("script").trim_start_matches("ERR ")),
+        };
+        format!("EXECABORT Transaction discarded because {cause}")
+    }
+}

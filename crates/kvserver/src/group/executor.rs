@@ -1,0 +1,400 @@
+//! The executor: the one fiber that executes writes, each on the changes of those before it.
+//!
+//! It takes all waiting jobs as one round, makes one entry for each operation with an effect, and
+//! queues the entries for the log. It does not wait for them: the next round builds on
+//! [`Pending`]. Rounds that build on each other are a chain. The log takes a chain's entries only
+//! at the indices that the executor has assumed. If it refuses one, it refuses the rest, and a new
+//! chain begins on the applied state.
+
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use fiber_runtime::sync::channel::{Receiver, RecvTimeoutError, Sender};
+use fiber_runtime::{offload, time};
+use raft_core::core::EntryId;
+use raft_core::replica::Appender;
+
+use super::job::{Executed, Failure, Head, Task};
+use super::operation::{Answer, Context, Operation};
+use super::{Host, Scripts, from_read, leading_term};
+use crate::command::since::EFFECTS_SINCE;
+use crate::command::stop::Stop;
+use crate::command::{KvError, Program, Refusal};
+use crate::keyspace::draft::MAX_WORK;
+use crate::keyspace::{Bounds, Draft, Pending};
+use crate::machine::KvMachine;
+use crate::{legacy, redis};
+
+/// Most jobs of one round.
+const ROUND_JOBS: usize = 1024;
+
+/// A round ends when its entries have so many bytes.
+const ROUND_BYTES: usize = 256 << 10;
+
+/// A round also ends after this time: all its commands have the time of its beginning.
+const ROUND_TIME: Duration = Duration::from_millis(2);
+
+/// Pause between two looks whether entries are applied.
+const PAUSE: Duration = Duration::from_micros(500);
+
+/// An idle executor frees the applied changes after this time.
+const IDLE: Duration = Duration::from_millis(200);
+
+type Jobs = VecDeque<Box<dyn Task>>;
+
+/// Rounds that build on each other, in one term.
+struct Chain {
+    number: u64,
+    appender: Appender<KvMachine>,
+    pending: Pending,
+    /// The time of the log after the last entry.
+    time: u64,
+    /// An opaque operation is pending: the log may give it another outcome than the executor did.
+    is_guess: bool,
+}
+
+struct Executor<'a> {
+    host: &'a dyn Host,
+    scripts: &'a Scripts,
+    rounds: Sender<Executed>,
+    chain: Option<Chain>,
+    chains: u64,
+    /// Memory for the entry that is being made.
+    entry: Vec<u8>,
+}
+
+/// Executes jobs until the queue is closed.
+pub(super) fn run(
+    host: &dyn Host,
+    scripts: &Scripts,
+    queue: &Receiver<Box<dyn Task>>,
+    rounds: Sender<Executed>,
+) {
+    let mut executor = Executor { host, scripts, rounds, chain: None, chains: 0, entry: Vec::new() };
+    let mut taken = Vec::new();
+    loop {
+        let received = match &executor.chain {
+            Some(_) => queue.recv_many_until(&mut taken, ROUND_JOBS, time::now() + IDLE),
+            None => queue.recv_many(&mut taken, ROUND_JOBS).map_err(|_| RecvTimeoutError::Closed),
+        };
+        match received {
+            Ok(_) => {}
+            Err(RecvTimeoutError::Timeout) => executor.rest(),
+            Err(RecvTimeoutError::Closed) => return,
+        }
+        let mut jobs = Jobs::from_iter(taken.drain(..));
+        while let Some(deadline) = jobs.iter().map(|job| job.head().deadline).max() {
+            match catch_unwind(AssertUnwindSafe(|| executor.round(&mut jobs, deadline))) {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => {
+                    jobs.drain(..).for_each(|job| job.finish(Err(Failure::Final(error.clone()))))
+                }
+                // The round has dropped its chain and the jobs that it had taken, and queued only
+                // whole entries. So a fault in one command does not end all writes.
+                Err(panic) if panic.is::<String>() || panic.is::<&str>() => {
+                    tracing::error!("a command has panicked, and has changed nothing");
+                    jobs.drain(..).for_each(|job| {
+                        job.finish(Err(Failure::Final(KvError::refused(Refusal::Overloaded))))
+                    });
+                }
+                Err(cancellation) => resume_unwind(cancellation),
+            }
+        }
+    }
+}
+
+impl Executor<'_> {
+    /// Ends the chain, and so frees its changes, if nothing builds on it any more.
+    fn rest(&mut self) {
+        let (applied, term) = (self.host.store().summary().applied_index, leading_term(self.host).ok());
+        self.chain.take_if(|chain| {
+            chain.appender.next().index <= applied + 1 || Some(chain.appender.next().term) != term
+        });
+    }
+
+    /// Executes the first jobs.
+    ///
+    /// # Errors
+    /// No job can be executed until `deadline`.
+    fn round(&mut self, jobs: &mut Jobs, deadline: Instant) -> Result<(), KvError> {
+        let (host, version) = (self.host, self.host.version());
+        let mut chain = self.ready_chain(jobs[0].head(), version, deadline)?;
+        // The log of 0.1.0 has no time.
+        let now = if version >= Program::SINCE { host.now(deadline) } else { Ok(0) };
+        let (pin, summary) = host.store().view().pin_with_summary();
+        if summary.applied_index >= chain.appender.next().index {
+            // Another entry has taken the next place.
+            return Ok(());
+        }
+        let result = now.map(|now| {
+            let bounds = Bounds { memory_bytes: host.memory_limit(), ..host.bounds() };
+            let (full_disk, entry_bytes) = (host.full_disk(), host.replica().config().max_command_bytes);
+            let needs_lua = jobs.iter().any(|job| job.head().needs_lua);
+            let Chain { number, appender, pending, time, is_guess } = &mut chain;
+            let mut execute = || {
+                let draft = Draft::for_reads(&pin, &summary.databases, now, bounds).for_writes(
+                    pending,
+                    &mut self.entry,
+                    *time,
+                );
+                let output = Output {
+                    appender,
+                    rounds: &self.rounds,
+                    chain: *number,
+                    jobs: Vec::new(),
+                    entries: Vec::new(),
+                    shared: Vec::new(),
+                    bytes: 0,
+                };
+                let full_disk = full_disk.as_deref();
+                Round {
+                    draft,
+                    output,
+                    scripts: self.scripts,
+                    version,
+                    full_disk,
+                    entry_bytes,
+                    time,
+                    is_guess,
+                }
+                .run(jobs);
+            };
+            if needs_lua { offload(execute) } else { execute() }
+        });
+        self.entry.clear();
+        self.entry.shrink_to(ROUND_BYTES);
+        self.chain = Some(chain);
+        result
+    }
+
+    /// Returns a chain on which the job with `head` can be executed.
+    fn ready_chain(&mut self, head: &Head, version: u16, deadline: Instant) -> Result<Chain, KvError> {
+        let (replica, store) = (self.host.replica(), self.host.store());
+        loop {
+            let term = leading_term(self.host)?;
+            self.chain.take_if(|chain| chain.appender.is_broken() || chain.appender.next().term != term);
+            match &mut self.chain {
+                Some(chain) => {
+                    chain.is_guess =
+                        chain.is_guess && store.summary().applied_index + 1 < chain.appender.next().index;
+                    let has_room = chain.appender.has_room(head.operations, head.payload_bytes);
+                    if has_room && (!chain.is_guess || builds_on_guess(head.is_opaque, version)) {
+                        return Ok(self.chain.take().expect("it is there"));
+                    }
+                }
+                // An entry of this term is applied only after all that earlier leaders have
+                // committed.
+                None if replica.last_entry().term != term => {}
+                None => {
+                    let (last, summary) = (replica.last_entry().index, store.summary());
+                    if summary.applied_index >= last {
+                        self.chains += 1;
+                        let appender = replica.append_at(EntryId { term, index: summary.applied_index + 1 });
+                        self.chain = Some(Chain {
+                            number: self.chains,
+                            appender,
+                            pending: Pending::default(),
+                            time: summary.time,
+                            is_guess: false,
+                        });
+                        continue;
+                    }
+                    // It also fails as soon as this node does not lead any more.
+                    replica.read_barrier(deadline).map_err(from_read)?;
+                    if store.summary().applied_index >= last {
+                        continue;
+                    }
+                }
+            }
+            if time::now() >= deadline {
+                return Err(KvError::refused(Refusal::Overloaded));
+            }
+            time::sleep(PAUSE);
+        }
+    }
+}
+
+/// Whether an operation may be executed on a guess, because the log decides about it, too.
+fn builds_on_guess(is_opaque: bool, version: u16) -> bool {
+    is_opaque && version < EFFECTS_SINCE
+}
+
+/// What an operation has added to the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Appended {
+    Nothing,
+    Entry,
+    /// The entry at this place of its round. Its outcome is the answer.
+    Opaque(usize),
+}
+
+/// Jobs that are executed at one time of the log, on one revision of the store.
+pub(super) struct Round<'a> {
+    draft: Draft<'a>,
+    output: Output<'a>,
+    scripts: &'a Scripts,
+    version: u16,
+    full_disk: Option<&'a str>,
+    /// The longest entry.
+    entry_bytes: usize,
+    time: &'a mut u64,
+    is_guess: &'a mut bool,
+}
+
+impl Round<'_> {
+    /// Executes the first job, and those after it while there is room.
+    fn run(mut self, jobs: &mut Jobs) {
+        let end = time::now() + ROUND_TIME;
+        while let Some(mut job) = jobs.pop_front() {
+            let head = job.head();
+            if head.take() {
+                // A script may take long, and the spans of a trace belong to one job.
+                let trace = head.trace.clone();
+                if head.needs_lua || trace.is_some() {
+                    self.output.flush();
+                }
+                job.run(&mut self);
+                self.output.jobs.push(job);
+                if let Some(trace) = trace {
+                    trace.in_scope(|| self.output.flush());
+                }
+            }
+            let goes_on = |next: &Head| self.takes(next.is_opaque) && self.output.has_room(next);
+            if self.output.bytes >= ROUND_BYTES
+                || time::now() >= end
+                || !jobs.front().is_some_and(|next| goes_on(next.head()))
+            {
+                break;
+            }
+        }
+        self.output.flush();
+    }
+
+    /// Whether an operation may see the pending changes.
+    pub(super) fn takes(&self, is_opaque: bool) -> bool {
+        !*self.is_guess || builds_on_guess(is_opaque, self.version)
+    }
+
+    pub(super) fn prefetch<T: Operation>(&self, operations: &[T]) {
+        T::prefetch(&self.draft, operations);
+    }
+
+    /// The work of the last operation.
+    pub(super) fn work(&self) -> usize {
+        self.draft.work() + self.draft.effect_bytes()
+    }
+
+    /// Executes one operation: all of it, or nothing if it passes a limit.
+    pub(super) fn execute<T: Operation>(&mut self, operation: &T, head: &Head) -> (Answer<T>, Appended) {
+        let (draft, index) = (&mut self.draft, self.output.next_index());
+        draft.begin(index);
+        let mut context = Context {
+            scripts: self.scripts,
+            arrived: head.arrived,
+            deadline: head.deadline,
+            version: self.version,
+            has_lua: head.needs_lua,
+            texts: Vec::new(),
+            has_missed: false,
+        };
+        let mut answer = operation.execute(draft, &mut context);
+        let refusal = match (draft.take_stop(), self.full_disk) {
+            (Some(stop), _) => Some(operation.stopped(stop)),
+            (None, Some(message)) if draft.adds_data() => {
+                Some(Err(KvError::Invalid { message: message.to_owned() }))
+            }
+            _ => None,
+        };
+        let mut is_executed = refusal.is_none() && answer.is_ok();
+        if let Some(refusal) = refusal {
+            answer = refusal;
+            draft.undo();
+        }
+        if self.full_disk.is_none() {
+            // The client counts on them whatever has become of its script.
+            redis::keep_scripts(draft, &context.texts);
+        }
+        let mut old_entry = None;
+        let mut fits = draft.entry().is_none_or(|entry| entry.len() <= self.entry_bytes);
+        if let Some(entry) = draft.entry().filter(|_| self.version < EFFECTS_SINCE) {
+            let command = operation.old_command(&answer).filter(|_| is_executed);
+            is_executed = command.is_some();
+            old_entry = match command {
+                Some(command) => {
+                    Some(legacy::write_entry(self.version, draft.time(), draft.bounds().value_bytes, command))
+                }
+                None if draft.changes().remembered.is_some() => return (answer, Appended::Nothing),
+                None => legacy::effects_entry(self.version, draft.time(), entry),
+            };
+            fits = old_entry.as_ref().is_some_and(|entry| entry.len() <= self.entry_bytes)
+                && draft.work() <= MAX_WORK;
+        }
+        if !fits {
+            return (operation.stopped(Stop::Effects), Appended::Nothing);
+        }
+        let Some(entry) = draft.entry() else { return (answer, Appended::Nothing) };
+        let place = self.output.push(old_entry.as_deref().unwrap_or(entry));
+        draft.seal();
+        *self.time = draft.time();
+        if old_entry.is_some() && is_executed && operation.is_opaque() {
+            *self.is_guess = true;
+            return (answer, Appended::Opaque(place));
+        }
+        (answer, Appended::Entry)
+    }
+}
+
+/// The jobs and entries of a round that are not queued yet.
+struct Output<'a> {
+    appender: &'a mut Appender<KvMachine>,
+    rounds: &'a Sender<Executed>,
+    chain: u64,
+    jobs: Vec<Box<dyn Task>>,
+    /// A long entry, or the length of a short one in `shared`.
+    entries: Vec<Result<Bytes, usize>>,
+    shared: Vec<u8>,
+    bytes: usize,
+}
+
+impl Output<'_> {
+    fn next_index(&self) -> u64 {
+        self.appender.next().index + self.entries.len() as u64
+    }
+
+    fn has_room(&self, head: &Head) -> bool {
+        self.appender.has_room(self.entries.len() + head.operations, self.bytes + head.payload_bytes)
+    }
+
+    /// Adds an entry, and returns its place. Short entries share one allocation.
+    fn push(&mut self, entry: &[u8]) -> usize {
+        const SHORT_BYTES: usize = 512;
+        self.bytes += entry.len();
+        self.entries.push(if entry.len() > SHORT_BYTES {
+            Ok(Bytes::copy_from_slice(entry))
+        } else {
+            self.shared.extend_from_slice(entry);
+            Err(entry.len())
+        });
+        self.entries.len() - 1
+    }
+
+    /// Queues the entries for the log, and the jobs for their answers.
+    fn flush(&mut self) {
+        let Some(deadline) = self.jobs.iter().map(|job| job.head().deadline).max() else { return };
+        // Exactly as long as it must be, because the log keeps it.
+        let mut shared = Bytes::copy_from_slice(&self.shared);
+        let entries: Vec<Bytes> = self
+            .entries
+            .drain(..)
+            .map(|entry| entry.unwrap_or_else(|length| shared.split_to(length)))
+            .collect();
+        self.shared.clear();
+        self.bytes = 0;
+        let appending = (!entries.is_empty()).then(|| self.appender.append(entries, deadline));
+        let (jobs, term) = (std::mem::take(&mut self.jobs), self.appender.next().term);
+        // Without a replier the node stops, and the clients learn that.
+        let _ = self.rounds.send(Executed { jobs, appending, chain: self.chain, term });
+    }
+}

@@ -1,0 +1,210 @@
+//! A job is a client's batch on its way through the executor. Its answers wait for the commit of
+//! its round, errors too: they show a state that may never be committed.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use fiber_rpc::trace::TraceContext;
+use fiber_runtime::sync::channel::{Receiver, RecvTimeoutError};
+use fiber_runtime::sync::oneshot;
+use fiber_runtime::time;
+use raft_core::core::Term;
+use raft_core::replica::{Appending, ProposeError};
+
+use super::executor::{Appended, Round};
+use super::operation::{Answer, Operation};
+use super::{Terms, from_propose};
+use crate::command::{KvError, Outcome, Refusal};
+
+/// After so much work, or so long with scripts, the rest of a batch waits for another turn.
+const TURN_WORK: usize = 64 << 20;
+const TURN: Duration = Duration::from_millis(100);
+
+/// A job, whatever its operations are.
+pub(super) trait Task: Send {
+    fn head(&self) -> &Head;
+
+    /// Executes its first operations, at least one.
+    fn run(&mut self, round: &mut Round<'_>);
+
+    /// Sends the answers, or why there are none.
+    fn finish(self: Box<Self>, end: Result<End<'_>, Failure>);
+}
+
+/// What the executor must know before it runs a job.
+pub(super) struct Head {
+    pub(super) arrived: Instant,
+    pub(super) deadline: Instant,
+    pub(super) needs_lua: bool,
+    pub(super) operations: usize,
+    pub(super) payload_bytes: usize,
+    /// Whether its first operation [is opaque](Operation::is_opaque).
+    pub(super) is_opaque: bool,
+    pub(super) trace: Option<TraceContext>,
+    /// Set by the executor before it runs the job, or by the client that gives up before.
+    is_taken: Arc<AtomicBool>,
+}
+
+/// Why a job has no answers.
+#[derive(Clone, Debug)]
+pub(super) enum Failure {
+    /// It has no effect, because the state that it saw is not that of the log.
+    Again,
+    Final(KvError),
+}
+
+/// How a round has ended well.
+#[derive(Clone, Copy)]
+pub(super) enum End<'a> {
+    /// Its entries are applied, with these outcomes.
+    Committed(&'a [Outcome]),
+    /// It has no entry, and all before it are applied. It was executed in this term.
+    Unconfirmed(Term),
+}
+
+/// The answers, and the term of [`End::Unconfirmed`].
+type Finished<T> = Result<(Vec<Answer<T>>, Option<Term>), Failure>;
+
+pub(super) struct Job<T: Operation> {
+    head: Head,
+    operations: Vec<T>,
+    reply_bytes: usize,
+    answers: Vec<Answer<T>>,
+    has_entries: bool,
+    /// Answers that the log gives: their places in `answers`, and those of their entries.
+    from_log: Vec<(usize, usize)>,
+    reply: oneshot::Sender<Finished<T>>,
+}
+
+/// The client's end of a job.
+pub(super) struct Ticket<T: Operation> {
+    is_taken: Arc<AtomicBool>,
+    reply: oneshot::Receiver<Finished<T>>,
+}
+
+impl Head {
+    /// Returns whether the client still waits. From now on it cannot take the job back.
+    pub(super) fn take(&self) -> bool {
+        // Relaxed here and in `Ticket`: only the order of the two swaps matters.
+        !self.is_taken.swap(true, Ordering::Relaxed)
+    }
+}
+
+impl<T: Operation> Job<T> {
+    pub(super) fn new(
+        operations: Vec<T>,
+        needs_lua: bool,
+        Terms { deadline, reply_bytes, .. }: Terms,
+    ) -> (Box<Job<T>>, Ticket<T>) {
+        let (is_taken, (reply, client)) = (Arc::<AtomicBool>::default(), oneshot::channel());
+        let head = Head {
+            arrived: time::now(),
+            deadline,
+            needs_lua,
+            operations: operations.len(),
+            payload_bytes: operations.iter().map(T::payload_bytes).sum(),
+            is_opaque: operations[0].is_opaque(),
+            trace: TraceContext::current(),
+            is_taken: Arc::clone(&is_taken),
+        };
+        let answers = Vec::with_capacity(operations.len());
+        let job =
+            Job { head, operations, reply_bytes, answers, has_entries: false, from_log: Vec::new(), reply };
+        (Box::new(job), Ticket { is_taken, reply: client })
+    }
+}
+
+impl<T: Operation> Task for Job<T> {
+    fn head(&self) -> &Head {
+        &self.head
+    }
+
+    fn run(&mut self, round: &mut Round<'_>) {
+        let (began, mut bytes, mut work) = (time::now(), 0, 0);
+        round.prefetch(&self.operations);
+        for operation in &self.operations {
+            let is_long = work >= TURN_WORK || (self.head.needs_lua && time::now() >= began + TURN);
+            if !self.answers.is_empty()
+                && (bytes >= self.reply_bytes || is_long || !round.takes(operation.is_opaque()))
+            {
+                break;
+            }
+            let (answer, appended) = round.execute(operation, &self.head);
+            if let Appended::Opaque(entry) = appended {
+                self.from_log.push((self.answers.len(), entry));
+            }
+            self.has_entries |= appended != Appended::Nothing;
+            (bytes, work) = (bytes + T::answer_bytes(&answer), work + round.work());
+            self.answers.push(answer);
+            // The client retries it, so nothing may overtake it.
+            if matches!(self.answers.last(), Some(Err(KvError::NotAppended { .. }))) {
+                break;
+            }
+        }
+    }
+
+    fn finish(mut self: Box<Self>, end: Result<End<'_>, Failure>) {
+        let finished = match end {
+            Ok(End::Committed(outcomes)) => {
+                for (answer, entry) in self.from_log {
+                    self.answers[answer] = Ok(T::from_outcome(outcomes[entry].clone()));
+                }
+                Ok((self.answers, None))
+            }
+            Ok(End::Unconfirmed(term)) => Ok((self.answers, Some(term))),
+            Err(Failure::Final(KvError::OutcomeUnknown { .. })) if !self.has_entries => Err(Failure::Again),
+            Err(failure) => Err(failure),
+        };
+        // The client may have given up.
+        let _ = self.reply.send(finished);
+    }
+}
+
+impl<T: Operation> Ticket<T> {
+    pub(super) fn wait(self, deadline: Instant) -> Finished<T> {
+        let (refusal, reason) = match self.reply.recv_until(deadline) {
+            Ok(finished) => return finished,
+            Err(RecvTimeoutError::Timeout) => (Refusal::DeadlineExceeded, "the deadline passed"),
+            Err(RecvTimeoutError::Closed) => (Refusal::Stopping, "the node stopped"),
+        };
+        Err(Failure::Final(match self.is_taken.swap(true, Ordering::Relaxed) {
+            true => from_propose(&ProposeError::OutcomeUnknown { reason }),
+            false => KvError::refused(refusal),
+        }))
+    }
+}
+
+/// Jobs that were executed together.
+pub(super) struct Executed {
+    pub(super) jobs: Vec<Box<dyn Task>>,
+    /// Their entries, if they have any.
+    pub(super) appending: Option<Appending<Outcome>>,
+    /// Rounds with the same number build on each other.
+    pub(super) chain: u64,
+    pub(super) term: Term,
+}
+
+/// Answers the jobs of each round when its entries are applied, in order, until the executor ends.
+pub(super) fn answer_rounds(rounds: &Receiver<Executed>) {
+    let mut failed_chain = None;
+    while let Ok(Executed { jobs, appending, chain, term }) = rounds.recv() {
+        #[cfg(test)]
+        if super::tests::REPLIES_EARLY.get() {
+            jobs.into_iter().for_each(|job| job.finish(Ok(End::Committed(&[]))));
+            continue;
+        }
+        let outcomes = appending.map(Appending::wait);
+        let end = match &outcomes {
+            Some(Ok(outcomes)) => Ok(End::Committed(outcomes)),
+            Some(Err(ProposeError::Overloaded)) => Err(Failure::Again),
+            Some(Err(error)) => Err(Failure::Final(from_propose(error))),
+            None if failed_chain == Some(chain) => Err(Failure::Again),
+            None => Ok(End::Unconfirmed(term)),
+        };
+        if end.is_err() {
+            failed_chain = Some(chain);
+        }
+        jobs.into_iter().for_each(|job| job.finish(end.clone()));
+    }
+}

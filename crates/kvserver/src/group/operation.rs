@@ -1,0 +1,205 @@
+//! What the executor executes: programs, the requests of clerks (`requests.rs`), and chores.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+
+use super::{Group, Host, Scripts, Terms};
+use crate::command::stop::{OUT_OF_MEMORY, Stop};
+use crate::command::{Call, Command, KvError, Outcome, Program, Refusal, Reply};
+use crate::keyspace::Draft;
+use crate::redis::{self, Needs};
+
+/// The answer to one operation.
+pub(crate) type Answer<T> = Result<<T as Operation>::Output, KvError>;
+
+/// What is executed as one, and becomes at most one entry.
+pub(crate) trait Operation: Clone + Send + Sync + 'static {
+    type Output: Clone + Send + 'static;
+
+    fn needs(&self) -> Needs;
+
+    /// What it weighs in queues.
+    fn payload_bytes(&self) -> usize;
+
+    /// About how many bytes an answer takes when it is sent.
+    fn answer_bytes(answer: &Answer<Self>) -> usize;
+
+    /// Executes it. If the draft is stopped afterwards, the answer has no meaning. After an error
+    /// the draft has no changes.
+    fn execute(&self, draft: &mut Draft<'_>, context: &mut Context<'_>) -> Answer<Self>;
+
+    /// The answer if it was stopped, and has changed nothing.
+    fn stopped(&self, stop: Stop) -> Answer<Self> {
+        Err(KvError::Invalid { message: stop.error("command").trim_start_matches("ERR ").to_owned() })
+    }
+
+    /// Executes the first operations of a batch without writes. `None` if the executor must.
+    ///
+    /// # Errors
+    /// None was executed.
+    fn read(
+        _: &Group,
+        _: &dyn Host,
+        _: &[Self],
+        _needs_lua: bool,
+        _: Terms,
+    ) -> Result<Option<Vec<Answer<Self>>>, KvError> {
+        Ok(None)
+    }
+
+    /// How many of the first operations of a batch may take one way together; at least one.
+    fn together(batch: &[Self]) -> usize {
+        batch.len()
+    }
+
+    /// The answer to one that needs no state, and must not wait for the executor.
+    fn answer_at_once(&self, _: &Scripts) -> Option<Self::Output> {
+        None
+    }
+
+    /// Loads the keys that operations are likely to read into the cache.
+    fn prefetch(_: &Draft<'_>, _: &[Self]) {}
+
+    /// What members before 0.3.0 get in place of its effects, if that is the operation itself.
+    fn old_command(&self, _: &Answer<Self>) -> Option<&Command> {
+        None
+    }
+
+    /// Whether those members may give that command another outcome than the executor: they evict
+    /// sessions, and have their own limits for a transaction. The client then gets theirs.
+    fn is_opaque(&self) -> bool {
+        false
+    }
+
+    /// The answer to such an operation.
+    fn from_outcome(outcome: Outcome) -> Self::Output {
+        unreachable!("only opaque operations are answered by {outcome:?}")
+    }
+}
+
+/// What an operation needs beside the draft, and leaves beside its answer.
+pub(crate) struct Context<'a> {
+    pub(super) scripts: &'a Scripts,
+    /// When its batch came to the group.
+    pub(super) arrived: Instant,
+    pub(super) deadline: Instant,
+    /// The version of the application that all members understand.
+    pub(super) version: u16,
+    /// Whether this thread may run scripts.
+    pub(super) has_lua: bool,
+    /// See [`Notes`](crate::script::Notes).
+    pub(super) texts: Vec<(String, Bytes)>,
+    pub(super) has_missed: bool,
+}
+
+impl Operation for Program {
+    type Output = Reply;
+
+    fn needs(&self) -> Needs {
+        redis::needs(self.calls())
+    }
+
+    fn payload_bytes(&self) -> usize {
+        Program::payload_bytes(self)
+    }
+
+    fn answer_bytes(answer: &Answer<Program>) -> usize {
+        answer.as_ref().map_or(128, Reply::bytes)
+    }
+
+    fn execute(&self, draft: &mut Draft<'_>, context: &mut Context<'_>) -> Answer<Program> {
+        if context.has_lua && self.needs().lua {
+            context.scripts.run(draft, self, context)
+        } else {
+            Ok(redis::run(draft, self))
+        }
+    }
+
+    fn stopped(&self, stop: Stop) -> Answer<Program> {
+        let error = match self {
+            Program::Limited { program, .. } => return program.stopped(stop),
+            Program::Single(call) if stop == Stop::Late && begins_with(call, &["function"], "load") => {
+                "ERR FUNCTION LOAD timeout: it took longer than request_timeout_ms".to_owned()
+            }
+            Program::Single(_) if self.needs().lua => stop.error("script"),
+            _ if stop == Stop::Memory => return Err(KvError::Invalid { message: OUT_OF_MEMORY.to_owned() }),
+            Program::Single(_) => stop.error("command"),
+            Program::Choice(_) => stop.error("transaction"),
+            Program::Transaction { .. } => stop.transaction_error(),
+        };
+        Ok(Reply::Error(error.into()))
+    }
+
+    fn read(
+        group: &Group,
+        host: &dyn Host,
+        batch: &[Program],
+        needs_lua: bool,
+        terms: Terms,
+    ) -> Result<Option<Vec<Answer<Program>>>, KvError> {
+        group.read_programs(host, batch, needs_lua, terms)
+    }
+
+    fn together(batch: &[Program]) -> usize {
+        batch.iter().position(is_kill).unwrap_or(batch.len())
+    }
+
+    fn answer_at_once(&self, scripts: &Scripts) -> Option<Reply> {
+        is_kill(self).then(|| scripts.kill_slow())
+    }
+
+    fn prefetch(draft: &Draft<'_>, batch: &[Program]) {
+        // The first argument of most commands is their key, and most batches use one database.
+        let calls = batch.iter().flat_map(Program::calls);
+        draft.prefetch(
+            calls.clone().next().map_or(0, |call| call.database),
+            calls.filter_map(|call| call.words.get(1)),
+        );
+    }
+}
+
+fn is_kill(program: &Program) -> bool {
+    matches!(program, Program::Single(call) if call.words.len() == 2 && begins_with(call, &["script", "function"], "kill"))
+}
+
+fn begins_with(call: &Call, commands: &[&str], subcommand: &str) -> bool {
+    let is = |word: &Bytes, text: &str| word.eq_ignore_ascii_case(text.as_bytes());
+    matches!(&call.words[..], [first, second, ..] if is(second, subcommand) && commands.iter().any(|name| is(first, name)))
+}
+
+/// What the leader writes for itself.
+#[derive(Clone)]
+pub(super) enum Chore {
+    /// Gives the log the time.
+    Time,
+    /// Keeps the texts of scripts that have only read.
+    Keep(Vec<(String, Bytes)>),
+}
+
+impl Operation for Chore {
+    type Output = ();
+
+    fn needs(&self) -> Needs {
+        Needs { writes: true, lua: false }
+    }
+
+    fn payload_bytes(&self) -> usize {
+        0
+    }
+
+    fn answer_bytes(_: &Answer<Chore>) -> usize {
+        0
+    }
+
+    fn execute(&self, draft: &mut Draft<'_>, context: &mut Context<'_>) -> Answer<Chore> {
+        match self {
+            Chore::Time if context.version < Program::SINCE => {
+                return Err(KvError::refused(Refusal::Skipped));
+            }
+            Chore::Time => draft.log_time(),
+            Chore::Keep(texts) => context.texts.clone_from(texts),
+        }
+        Ok(())
+    }
+}

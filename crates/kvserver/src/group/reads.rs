@@ -1,0 +1,143 @@
+//! Batches without a write. They pass a read barrier and read the applied state, beside the
+//! executor.
+//!
+//! A key expires when an entry of the log carries a time that is not before its deadline. If a read
+//! meets a key that has expired by the leader's clock only, the log gets that time first. So no
+//! node reads an expired key, and none reads it again, whatever happens to the clock.
+
+use fiber_runtime::{offload, time};
+
+use super::job::Job;
+use super::operation::{Answer, Chore, Context, Operation};
+use super::{Group, Host, Terms};
+use crate::command::backend::answer_bytes;
+use crate::command::{KvError, Program, Read, ReadOutcome, Refusal, Request, Response};
+use crate::keyspace::Draft;
+
+impl Group {
+    /// See [`Operation::read`].
+    pub(super) fn read_programs(
+        &self,
+        host: &dyn Host,
+        batch: &[Program],
+        has_lua: bool,
+        terms: Terms,
+    ) -> Result<Option<Vec<Answer<Program>>>, KvError> {
+        let Terms { deadline, reply_bytes, read_mode } = terms;
+        let arrived = time::now();
+        host.confirm(deadline, read_mode)?;
+        let now = host.now(deadline)?;
+        let version = if has_lua { host.version() } else { 0 };
+        let mut context = Context {
+            scripts: &self.scripts,
+            arrived,
+            deadline,
+            version,
+            has_lua,
+            texts: Vec::new(),
+            has_missed: false,
+        };
+        let mut read = || {
+            let (pin, summary) = host.store().view().pin_with_summary();
+            let mut draft = Draft::for_reads(&pin, &summary.databases, now, host.bounds());
+            let answers = execute(&mut draft, &mut context, batch, reply_bytes);
+            (!draft.needs_time()).then_some(answers)
+        };
+        let mut attempt = || -> Result<_, KvError> {
+            if !has_lua {
+                return Ok(read());
+            }
+            let _turn = self
+                .scripts
+                .readers
+                .acquire_until(deadline)
+                .ok_or(KvError::refused(Refusal::DeadlineExceeded))?;
+            Ok(offload(&mut read))
+        };
+        let mut answers = attempt()?;
+        if answers.is_none() {
+            self.log_time(host, 1, deadline)?;
+            answers = attempt()?;
+        }
+        if !context.texts.is_empty() {
+            // The client does not wait for a long script of another one. If the queue is full, it
+            // gets NOSCRIPT later and sends the text again.
+            let _ = self.jobs.try_send(Job::new(vec![Chore::Keep(context.texts)], false, terms).0);
+        }
+        // The executor may know a text that is not applied yet.
+        Ok(answers.filter(|_| !context.has_missed))
+    }
+
+    /// Answers the first reads of clerks.
+    pub(super) fn read_requests(
+        &self,
+        host: &dyn Host,
+        reads: &[&Read],
+        terms: Terms,
+    ) -> Result<Vec<Answer<Request>>, KvError> {
+        self.prepare_reads(host, reads, terms)?;
+        let (view, limit) = (host.store().view(), host.bounds().reply_bytes);
+        view.prefetch(reads.iter().copied());
+        let (mut answers, mut bytes) = (Vec::with_capacity(reads.len()), 0);
+        for read in reads {
+            let outcome = view.read(read);
+            let has_many = matches!(outcome, ReadOutcome::Values(_));
+            let mut answer = Ok(Response::Read(outcome));
+            let size = answer_bytes(&answer);
+            if has_many && size > limit {
+                let message = format!(
+                    "the reply of {size} bytes exceeds max_client_backlog_bytes ({limit}): ask for less at a time"
+                );
+                answer = Err(KvError::Invalid { message });
+            }
+            bytes += answer_bytes(&answer);
+            answers.push(answer);
+            if bytes >= terms.reply_bytes {
+                break;
+            }
+        }
+        Ok(answers)
+    }
+
+    /// Waits until the applied state is current, and has no expired key that `reads` would meet.
+    pub(crate) fn prepare_reads(
+        &self,
+        host: &dyn Host,
+        reads: &[&Read],
+        terms: Terms,
+    ) -> Result<(), KvError> {
+        host.confirm(terms.deadline, terms.read_mode)?;
+        let view = host.store().view();
+        if !view.has_deadlines() {
+            return Ok(());
+        }
+        let now = host.now(terms.deadline)?;
+        if reads.iter().any(|read| view.has_ending(read, now)) {
+            self.log_time(host, 1, terms.deadline)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// Executes programs until their replies take `reply_bytes`, and at least one.
+fn execute(
+    draft: &mut Draft<'_>,
+    context: &mut Context<'_>,
+    batch: &[Program],
+    reply_bytes: usize,
+) -> Vec<Answer<Program>> {
+    Program::prefetch(draft, batch);
+    let (mut answers, mut bytes) = (Vec::with_capacity(batch.len()), 0);
+    for program in batch {
+        draft.restart_meter();
+        let answer = program.execute(draft, context);
+        let answer = draft.take_stop().map_or(answer, |stop| program.stopped(stop));
+        bytes += Program::answer_bytes(&answer) + draft.work();
+        answers.push(answer);
+        if bytes >= reply_bytes || matches!(answers.last(), Some(Err(KvError::NotAppended { .. }))) {
+            break;
+        }
+    }
+    answers
+}

@@ -1,0 +1,139 @@
+//! What a command, a transaction or a script costs: work and memory. Past a limit it is stopped,
+//! and its changes are dropped.
+
+use std::cell::Cell;
+
+use super::Draft;
+use crate::command::DatabaseCounts;
+use crate::command::program::DATABASES;
+use crate::command::stop::Stop;
+
+/// Most work, in bytes that are copied or looked at. Old entries depend on this number and the next
+/// three.
+pub(crate) const MAX_WORK: usize = 2 << 30;
+
+/// Most bytes of the replies of a transaction, but for the last of them.
+pub(crate) const MAX_REPLY_BYTES: usize = 64 << 20;
+
+/// A key that is looked at counts as work like so many bytes that are copied.
+pub(crate) const KEY_WORK: usize = 1024;
+
+/// The same for a change of the entry.
+pub(crate) const CHANGE_WORK: usize = 64;
+
+/// After so much work other fibers of the worker get their turn. It takes about a millisecond.
+const TURN_WORK: usize = 4 << 20;
+
+#[derive(Default)]
+pub(super) struct Meter {
+    work: Cell<usize>,
+    /// Work since other fibers had their turn.
+    turn: Cell<usize>,
+    stop: Cell<Option<Stop>>,
+    /// See [`Draft::allow_memory`].
+    allows_memory: bool,
+}
+
+impl Draft<'_> {
+    /// Begins to count anew.
+    pub(crate) fn restart_meter(&mut self) {
+        self.meter = Meter { turn: self.meter.turn.clone(), ..Meter::default() };
+    }
+
+    /// The work so far.
+    pub(crate) fn work(&self) -> usize {
+        self.meter.work.get()
+    }
+
+    /// Counts bytes that a command copies or looks at. In old entries the sum decides how many
+    /// programs are executed, so there a command must count what it has always counted.
+    pub(crate) fn count_work(&self, bytes: usize) {
+        self.meter.work.set(self.work().saturating_add(bytes));
+        self.take_turn(bytes);
+    }
+
+    /// Whether `bytes` of further work are within the limit. Stops the entry if they are not.
+    pub(crate) fn affords(&self, bytes: usize) -> bool {
+        if !self.is_old() && self.work().saturating_add(bytes) > MAX_WORK {
+            self.stop(Stop::Work);
+        }
+        self.is_old() || self.stopped().is_none()
+    }
+
+    /// Lets other fibers of the worker go on after enough work: one may be the owner of the log,
+    /// whose heartbeats must not wait.
+    pub(crate) fn take_turn(&self, work: usize) {
+        let turn = self.meter.turn.get().saturating_add(work);
+        self.meter.turn.set(if turn < TURN_WORK { turn } else { 0 });
+        if turn >= TURN_WORK {
+            fiber_runtime::yield_now();
+        }
+    }
+
+    /// Lets other fibers go on now and then while a command goes through many keys.
+    pub(crate) fn pass_key(&self) {
+        self.take_turn(KEY_WORK);
+    }
+
+    /// Marks the entry as stopped. The first cause counts.
+    pub(crate) fn stop(&self, stop: Stop) {
+        self.meter.stop.set(self.stopped().or(Some(stop)));
+    }
+
+    pub(crate) fn stopped(&self) -> Option<Stop> {
+        self.meter.stop.get()
+    }
+
+    /// Returns why the entry was stopped, and lets it go on.
+    pub(crate) fn take_stop(&self) -> Option<Stop> {
+        self.meter.stop.take()
+    }
+
+    /// Lets commands add data beyond `max_memory`, or ends that. The entry may still add no more
+    /// than it could write to the log.
+    pub(crate) fn allow_memory(&mut self, allows: bool) {
+        self.meter.allows_memory = allows;
+    }
+
+    /// Stops the entry if the keys and values take more than `max_memory` with it.
+    pub(crate) fn check_memory(&self) {
+        let growth =
+            self.writer.as_ref().map_or(0, |writer| writer.growth.iter().map(|(_, bytes)| bytes).sum());
+        let is_allowed = self.meter.allows_memory && growth <= self.bounds.effect_bytes as i64;
+        if self.exceeds_memory(0) && !is_allowed {
+            self.stop(Stop::Memory);
+        }
+    }
+
+    /// Whether `max_memory` has no room for a further key.
+    pub(crate) fn is_full(&self) -> bool {
+        self.exceeds_memory(DatabaseCounts::KEY_BYTES)
+    }
+
+    fn exceeds_memory(&self, more: u64) -> bool {
+        let used = || (0..DATABASES).map(|database| self.memory_bytes(database)).sum::<i64>();
+        self.counts_memory() && more.saturating_add_signed(used()) > self.bounds.memory_bytes
+    }
+
+    /// What a database takes with all changes.
+    pub(super) fn memory_bytes(&self, database: u8) -> i64 {
+        let growth = self.writer.as_ref().map_or(0, |writer| {
+            let own = writer.growth.iter().find(|(other, _)| *other == database);
+            writer.pending.growth(database) + own.map_or(0, |(_, bytes)| *bytes)
+        });
+        self.counts[usize::from(database)].memory_bytes() as i64 + growth
+    }
+
+    /// Counting costs a lookup of each key that is set.
+    pub(super) fn counts_memory(&self) -> bool {
+        self.writer.is_some() && self.bounds.memory_bytes > 0
+    }
+
+    pub(super) fn grow(&mut self, database: u8, bytes: i64) {
+        let Some(writer) = &mut self.writer else { return };
+        match writer.growth.iter_mut().find(|(other, _)| *other == database) {
+            Some((_, sum)) => *sum += bytes,
+            None => writer.growth.push((database, bytes)),
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! Keys of the last database in which the server keeps its own data. Clients do not see them, and
+//! no command that removes all keys removes them.
+//!
+//! ```text
+//!   kind        name       value
+//!   users                  all users, see `acl`
+//!   library     name       code
+//!   function    name       digest of the code, rights, name of the library; the name is in lower case
+//!   script      digest     the text of SCRIPT LOAD
+//!   evaluated   digest     generation, and the text of EVAL; without a name, the counts of all
+//!   setting     name       the number of CONFIG SET
+//! ```
+
+use bytes::Bytes;
+
+use crate::command::program::DATABASES;
+
+/// All such keys begin with this.
+pub(crate) const RESERVED: &[u8] = b"\xffmoon\xff";
+
+/// Their database.
+pub(crate) const RESERVED_DATABASE: u8 = DATABASES - 1;
+
+/// The key that holds the users.
+pub(crate) const USERS: &[u8] = b"\xffmoon\xffusers";
+
+pub(crate) const LIBRARY: &str = "library";
+pub(crate) const FUNCTION: &str = "function";
+pub(crate) const SCRIPT: &str = "script";
+pub(crate) const EVALUATED: &str = "evaluated";
+pub(crate) const SETTING: &str = "setting";
+
+/// The key of a kind and a name.
+pub(crate) fn key(kind: &str, name: &[u8]) -> Bytes {
+    Bytes::from([RESERVED, kind.as_bytes(), b"\xff", name].concat())
+}
+
+/// The name in `key`, if it is of this kind.
+pub(crate) fn name<'a>(kind: &str, key: &'a [u8]) -> Option<&'a [u8]> {
+    key.strip_prefix(RESERVED)?.strip_prefix(kind.as_bytes())?.strip_prefix(b"\xff")
+}
+
+/// Whether a key is one of these.
+pub(crate) fn is_hidden(database: u8, key: &[u8]) -> bool {
+    database == RESERVED_DATABASE && key.starts_with(RESERVED)
+}
+
+/// Whether a key is data, which a backup has. The others belong to this cluster and its
+/// connections.
+pub(crate) fn is_data(database: u8, key: &[u8]) -> bool {
+    !is_hidden(database, key) || [EVALUATED, SETTING].iter().all(|kind| name(kind, key).is_none())
+}

@@ -1,0 +1,127 @@
+//! Programs: a command, a transaction of a Redis client, or a transaction of a clerk.
+
+use bytes::Bytes;
+
+use super::{execute, is_script, needs, parse_integer, writes_words};
+use crate::command::choice::{Choice, Compare, MAX_CHOICE_REPLY_BYTES, Test};
+use crate::command::program::{Call, Program, Reply, Watched};
+use crate::command::stop::Stop;
+use crate::keyspace::Draft;
+use crate::keyspace::draft::{CHANGE_WORK, KEY_WORK, MAX_REPLY_BYTES, MAX_WORK};
+
+/// Most bytes of a word or a problem in the error of a transaction.
+const MAX_PROBLEM_BYTES: usize = 512;
+
+/// Executes a program. If the draft is [stopped](Draft::stopped) afterwards, the reply has no
+/// meaning.
+pub(crate) fn run(draft: &mut Draft<'_>, program: &Program) -> Reply {
+    match program {
+        Program::Single(one) => call(draft, one),
+        Program::Transaction { watched, calls } => transact(draft, watched, calls),
+        Program::Choice(choice) => choose(draft, choice),
+        // The session of its scripts names the user.
+        Program::Limited { program, .. } => run(draft, program),
+    }
+}
+
+fn call(draft: &mut Draft<'_>, Call { database, words }: &Call) -> Reply {
+    let reply = draft.within(*database, |draft| execute(draft, words));
+    let (bytes, limit) = (reply.bytes(), draft.bounds().reply_bytes);
+    if bytes > MAX_REPLY_BYTES && is_script(words) {
+        draft.stop(Stop::Replies);
+    } else if bytes > limit && matches!(reply, Reply::Array(_)) && !writes_words(words) {
+        return Reply::Error(match draft.is_old() {
+            true => "ERR the reply is too large: ask for less at a time".into(),
+            false => format!("ERR the reply of {bytes} bytes exceeds max_client_backlog_bytes ({limit}): ask for less at a time").into(),
+        });
+    }
+    reply
+}
+
+fn transact(draft: &mut Draft<'_>, watched: &[Watched], calls: &[Call]) -> Reply {
+    if watched.iter().any(|watched| draft.revision(watched.database, &watched.key) != watched.revision) {
+        return Reply::NullArray;
+    }
+    let (mut replies, mut bytes) = (Vec::with_capacity(calls.len()), 0);
+    for one in calls {
+        // In the oldest entries, these errors are the replies to the rest.
+        let reply = if bytes > MAX_REPLY_BYTES {
+            draft.stop(Stop::Replies);
+            Reply::Error("ERR not executed: the replies of the transaction are too large".into())
+        } else if draft.work() > MAX_WORK {
+            draft.stop(Stop::Work);
+            Reply::Error("ERR not executed: the transaction takes too long".into())
+        } else {
+            let reply = call(draft, one);
+            bytes += reply.bytes();
+            reply
+        };
+        if draft.stopped().is_some() && !draft.is_old() {
+            break;
+        }
+        replies.push(reply);
+    }
+    Reply::Array(replies)
+}
+
+/// Executes the commands that the conditions choose: all of them or, if one fails, none. Scripts
+/// are refused before.
+pub(crate) fn choose(draft: &mut Draft<'_>, choice: &Choice) -> Reply {
+    let is_write = draft.is_old() || needs(choice.calls()).writes;
+    let revision = if is_write { draft.claim_revision() } else { draft.seen_revision() };
+    let holds = choice.compares().iter().all(|compare| holds(draft, compare));
+    // Only an old entry has changes of other programs.
+    let before = draft.changes().clone();
+    draft.count_work(choice.compares().len() * KEY_WORK + before.keys.len() * CHANGE_WORK);
+    let (mut replies, mut bytes) = (Vec::new(), 0);
+    for one in choice.branch(holds) {
+        let reply = call(draft, one);
+        if draft.stopped().is_some() {
+            return reply;
+        }
+        bytes += reply.bytes();
+        let problem = match &reply {
+            Reply::Error(error) => Some(error.strip_prefix("ERR ").unwrap_or(error)),
+            _ if bytes > MAX_CHOICE_REPLY_BYTES => Some("the replies are too large together"),
+            _ if draft.work() > MAX_WORK => Some("the transaction takes too long"),
+            _ => None,
+        };
+        if let Some(problem) = problem {
+            let name = one.words.first().map(|name| String::from_utf8_lossy(name).to_ascii_lowercase());
+            let (number, name) = (replies.len() + 1, name.unwrap_or_default());
+            // The error is kept in the table of sessions, and both may contain words of the client.
+            let (name, problem) = (shortened(&name), shortened(problem));
+            let message = format!("ERR operation {number} ({name}) failed, nothing was changed: {problem}");
+            draft.undo();
+            draft.replace_changes(before);
+            return Reply::Error(message.into());
+        }
+        replies.push(reply);
+    }
+    Reply::Array(vec![
+        Reply::Integer(i64::from(holds)),
+        Reply::Integer(revision as i64),
+        Reply::Array(replies),
+    ])
+}
+
+fn holds(draft: &mut Draft<'_>, Compare { database, key, test }: &Compare) -> bool {
+    let item = draft.get_from(*database, key);
+    let value: Option<&Bytes> = item.as_ref().and_then(|item| item.value.string());
+    match test {
+        Test::Exists => item.is_some(),
+        Test::Missing => item.is_none(),
+        Test::Value(relation, given) => value.is_some_and(|found| relation.holds(found, given)),
+        Test::Number(relation, given) => {
+            value.and_then(|found| parse_integer(found)).is_some_and(|found| relation.holds(&found, given))
+        }
+        Test::Revision(relation, given) => {
+            relation.holds(&draft.within(*database, |draft| draft.set_at(key)), given)
+        }
+    }
+}
+
+/// The beginning of a text.
+fn shortened(text: &str) -> &str {
+    &text[..text.floor_char_boundary(MAX_PROBLEM_BYTES)]
+}
