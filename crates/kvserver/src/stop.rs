@@ -1,16 +1,23 @@
 //! The end of a node or a listener, as its fibers learn of it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::Notify;
 use fiber_runtime::time;
 
 /// Whether something stops. It does so once.
-#[derive(Default)]
 pub(crate) struct Stop {
     has_begun: AtomicBool,
     begun: Notify,
+    /// See [`Stop::tick`].
+    origin: Instant,
+}
+
+impl Default for Stop {
+    fn default() -> Stop {
+        Stop { has_begun: AtomicBool::new(false), begun: Notify::new(), origin: time::now() }
+    }
 }
 
 impl Stop {
@@ -31,6 +38,13 @@ impl Stop {
             begun.wait_until(time::now() + length);
         }
     }
+
+    /// Sleeps until the next multiple of `period`, or until the stop begins. Fibers that poll in
+    /// this way wake together, so an idle node wakes once for all of them.
+    pub(crate) fn tick(&self, period: Duration) {
+        let passed = time::now().saturating_duration_since(self.origin).as_nanos() % period.as_nanos();
+        self.sleep(period - Duration::from_nanos(passed as u64));
+    }
 }
 
 #[cfg(test)]
@@ -40,6 +54,18 @@ mod tests {
     use fiber_runtime::Runtime;
 
     use super::*;
+
+    #[test]
+    fn ticks_end_together_whenever_they_began() {
+        fiber_runtime::sim::Sim::new(0).run(|| {
+            let stop = Stop::default();
+            for (work_ms, period_ms, end_ms) in [(0, 500, 500), (130, 500, 1000), (70, 1000, 2000)] {
+                time::sleep(Duration::from_millis(work_ms));
+                stop.tick(Duration::from_millis(period_ms));
+                assert_eq!((time::now() - stop.origin).as_millis(), end_ms);
+            }
+        });
+    }
 
     #[test]
     fn a_sleep_ends_with_its_time_or_when_the_stop_begins() {

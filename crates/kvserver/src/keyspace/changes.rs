@@ -16,7 +16,6 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_runtime::sync::{Notified, Notify, Spin};
@@ -394,10 +393,9 @@ impl Changes {
 
     /// Waits for changes and wakes all watches; gives how many there are. A fiber of its own does
     /// so again and again: the writer wakes only this one, however many watches there are.
-    pub(crate) fn relay(&self, deadline: Instant) -> usize {
-        if self.news.wait_until(deadline) {
-            self.wake_all();
-        }
+    pub(crate) fn relay(&self) -> usize {
+        self.news.wait();
+        self.wake_all();
         self.watches.load(Ordering::SeqCst)
     }
 

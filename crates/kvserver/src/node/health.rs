@@ -211,7 +211,7 @@ pub(super) fn observe_members(node: &Node) {
                 observed.last_contact = time::now() + pause;
             }
         });
-        node.pause(pause);
+        node.stop.tick(pause);
     }
 }
 

@@ -99,6 +99,6 @@ impl Node {
 /// Removes expired keys whenever this node leads. Returns when the node stops.
 pub(super) fn remove_ended_keys(node: &Node) {
     while !node.is_stopping() {
-        node.pause(node.remove_some_keys());
+        node.stop.tick(node.remove_some_keys());
     }
 }

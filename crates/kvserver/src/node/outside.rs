@@ -203,7 +203,7 @@ pub(super) fn follow_members(node: &Arc<Node>) {
             tracing::info!("{reason}. It sends requests on to their leader");
         }
         was_outside = outside.is_some();
-        node.pause(if needs_report { PAUSE } else { IDLE_PAUSE });
+        if needs_report { node.pause(PAUSE) } else { node.stop.tick(IDLE_PAUSE) }
     }
 }
 

@@ -127,7 +127,7 @@ pub(super) fn watch(node: &Arc<Node>, replica: &Replica<KvMachine>, dir: &Path) 
                 relieve(&node, &replica);
                 relieved = time::now();
             }
-            node.pause(if has_plenty { IDLE_PERIOD } else { PERIOD });
+            node.stop.tick(if has_plenty { IDLE_PERIOD } else { PERIOD });
         }
     };
     FiberBuilder::new().name("space").spawn(body).detach();

@@ -19,9 +19,6 @@ use super::Node;
 /// Pause between two looks at the requests under way.
 const PERIOD: Duration = Duration::from_millis(200);
 
-/// Pause without such requests. The next one ends it.
-const IDLE_PERIOD: Duration = Duration::from_secs(1);
-
 /// The requests that other nodes execute for this one.
 #[derive(Default)]
 pub(super) struct Forwards {
@@ -51,10 +48,10 @@ impl Forwards {
         Forward { forwards: self, number }
     }
 
-    /// Waits until requests are under way, but not for ever.
+    /// Waits until requests are under way, or the node stops.
     fn wait(&self) {
         if self.under_way.lock(|under_way| under_way.is_empty()) {
-            self.first.wait_until(time::now() + IDLE_PERIOD);
+            self.first.wait();
         }
     }
 

@@ -19,9 +19,6 @@ const PAUSE_PER_WATCH: Duration = Duration::from_micros(10);
 /// How long a leader may take to apply what this node has applied.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Pause between two looks whether the node stops.
-const IDLE_PAUSE: Duration = Duration::from_secs(1);
-
 impl Node {
     /// Waits until the leader has applied entry `index` as well, if it may read its own state under
     /// a lease. Otherwise a client that was told of the change could read an older value there.
@@ -45,7 +42,7 @@ impl Node {
 /// Wakes the watches when keys have changed. Returns when the node stops.
 pub(super) fn tell_watches(node: &Node) {
     while !node.is_stopping() {
-        let watches = node.store.changes().relay(time::now() + IDLE_PAUSE);
+        let watches = node.store.changes().relay();
         node.pause(PAUSE + PAUSE_PER_WATCH * u32::try_from(watches).unwrap_or(u32::MAX));
     }
     // They end.

@@ -216,7 +216,7 @@ impl Node {
 pub(super) fn keep_time(node: &Node) {
     let (mut next, mut was_off) = (time::now(), false);
     while !node.is_stopping() {
-        node.pause(PAUSE);
+        node.stop.tick(PAUSE);
         if let Ok(term) = node.leading_term() {
             let (now, log) = (node.clock.now(), node.store.summary().time);
             let is_settled = |setting: Setting| !setting.is_in_doubt(now) && !rule::is_ahead(log, now.date);

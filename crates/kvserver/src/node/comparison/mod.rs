@@ -174,7 +174,7 @@ pub(super) fn compare_states(node: &Node) -> Option<String> {
         if node.findings.0.lock(|found| !found.kept.is_empty()) {
             note_kept(node);
         }
-        node.pause(PAUSE);
+        node.stop.tick(PAUSE);
     }
     None
 }
