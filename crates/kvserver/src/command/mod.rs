@@ -22,6 +22,8 @@ pub mod position;
 
 pub mod program;
 
+pub(crate) mod reply;
+
 pub mod choice;
 
 pub mod change;

@@ -20,15 +20,15 @@
 //!
 //! In such entries a command keeps its meaning for ever, see `machine/old_entries.rs`.
 
-use std::borrow::Cow;
-
 use bytes::Bytes;
 
 use super::backend::KvError;
 use super::binary_form::{put_answer, take_answer};
 use super::choice::Choice;
-use super::codec::{DecodeError, Reader, VERSION, put_bytes, put_signed, put_varint};
+use super::codec::{DecodeError, Reader, VERSION, put_bytes, put_varint};
 use super::effect::{self, Effects};
+pub use super::reply::Reply;
+use super::reply::Types;
 use super::since::CORRECTED_SINCE;
 use super::write::{Command, CommandError, Limits, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 
@@ -59,9 +59,6 @@ const STAMPED: u8 = 2;
 
 /// Tag of [`Program::Limited`].
 const LIMITED: u8 = 4;
-
-/// Arrays in arrays that a decoder follows.
-const MAX_DEPTH: usize = 32;
 
 /// One command: its name and arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -263,82 +260,6 @@ pub(super) fn take_database(reader: &mut Reader) -> Result<u8, DecodeError> {
     }
 }
 
-/// What a command gives to its client.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Reply {
-    /// A word such as `OK`.
-    Status(Cow<'static, str>),
-    /// An error with its code, such as `ERR syntax error`.
-    Error(Cow<'static, str>),
-    /// A number.
-    Integer(i64),
-    /// A string.
-    Bulk(Bytes),
-    /// No value.
-    Null,
-    /// No array.
-    NullArray,
-    /// Several replies.
-    Array(Vec<Reply>),
-}
-
-impl Reply {
-    /// `OK`.
-    pub const OK: Reply = Reply::Status(Cow::Borrowed("OK"));
-
-    /// About how many bytes the reply takes when it is sent.
-    pub fn bytes(&self) -> usize {
-        16 + match self {
-            Reply::Status(text) | Reply::Error(text) => text.len(),
-            Reply::Bulk(value) => value.len(),
-            Reply::Array(replies) => replies.iter().map(Reply::bytes).sum(),
-            Reply::Integer(_) | Reply::Null | Reply::NullArray => 0,
-        }
-    }
-
-    fn put(&self, out: &mut Vec<u8>) {
-        match self {
-            Reply::Status(text) => {
-                out.push(1);
-                put_bytes(out, text.as_bytes());
-            }
-            Reply::Error(text) => {
-                out.push(2);
-                put_bytes(out, text.as_bytes());
-            }
-            Reply::Integer(number) => {
-                out.push(3);
-                put_signed(out, *number);
-            }
-            Reply::Bulk(value) => {
-                out.push(4);
-                put_bytes(out, value);
-            }
-            Reply::Null => out.push(5),
-            Reply::NullArray => out.push(6),
-            Reply::Array(replies) => {
-                out.push(7);
-                put_varint(out, replies.len() as u64);
-                replies.iter().for_each(|reply| reply.put(out));
-            }
-        }
-    }
-
-    fn take(reader: &mut Reader, depth: usize) -> Result<Reply, DecodeError> {
-        Ok(match reader.byte()? {
-            1 => Reply::Status(reader.text("status", MAX_VALUE_BYTES)?.into()),
-            2 => Reply::Error(reader.text("error", MAX_VALUE_BYTES)?.into()),
-            3 => Reply::Integer(reader.signed()?),
-            4 => Reply::Bulk(reader.bytes("value", MAX_VALUE_BYTES)?),
-            5 => Reply::Null,
-            6 => Reply::NullArray,
-            7 if depth > 0 => Reply::Array(reader.list(usize::MAX, |reader| Reply::take(reader, depth - 1))?),
-            tag => return Err(DecodeError::Tag { what: "reply", tag }),
-        })
-    }
-}
-
 /// The binary form of programs, for forwarding.
 pub fn encode_programs(programs: &[Program]) -> Bytes {
     let mut out = vec![VERSION];
@@ -364,11 +285,15 @@ fn put_programs(out: &mut Vec<u8>, programs: &[Program]) {
     programs.iter().for_each(|program| program.put(out));
 }
 
-/// The binary form of replies, in which the state machine gives them.
+/// The binary form of replies, in the types of RESP2.
 pub fn encode_replies(replies: &[Reply]) -> Bytes {
+    encode_replies_with(replies, Types::Flat)
+}
+
+pub(crate) fn encode_replies_with(replies: &[Reply], types: Types) -> Bytes {
     let mut out = Vec::with_capacity(replies.iter().map(Reply::bytes).sum::<usize>() + 16);
     put_varint(&mut out, replies.len() as u64);
-    replies.iter().for_each(|reply| reply.put(&mut out));
+    replies.iter().for_each(|reply| reply.put(&mut out, types));
     Bytes::from(out)
 }
 
@@ -377,21 +302,25 @@ pub fn encode_replies(replies: &[Reply]) -> Bytes {
 /// # Errors
 /// The first thing that is not as it would have been written.
 pub fn decode_replies(bytes: Bytes) -> Result<Vec<Reply>, DecodeError> {
+    decode_replies_with(bytes, Types::Flat)
+}
+
+pub(crate) fn decode_replies_with(bytes: Bytes, types: Types) -> Result<Vec<Reply>, DecodeError> {
     let mut reader = Reader::new(bytes);
-    let replies = reader.list(MAX_PROGRAMS, |reader| Reply::take(reader, MAX_DEPTH))?;
+    let replies = reader.list(MAX_PROGRAMS, |reader| Reply::take(reader, types))?;
     reader.finish()?;
     Ok(replies)
 }
 
 /// The binary form of what a node answers to programs.
-pub(crate) fn encode_answers(answers: &[Result<Reply, KvError>]) -> Bytes {
+pub(crate) fn encode_answers(answers: &[Result<Reply, KvError>], types: Types) -> Bytes {
     let mut out = Vec::new();
     put_varint(&mut out, answers.len() as u64);
     for answer in answers {
         match answer {
             Ok(reply) => {
                 out.push(1);
-                reply.put(&mut out);
+                reply.put(&mut out, types);
             }
             Err(error) => {
                 out.push(0);
@@ -407,7 +336,7 @@ pub(crate) fn decode_answers(bytes: Bytes) -> Result<Vec<Result<Reply, KvError>>
     let mut reader = Reader::new(bytes);
     let answers = reader.list(MAX_PROGRAMS, |reader| {
         if reader.flag()? {
-            return Ok(Ok(Reply::take(reader, MAX_DEPTH)?));
+            return Ok(Ok(Reply::take(reader, Types::All)?));
         }
         match take_answer(reader)? {
             Err(error) => Ok(Err(error)),

@@ -484,8 +484,9 @@ fn reply_json(reply: &Reply) -> Value {
                 Value::Object(object)
             }
         },
-        Reply::Null | Reply::NullArray => Value::Null,
         Reply::Array(replies) => replies.iter().map(reply_json).collect(),
+        // Clerks get none of the types of RESP3.
+        _ => Value::Null,
     }
 }
 

@@ -7,6 +7,8 @@
 //! | a write of a clerk | that write |
 //! | anything else | one transaction with a command for each effect |
 
+mod replies;
+
 use bytes::Bytes;
 
 use crate::command::effect::Effect;
@@ -14,6 +16,7 @@ use crate::command::program::{self, Body, Entry, MAX_CALLS, MAX_SHORT_CALLS, Rul
 use crate::command::since::LONG_TRANSACTIONS_SINCE;
 use crate::command::write::MAX_VALUE_BYTES;
 use crate::command::{Call, Command, Program, Write};
+pub(crate) use replies::restore_types;
 
 /// The entry of a clerk's write, for members with `version`.
 pub(crate) fn write_entry(version: u16, time: u64, value_bytes: usize, command: &Command) -> Bytes {

@@ -110,14 +110,7 @@ impl Routed for Program {
         batch: &[Program],
         options: Options,
     ) -> Result<Vec<Answer<Program>>, Failure> {
-        programs::run(
-            caller,
-            batch,
-            options.deadline,
-            options.reply_bytes,
-            options.read_mode,
-            options.no_forward,
-        )
+        programs::forward(caller, batch, options)
     }
 }
 

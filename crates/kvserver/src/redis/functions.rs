@@ -198,9 +198,8 @@ pub(super) fn function(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
             let libraries = names(draft, LIBRARY).len();
             let functions = names(draft, FUNCTION).len();
             let lua =
-                vec![text("libraries_count"), count(libraries), text("functions_count"), count(functions)];
-            let engines = Reply::Array(vec![text("LUA"), Reply::Array(lua)]);
-            Ok(Reply::Array(vec![text("running_script"), Reply::Null, text("engines"), engines]))
+                Reply::fields([("libraries_count", count(libraries)), ("functions_count", count(functions))]);
+            Ok(Reply::fields([("running_script", Reply::Null), ("engines", Reply::fields([("LUA", lua)]))]))
         }
         // The node stops scripts before it executes a program; there is none left.
         ("kill", 2) => Err("NOTBUSY No scripts in execution right now.".into()),
@@ -235,10 +234,6 @@ pub(super) fn function(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     }
 }
 
-fn text(text: &str) -> Reply {
-    Reply::Bulk(Bytes::copy_from_slice(text.as_bytes()))
-}
-
 fn load(draft: &mut Draft<'_>, session: &Session, code: &Bytes, replaces: bool) -> Result {
     let name = library_name(code)?;
     let old = Library::kept(draft, session, name.as_bytes())?;
@@ -246,7 +241,7 @@ fn load(draft: &mut Draft<'_>, session: &Session, code: &Bytes, replaces: bool) 
         return Err(format!("ERR Library '{name}' already exists").into());
     }
     Library::load(session, code)?.keep(draft, session, old)?;
-    Ok(text(&name))
+    Ok(Reply::text(name))
 }
 
 fn flush(draft: &mut Draft<'_>, session: &Session) -> Result {
@@ -283,23 +278,17 @@ fn list(draft: &mut Draft<'_>, session: &Session, words: Words<'_>) -> Result {
         let Some(library) = Library::kept(draft, session, &name)? else { continue };
         let functions = library.functions.iter().map(|function| {
             let flags = function.flags.iter().map(|flag| Reply::Status(flag.clone().into()));
-            let description = function.description.as_deref().map_or(Reply::Null, text);
-            Reply::Array(vec![
-                text("name"),
-                text(&function.name),
-                text("description"),
-                description,
-                text("flags"),
-                Reply::Array(flags.collect()),
+            Reply::fields([
+                ("name", Reply::text(&function.name)),
+                ("description", function.description.as_ref().map_or(Reply::Null, Reply::text)),
+                ("flags", Reply::Set(flags.collect())),
             ])
         });
         let functions = Reply::Array(functions.collect());
-        let mut fields = vec![text("library_name"), Reply::Bulk(name), text("engine"), text("LUA")];
-        fields.extend([text("functions"), functions]);
-        if has_code {
-            fields.extend([text("library_code"), Reply::Bulk(library.code)]);
-        }
-        libraries.push(Reply::Array(fields));
+        let fields =
+            [("library_name", Reply::Bulk(name)), ("engine", Reply::text("LUA")), ("functions", functions)];
+        let code = has_code.then_some(("library_code", Reply::Bulk(library.code)));
+        libraries.push(Reply::fields(fields.into_iter().chain(code)));
     }
     Ok(Reply::Array(libraries))
 }

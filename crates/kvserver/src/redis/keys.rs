@@ -257,7 +257,9 @@ pub(super) fn memory(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
             let bytes = |item: Item| count(words.get(2).len() + item.value.len() + KEY_OVERHEAD);
             Ok(item.map_or(Reply::Null, bytes))
         }
-        ("doctor", 2) => Ok(Reply::Bulk(Bytes::from_static(b"INFO memory has the figures of this node."))),
+        ("doctor", 2) => {
+            Ok(Reply::Verbatim { format: *b"txt", text: "INFO memory has the figures of this node.".into() })
+        }
         ("purge", 2) => Ok(Reply::OK),
         ("help", 2) => {
             let lines = [

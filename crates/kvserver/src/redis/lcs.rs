@@ -61,8 +61,7 @@ pub(super) fn lcs(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     }
     let shown = matches.iter().filter(|found| found.length >= shortest);
     let shown = shown.map(|found| found.reply(with_length)).collect();
-    let word = |text: &'static str| Reply::Bulk(Bytes::from_static(text.as_bytes()));
-    Ok(Reply::Array(vec![word("matches"), Reply::Array(shown), word("len"), count(length)]))
+    Ok(Reply::fields([("matches", Reply::Array(shown)), ("len", count(length))]))
 }
 
 /// The length of the longest common subsequence for each pair of beginnings.

@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 use super::{Draft, Failure, Reply, Result, Words, execute, is_script, string, writes_words};
 use crate::command::effect::Effect;
-use crate::command::program::{decode_replies, encode_replies};
+use crate::command::program::{decode_replies_with, encode_replies_with};
+use crate::command::reply::Types;
 
 /// Begins the value of a key that holds a reply.
 const MARK: &[u8] = b"\xffonce\x01";
@@ -27,8 +28,9 @@ pub(super) fn once(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     if command.contains(key) {
         return Err("ERR the command of ONCE must not name the key that holds its reply".into());
     }
+    let types = if draft.is_old() { Types::Flat } else { Types::All };
     if let Some((kept, _)) = string(draft, key)? {
-        return read(&kept)
+        return read(&kept, types)
             .ok_or_else(|| Failure::from("ERR the key holds something else than a reply of ONCE"));
     }
     draft.check(key, 0)?;
@@ -56,12 +58,12 @@ fn kept(reply: &Reply, value_bytes: usize) -> Bytes {
 }
 
 fn marked(reply: &Reply) -> Bytes {
-    [MARK, &encode_replies(std::slice::from_ref(reply))].concat().into()
+    [MARK, &encode_replies_with(std::slice::from_ref(reply), Types::All)].concat().into()
 }
 
-fn read(kept: &Bytes) -> Option<Reply> {
+fn read(kept: &Bytes, types: Types) -> Option<Reply> {
     let replies = kept.starts_with(MARK).then(|| kept.slice(MARK.len()..))?;
-    let reply = decode_replies(Bytes::copy_from_slice(&replies)).ok()?.pop()?;
+    let reply = decode_replies_with(Bytes::copy_from_slice(&replies), types).ok()?.pop()?;
     is_sendable(&reply).then_some(reply)
 }
 
@@ -69,7 +71,11 @@ fn read(kept: &Bytes) -> Option<Reply> {
 fn is_sendable(reply: &Reply) -> bool {
     match reply {
         Reply::Status(text) | Reply::Error(text) => !text.contains(['\r', '\n']),
-        Reply::Array(replies) => replies.iter().all(is_sendable),
-        Reply::Bulk(_) | Reply::Integer(_) | Reply::Null | Reply::NullArray => true,
+        Reply::Double(text) | Reply::BigNumber(text) => !text.contains(&b'\r') && !text.contains(&b'\n'),
+        Reply::Array(replies) | Reply::Set(replies) => replies.iter().all(is_sendable),
+        Reply::Map(pairs) | Reply::Pairs(pairs) => {
+            pairs.iter().all(|(a, b)| is_sendable(a) && is_sendable(b))
+        }
+        _ => true,
     }
 }

@@ -29,7 +29,7 @@ fn call(draft: &mut Draft<'_>, Call { database, words }: &Call) -> Reply {
     let (bytes, limit) = (reply.bytes(), draft.bounds().reply_bytes);
     if bytes > MAX_REPLY_BYTES && is_script(words) {
         draft.stop(Stop::Replies);
-    } else if bytes > limit && matches!(reply, Reply::Array(_)) && !writes_words(words) {
+    } else if bytes > limit && reply.is_aggregate() && !writes_words(words) {
         return Reply::Error(match draft.is_old() {
             true => "ERR the reply is too large: ask for less at a time".into(),
             false => format!("ERR the reply of {bytes} bytes exceeds max_client_backlog_bytes ({limit}): ask for less at a time").into(),

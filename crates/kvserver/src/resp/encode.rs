@@ -8,6 +8,8 @@ use std::io::{self, IoSlice, Write};
 
 use bytes::Bytes;
 
+use crate::command::Reply;
+
 /// Which dialect a connection speaks. `HELLO` switches it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Version {
@@ -205,13 +207,54 @@ impl Output {
 
     /// A longer text for a person. RESP3 marks it as such, so that redis-cli prints it as it is.
     pub fn verbatim(&mut self, text: &str, version: Version) {
-        match version {
-            Version::Two => self.bulk(text.as_bytes()),
-            Version::Three => {
-                self.header(b'=', text.len() + 4);
-                self.raw(b"txt:");
-                self.raw(text.as_bytes());
+        self.formatted(*b"txt", text.as_bytes(), version);
+    }
+
+    fn formatted(&mut self, format: [u8; 3], text: &[u8], version: Version) {
+        if version == Version::Two {
+            return self.bulk(text);
+        }
+        self.header(b'=', text.len() + 4);
+        [&format[..], b":", text, b"\r\n"].into_iter().for_each(|part| self.raw(part));
+    }
+
+    /// Appends the reply of a command.
+    pub(crate) fn reply(&mut self, reply: &Reply, version: Version) {
+        let is_typed = version == Version::Three;
+        match reply {
+            Reply::Status(text) => self.simple(text),
+            Reply::Error(text) => self.error(text),
+            Reply::Integer(number) => self.integer(*number),
+            Reply::Double(text) | Reply::BigNumber(text) if is_typed => {
+                self.buffer.push(if matches!(reply, Reply::Double(_)) { b',' } else { b'(' });
+                self.raw(text);
                 self.crlf();
+            }
+            Reply::Bulk(value) | Reply::Double(value) | Reply::BigNumber(value) => self.value(value),
+            Reply::Boolean(is_true) if is_typed => self.raw(if *is_true { b"#t\r\n" } else { b"#f\r\n" }),
+            Reply::Boolean(is_true) => self.integer(i64::from(*is_true)),
+            Reply::Verbatim { format, text } => self.formatted(*format, text, version),
+            Reply::Null => self.null(version),
+            Reply::NullArray => self.null_array(version),
+            Reply::Array(replies) | Reply::Set(replies) => {
+                let is_set = is_typed && matches!(reply, Reply::Set(_));
+                self.header(if is_set { b'~' } else { b'*' }, replies.len());
+                replies.iter().for_each(|reply| self.reply(reply, version));
+            }
+            Reply::Map(pairs) | Reply::Pairs(pairs) => {
+                let is_nested = is_typed && matches!(reply, Reply::Pairs(_));
+                if is_nested {
+                    self.array(pairs.len())
+                } else {
+                    self.map(pairs.len(), version)
+                }
+                for (first, second) in pairs {
+                    if is_nested {
+                        self.array(2);
+                    }
+                    self.reply(first, version);
+                    self.reply(second, version);
+                }
             }
         }
     }

@@ -39,8 +39,6 @@ mod local;
 
 mod reply;
 
-mod form;
-
 mod slow;
 
 pub(crate) mod monitor;

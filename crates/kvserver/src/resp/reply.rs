@@ -4,7 +4,6 @@ use bytes::Bytes;
 
 use super::data::Scan;
 use super::encode::{Output, Version};
-use super::form::Form;
 use super::monitor::Line;
 use crate::command::{KeyPage, KvError, Outcome, ReadOutcome, Refusal, Reply, Response};
 use crate::command::{cursor, glob};
@@ -36,7 +35,7 @@ pub(super) enum Shape {
     /// All keys, or an error if they do not fit on one page.
     Keys { pattern: Bytes },
     /// The reply of a program.
-    Reply(Form),
+    Reply,
     /// The replies of a transaction.
     Transaction {
         parts: Vec<Part>,
@@ -60,7 +59,7 @@ pub(super) enum Part {
     /// It is there already.
     Here(Output),
     /// It is the next one of the program.
-    OfProgram(Form),
+    OfProgram,
 }
 
 /// An answer of the node.
@@ -120,19 +119,15 @@ impl Answer for Result<Reply, KvError> {
                 for part in parts {
                     match part {
                         Part::Here(reply) => out.append(reply),
-                        Part::OfProgram(form) => {
-                            form.encode(out, version, replies.next().expect("each command has a reply"));
+                        Part::OfProgram => {
+                            out.reply(replies.next().expect("each command has a reply"), version)
                         }
                     }
                 }
                 None
             }
-            (Ok(reply), Shape::Reply(form)) => {
-                form.encode(out, version, &reply);
-                None
-            }
             (Ok(reply), shape) => {
-                encode_reply(out, version, &reply);
+                out.reply(&reply, version);
                 if let Shape::Transaction { database, .. } = shape { Some(database) } else { None }
             }
             (Err(error), Shape::Transaction { database, .. }) => {
@@ -148,22 +143,6 @@ impl Answer for Result<Reply, KvError> {
                 out.error(&error_text(&error));
                 None
             }
-        }
-    }
-}
-
-/// Appends a reply of a program as it is.
-pub(super) fn encode_reply(out: &mut Output, version: Version, reply: &Reply) {
-    match reply {
-        Reply::Status(text) => out.simple(text),
-        Reply::Error(text) => out.error(text),
-        Reply::Integer(number) => out.integer(*number),
-        Reply::Bulk(value) => out.value(value),
-        Reply::Null => out.null(version),
-        Reply::NullArray => out.null_array(version),
-        Reply::Array(replies) => {
-            out.array(replies.len());
-            replies.iter().for_each(|reply| encode_reply(out, version, reply));
         }
     }
 }

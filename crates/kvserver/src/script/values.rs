@@ -32,7 +32,15 @@ pub(super) fn from_reply(lua: &Lua, reply: &Reply, is_resp3: bool) -> mlua::Resu
         Reply::Bulk(bytes) => Value::String(lua.create_string(bytes)?),
         Reply::Null | Reply::NullArray if is_resp3 => Value::Nil,
         Reply::Null | Reply::NullArray => Value::Boolean(false),
-        Reply::Array(replies) => {
+        Reply::Boolean(is_true) => Value::Number(f64::from(u8::from(*is_true))),
+        Reply::Double(text) | Reply::BigNumber(text) | Reply::Verbatim { text, .. } => {
+            Value::String(lua.create_string(text)?)
+        }
+        Reply::Map(pairs) | Reply::Pairs(pairs) => {
+            let flat = pairs.iter().flat_map(|(a, b)| [a.clone(), b.clone()]).collect();
+            return from_reply(lua, &Reply::Array(flat), is_resp3);
+        }
+        Reply::Array(replies) | Reply::Set(replies) => {
             let table = lua.create_table_with_capacity(replies.len(), 0)?;
             for (place, reply) in replies.iter().enumerate() {
                 table.raw_set(place + 1, from_reply(lua, reply, is_resp3)?)?;

@@ -3,15 +3,19 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use fiber_rpc::intercept::{ClientInterceptor, Intercepted};
 use fiber_rpc::typed::TypedOutgoing;
-use fiber_rpc::{CallContext, CallError, Caller, Code, Status};
+use fiber_rpc::{CallContext, CallError, Caller, ClientStream, Code, Request, Status};
 use fiber_runtime::time;
 
+use super::client::Options;
 use super::gate;
 use super::proto::{self, ExecuteRequest, ExecuteResponse, KvProgramClient};
 use super::server::{KvService, options};
 use crate::command::program::{decode_answers, decode_programs, encode_answers, encode_programs};
+use crate::command::reply::Types;
 use crate::command::{Program, ReadMode, Refusal};
+use crate::legacy;
 use crate::node::ProgramAnswer;
 use crate::traces::names;
 
@@ -20,6 +24,20 @@ const TRANSFER: Duration = Duration::from_secs(30);
 
 /// Bytes of replies in one message.
 const PART_BYTES: usize = 512 << 10;
+
+/// Name of the metadata with which a node asks for replies in the types of RESP3. Other callers
+/// get flat replies, and nodes before 0.3.0 ignore it.
+const TYPED: &str = "typed";
+
+#[derive(Clone)]
+struct AskForTypes;
+
+impl ClientInterceptor for AskForTypes {
+    fn open(&self, mut request: Request, next: &dyn Caller) -> Result<ClientStream, CallError> {
+        request.options.metadata.push(TYPED, "");
+        next.open(request)
+    }
+}
 
 /// Why there are no answers.
 #[derive(Debug)]
@@ -54,8 +72,22 @@ impl From<CallError> for Failure {
     }
 }
 
+/// As [`run`], for a node that forwards: the replies have the types of RESP3.
+pub(crate) fn forward<C: Caller + Clone>(
+    caller: &C,
+    programs: &[Program],
+    Options { deadline, reply_bytes, read_mode, no_forward, .. }: Options,
+) -> Result<Vec<ProgramAnswer>, Failure> {
+    let caller = Intercepted::new(caller.clone(), AskForTypes);
+    let mut answers = run(&caller, programs, deadline, reply_bytes, read_mode, no_forward)?;
+    for (program, answer) in programs.iter().zip(&mut answers) {
+        answer.iter_mut().for_each(|reply| legacy::restore_types(program, reply));
+    }
+    Ok(answers)
+}
+
 /// Has a node execute the first of some programs. If it must not lead, it may send them on to the
-/// leader.
+/// leader. The replies are flat.
 pub(crate) fn run<C: Caller + Clone>(
     caller: &C,
     programs: &[Program],
@@ -101,7 +133,8 @@ impl proto::KvProgram for KvService {
         let answers = self.traced(&request, programs.iter().map(names::of_program), || {
             self.node.execute_first(&programs, options)
         });
-        let mut answers = encode_answers(&answers);
+        let types = if cx.metadata().get(TYPED).is_some() { Types::All } else { Types::Flat };
+        let mut answers = encode_answers(&answers, types);
         while !answers.is_empty() {
             let part = answers.split_to(answers.len().min(PART_BYTES));
             replies.send(&ExecuteResponse { answers: part, leader: String::new() })?;

@@ -52,6 +52,16 @@ fn every_node_executes_programs_and_all_states_are_equal() {
 }
 
 #[test]
+fn a_forwarded_reply_keeps_its_types() {
+    in_runtime(|| {
+        let cluster = Cluster::start(3, &[]);
+        cluster.leader();
+        let reply = run(cluster.node(cluster.follower()), "LCS a b IDX");
+        assert_eq!(reply, Reply::fields([("matches", Reply::Array(Vec::new())), ("len", Reply::Integer(0))]));
+    });
+}
+
+#[test]
 fn a_key_that_has_ended_stays_so_under_a_leader_whose_clock_is_behind() {
     in_runtime(|| {
         let mut cluster = Cluster::start(3, &[]);

@@ -14,7 +14,6 @@ use crate::front::Connection;
 use crate::resp::data::Scan;
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::encode::{Output, Version};
-use crate::resp::form::Form;
 use crate::resp::local::{self, Context, Replies, Taken};
 use crate::resp::monitor::Line;
 use crate::resp::reply::{self, Answer, Shape};
@@ -211,7 +210,7 @@ impl Serving<'_> {
                 self.output.ok();
                 return Ok(());
             }
-            Ok(reply) => reply::encode_reply(&mut self.output, self.session.version, &reply),
+            Ok(reply) => self.output.reply(&reply, self.session.version),
             Err(error) => {
                 let moved = self.moved(words, &error);
                 self.output.error(&moved.unwrap_or_else(|| reply::error_text(&error)));
@@ -339,7 +338,7 @@ impl Serving<'_> {
         if is_program && !matches!(spec.run, Run::Exec) {
             let program = Program::Single(local::call(database, words));
             planned.programs.push(self.session.login.limit(program));
-            planned.steps.push(step(Shape::Reply(Form::of(spec.name, &words))));
+            planned.steps.push(step(Shape::Reply));
             return Next::Request;
         }
         let node = match spec.run {

@@ -154,3 +154,15 @@ fn a_send_that_would_block_goes_on_where_it_stopped() {
         assert!(to.taken == expected && output.is_empty());
     }
 }
+
+#[test]
+fn typed_replies_are_flat_in_resp2() {
+    let encoded = |version| {
+        let (mut out, mut bytes) = (Output::new(), Vec::new());
+        out.reply(&crate::command::reply::tests::typed(), version);
+        out.send(&mut bytes).unwrap();
+        String::from_utf8(bytes).unwrap().replace("\r\n", " ")
+    };
+    assert_eq!(encoded(Version::Three), "*4 %1 $1 k ~2 #t #f *1 *2 $1 m ,1.5 (12 =6 mkd:hi ");
+    assert_eq!(encoded(Version::Two), "*4 *2 $1 k *2 :1 :0 *2 $1 m $3 1.5 $2 12 $2 hi ");
+}

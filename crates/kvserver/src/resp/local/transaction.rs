@@ -18,7 +18,6 @@ use crate::front::Connection;
 use crate::resp::access::check_reserved;
 use crate::resp::decode::{Arguments, Kept};
 use crate::resp::encode::Output;
-use crate::resp::form::Form;
 use crate::resp::monitor::Line;
 use crate::resp::reply::Part;
 use crate::resp::server::Door;
@@ -203,7 +202,7 @@ impl Session {
                 parts.push(Part::Here(out));
             } else {
                 calls.push(call(self.database, words));
-                parts.push(Part::OfProgram(Form::of(spec.name, &words)));
+                parts.push(Part::OfProgram);
             }
             if is_monitored {
                 shown.extend(Line::new(self.database, &connection.peer, &words));
