@@ -20,6 +20,8 @@ mod machine;
 
 mod legacy;
 
+mod wire;
+
 mod group;
 
 pub mod store {

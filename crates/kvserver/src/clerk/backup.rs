@@ -7,9 +7,9 @@ use fiber_runtime::time;
 use super::{Clerk, ClerkError};
 use crate::command::backend::Capacity;
 use crate::command::{KvError, Program, Reply};
-use crate::service::gate;
-use crate::service::programs::Failure;
-use crate::service::proto::{DumpRequest, KvBackupClient, KvClient, StatusRequest};
+use crate::wire::is_refusal;
+use crate::wire::programs::Failure;
+use crate::wire::proto::{DumpRequest, KvBackupClient, KvClient, StatusRequest};
 
 /// Time for a whole dump. The answer to each part is waited for as long as the connection lives.
 const DUMP: Duration = Duration::from_secs(24 * 60 * 60);
@@ -47,7 +47,7 @@ impl Clerk {
                     }
                     break parts;
                 }
-                Err(error) if error.status().is_some_and(gate::is_refusal) => {
+                Err(error) if error.status().is_some_and(is_refusal) => {
                     return Err(ClerkError::Invalid { message: error.to_string() }.into());
                 }
                 Err(error) => attempts.note(error.to_string()),

@@ -12,10 +12,10 @@ use fiber_runtime::sync::Spin;
 
 use super::{ClerkError, Credentials, classify, is_refusal};
 use crate::command::{Health, KvError, NodeStatus, Program, ReadMode, Refusal, Request, Response};
-use crate::node::ProgramAnswer;
-use crate::service::client::{self, Answers, Failure, Options};
-use crate::service::proto::{KvClient, StatusRequest};
-use crate::service::{health, programs};
+use crate::wire::programs::ProgramAnswer;
+use crate::wire::proto::{KvClient, StatusRequest};
+use crate::wire::requests::{self, Answers, Failure, Options};
+use crate::wire::{ask_health, programs};
 
 /// The default of `max_frame_bytes`: the size of the largest frame that nodes take and send.
 const FRAME_BYTES: usize = 64 << 20;
@@ -81,7 +81,7 @@ impl Endpoints {
             frame_bytes: FRAME_BYTES,
             deadline,
         };
-        let attempt = match client::execute(&self.in_trace(node), batch, options) {
+        let attempt = match requests::execute(&self.in_trace(node), batch, options) {
             Ok(Answers { mut answers, leader }) => {
                 let answer = answers.remove(0);
                 let stale =
@@ -140,7 +140,7 @@ impl Endpoints {
 
     pub(super) fn health(&self, node: SocketAddr, deadline: Instant) -> Result<Health, ClerkError> {
         let lost = |error: CallError| ClerkError::NotAppended { reason: error.to_string() };
-        health::ask(self.pool.channel(node), deadline).map_err(lost)
+        ask_health(self.pool.channel(node), deadline).map_err(lost)
     }
 
     fn choose(&self) -> SocketAddr {

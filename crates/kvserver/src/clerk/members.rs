@@ -7,8 +7,8 @@ use fiber_rpc::{CallError, Channel, Code};
 use fiber_runtime::time;
 
 use super::{Clerk, ClerkError};
-use crate::service::gate;
-use crate::service::proto::{
+use crate::wire::is_refusal;
+use crate::wire::proto::{
     ChangeMemberRequest, KvMembersClient, ListMembersRequest, MemberEntry, TransferRequest,
 };
 
@@ -62,7 +62,7 @@ impl Clerk {
                 {
                     return Err(ClerkError::Invalid { message: status.message().to_owned() });
                 }
-                Err(CallError::Remote(status)) if gate::is_refusal(&status) && !uncertain => {
+                Err(CallError::Remote(status)) if is_refusal(&status) && !uncertain => {
                     return Err(ClerkError::Invalid { message: status.to_string() });
                 }
                 Err(error) => {

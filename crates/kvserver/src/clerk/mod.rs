@@ -51,8 +51,7 @@ use crate::command::{
     Command, CommandError, Health, KvError, NodeStatus, Outcome, Read, ReadMode, ReadOutcome, Refusal,
     Request, Response, ScanPage, Session, Write,
 };
-use crate::service::gate;
-pub use crate::service::login::Credentials;
+pub use crate::wire::login::Credentials;
 use endpoints::{Attempt, Endpoints};
 use sessions::Sessions;
 
@@ -487,7 +486,7 @@ fn classify(error: CallError) -> Attempt {
             Code::Overloaded | Code::Unavailable | Code::UnknownService | Code::UnknownMethod => {
                 Attempt::NotSent(status.to_string())
             }
-            code if code == Code::InvalidArgument || gate::is_refusal(&status) => {
+            code if code == Code::InvalidArgument || crate::wire::is_refusal(&status) => {
                 Attempt::Answered(Err(KvError::Invalid { message: status.to_string() }))
             }
             _ => Attempt::Lost(status.to_string()),

@@ -15,7 +15,7 @@ use crate::command::{
     CommandError, KvError, Refusal, Reply, Request, Response, decode_requests, encode_answers,
 };
 use crate::machine::KvMachine;
-use crate::service::proto::{ExecuteRequest, ExecuteResponse, Kv, KvServer, StatusRequest, StatusResponse};
+use crate::wire::proto::{ExecuteRequest, ExecuteResponse, Kv, KvServer, StatusRequest, StatusResponse};
 
 /// What happens to one call.
 #[derive(Clone, Copy, Debug)]

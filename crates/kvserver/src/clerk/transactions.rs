@@ -29,7 +29,7 @@ use crate::command::{
     Call, Choice, Compare, KvError, Limits, Outcome, Program, Relation, Reply, Test, Write,
 };
 use crate::redis;
-use crate::service::programs::Failure;
+use crate::wire::programs::Failure;
 
 /// One operation of a [`Transaction`] or a batch. Each gives a [`Reply`].
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -26,9 +26,9 @@ use fiber_runtime::{time, with_timeout};
 
 use super::{Clerk, sessions};
 use crate::command::Change;
-use crate::service::gate;
-use crate::service::proto::{KvWatchClient, WatchRequest};
-use crate::service::watch::{SIGN_OF_LIFE, change};
+use crate::wire::is_refusal;
+use crate::wire::proto::{KvWatchClient, WatchRequest};
+use crate::wire::{SIGN_OF_LIFE, change};
 
 /// Time for one stream. The next one continues it.
 const STREAM: Duration = Duration::from_secs(24 * 60 * 60);
@@ -157,7 +157,7 @@ impl Clerk {
                 Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
                     attempts.note_silence("the node runs an older release, which has no watches".to_owned());
                 }
-                Err(CallError::Remote(status)) if gate::is_refusal(&status) => {
+                Err(CallError::Remote(status)) if is_refusal(&status) => {
                     return Err(WatchError::Refused { reason: status.to_string() });
                 }
                 Err(error) => attempts.note_silence(error.to_string()),

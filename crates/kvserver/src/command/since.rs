@@ -45,6 +45,11 @@ pub(crate) const EFFECTS_SINCE: u16 = 7;
 /// The first version that reads an entry which sets the time of the log back.
 pub(crate) const SET_BACK_SINCE: u16 = 7;
 
+/// The version of the application that all members understand.
+pub(crate) fn lowest_version(members: &raft_core::core::Membership) -> u16 {
+    members.application().max(FIRST_APPLICATION_VERSION)
+}
+
 impl Write {
     /// The first version of the application that understands this command.
     pub fn since(&self) -> u16 {

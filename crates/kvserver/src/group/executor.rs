@@ -11,14 +11,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fiber_runtime::sync::channel::{Receiver, RecvTimeoutError, Sender};
-use fiber_runtime::{offload, time};
+use fiber_runtime::sync::channel::{self, RecvTimeoutError, Sender};
+use fiber_runtime::{FiberBuilder, offload, time};
 use raft_core::core::EntryId;
 use raft_core::replica::Appender;
 
-use super::job::{Executed, Failure, Head, Task};
+use super::job::{Executed, Failure, Head, Task, answer_rounds};
 use super::operation::{Answer, Context, Operation};
-use super::{Host, Scripts, from_read, leading_term};
+use super::{Group, MAX_WAITING, Scripts, from_read};
 use crate::command::since::EFFECTS_SINCE;
 use crate::command::stop::Stop;
 use crate::command::{KvError, Program, Refusal};
@@ -56,8 +56,7 @@ struct Chain {
 }
 
 struct Executor<'a> {
-    host: &'a dyn Host,
-    scripts: &'a Scripts,
+    group: &'a Group,
     rounds: Sender<Executed>,
     chain: Option<Chain>,
     chains: u64,
@@ -66,13 +65,10 @@ struct Executor<'a> {
 }
 
 /// Executes jobs until the queue is closed.
-pub(super) fn run(
-    host: &dyn Host,
-    scripts: &Scripts,
-    queue: &Receiver<Box<dyn Task>>,
-    rounds: Sender<Executed>,
-) {
-    let mut executor = Executor { host, scripts, rounds, chain: None, chains: 0, entry: Vec::new() };
+pub(super) fn run(group: &Group) {
+    let ((rounds, executed), queue) = (channel::bounded(MAX_WAITING), &group.queue);
+    FiberBuilder::new().name("replier").spawn(move || answer_rounds(&executed)).detach();
+    let mut executor = Executor { group, rounds, chain: None, chains: 0, entry: Vec::new() };
     let mut taken = Vec::new();
     loop {
         let received = match &executor.chain {
@@ -108,7 +104,7 @@ pub(super) fn run(
 impl Executor<'_> {
     /// Ends the chain, and so frees its changes, if nothing builds on it any more.
     fn rest(&mut self) {
-        let (applied, term) = (self.host.store().summary().applied_index, leading_term(self.host).ok());
+        let (applied, term) = (self.group.store.summary().applied_index, self.group.leading_term().ok());
         self.chain.take_if(|chain| {
             chain.appender.next().index <= applied + 1 || Some(chain.appender.next().term) != term
         });
@@ -119,18 +115,19 @@ impl Executor<'_> {
     /// # Errors
     /// No job can be executed until `deadline`.
     fn round(&mut self, jobs: &mut Jobs, deadline: Instant) -> Result<(), KvError> {
-        let (host, version) = (self.host, self.host.version());
+        let (group, version) = (self.group, self.group.version());
         let mut chain = self.ready_chain(jobs[0].head(), version, deadline)?;
         // The log of 0.1.0 has no time.
-        let now = if version >= Program::SINCE { host.now(deadline) } else { Ok(0) };
-        let (pin, summary) = host.store().view().pin_with_summary();
+        let now = if version >= Program::SINCE { group.now(deadline) } else { Ok(0) };
+        let (pin, summary) = group.store.view().pin_with_summary();
         if summary.applied_index >= chain.appender.next().index {
             // Another entry has taken the next place.
             return Ok(());
         }
         let result = now.map(|now| {
-            let bounds = Bounds { memory_bytes: host.memory_limit(), ..host.bounds() };
-            let (full_disk, entry_bytes) = (host.full_disk(), host.replica().config().max_command_bytes);
+            let bounds = Bounds { memory_bytes: group.memory_limit(), ..group.config.bounds };
+            let (full_disk, entry_bytes) =
+                (group.host.full_disk(), group.replica().config().max_command_bytes);
             let needs_lua = jobs.iter().any(|job| job.head().needs_lua);
             let Chain { number, appender, pending, time, is_guess } = &mut chain;
             let mut execute = || {
@@ -152,7 +149,7 @@ impl Executor<'_> {
                 Round {
                     draft,
                     output,
-                    scripts: self.scripts,
+                    scripts: &group.scripts,
                     version,
                     full_disk,
                     entry_bytes,
@@ -171,9 +168,9 @@ impl Executor<'_> {
 
     /// Returns a chain on which the job with `head` can be executed.
     fn ready_chain(&mut self, head: &Head, version: u16, deadline: Instant) -> Result<Chain, KvError> {
-        let (replica, store) = (self.host.replica(), self.host.store());
+        let (replica, store) = (self.group.replica(), &self.group.store);
         loop {
-            let term = leading_term(self.host)?;
+            let term = self.group.leading_term()?;
             self.chain.take_if(|chain| chain.appender.is_broken() || chain.appender.next().term != term);
             match &mut self.chain {
                 Some(chain) => {

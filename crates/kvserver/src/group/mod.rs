@@ -1,4 +1,5 @@
-//! The leader of one Raft group: it executes each write once, and answers reads.
+//! One Raft group at one node: its replica, store, executor and clock. The leader executes each
+//! write once, and answers reads.
 //!
 //! ```text
 //!   batch with a write ──► queue ──► executor ──► entries ──► log ──► apply
@@ -11,10 +12,18 @@
 //! - `operation`: what programs and the requests of clerks have in common; `requests`: the latter
 //!   as commands.
 //! - `reads`: batches without a write. `scripts`: what runs Lua, and stops it.
+//! - `clock`: the time by which keys expire. `expiry`: their removal.
+//! - `versions`: what all members understand. `memory`: `max_memory`.
+
+mod clock;
 
 mod executor;
 
+mod expiry;
+
 mod job;
+
+mod memory;
 
 mod operation;
 
@@ -24,22 +33,28 @@ mod requests;
 
 mod scripts;
 
+mod versions;
+
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::channel;
 use fiber_runtime::{FiberBuilder, time};
-use raft_core::core::{Role, Term};
+use raft_core::core::{Membership, NodeId, Role, Term};
 use raft_core::replica::{ProposeError, ReadError, Replica};
 
 use crate::command::{KvError, ReadMode, Refusal};
 use crate::keyspace::{Bounds, Store};
 use crate::machine::KvMachine;
 use crate::redis::Needs;
+use crate::stop::Stop;
+use clock::Clock;
 use job::{Failure, Job, Task};
+pub(crate) use memory::MEMORY_SETTING;
 use operation::Chore;
 pub(crate) use operation::{Answer, Operation};
 pub(crate) use scripts::Scripts;
@@ -49,34 +64,31 @@ const MAX_WAITING: usize = 4096;
 
 /// What a group needs of its node.
 pub(crate) trait Host: Send + Sync + 'static {
-    /// Called only after recovery.
-    fn replica(&self) -> &Replica<KvMachine>;
+    /// The date of the system, in milliseconds since 1970.
+    fn date(&self) -> u64;
 
-    fn store(&self) -> &Store;
-
-    /// Reads the clock of the cluster, in milliseconds since 1970.
-    ///
-    /// # Errors
-    /// This node does not lead, or has no clock until `deadline`.
-    fn now(&self, deadline: Instant) -> Result<u64, KvError>;
-
-    /// Waits until the store has everything that was acknowledged before this call.
-    ///
-    /// # Errors
-    /// This node does not lead, or no majority confirms it until `deadline`.
-    fn confirm(&self, deadline: Instant, mode: ReadMode) -> Result<(), KvError>;
-
-    /// The version of the application that all members understand.
-    fn version(&self) -> u16;
-
-    /// The limits of one operation, without that on memory.
-    fn bounds(&self) -> Bounds;
-
-    /// `max_memory`; 0 is no limit.
-    fn memory_limit(&self) -> u64;
+    /// Tells the other `members` the leader's clock, or 0, and returns their dates as they come
+    /// until `deadline`. A member whose release does not know the question gives `None`.
+    fn dates(&self, members: &Membership, clock_ms: u64, deadline: Instant) -> Dates;
 
     /// The error for writes that add data, if the disk is full.
     fn full_disk(&self) -> Option<String>;
+}
+
+/// See [`Host::dates`].
+pub(crate) type Dates = Box<dyn Iterator<Item = (NodeId, Option<u64>)>>;
+
+/// The settings of a group.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Config {
+    pub(crate) id: NodeId,
+    /// The version of the application that this node understands.
+    pub(crate) application: u16,
+    /// The limits of one operation, with the `max_memory` of the conf file.
+    pub(crate) bounds: Bounds,
+    /// Whether reads use the lease unless they ask for a quorum.
+    pub(crate) prefers_lease: bool,
+    pub(crate) election_timeout: Duration,
 }
 
 /// How a batch is executed.
@@ -90,62 +102,122 @@ pub(crate) struct Terms {
 
 /// See the module's documentation.
 pub(crate) struct Group {
+    pub(crate) config: Config,
+    /// The state that this node has applied.
+    pub(crate) store: Store,
+    /// Set once the replica has recovered.
+    pub(crate) replica: OnceLock<Replica<KvMachine>>,
+    pub(crate) clock: Clock,
+    /// Begins when the node stops.
+    pub(crate) stop: Stop,
+    host: Box<dyn Host>,
     jobs: channel::Sender<Box<dyn Task>>,
     queue: channel::Receiver<Box<dyn Task>>,
-    scripts: Arc<Scripts>,
+    scripts: Scripts,
+    /// See [`Group::memory_limit`].
+    own_memory_limit: AtomicU64,
+    /// See [`Group::knows_programs`].
+    knows_programs: AtomicBool,
 }
 
 impl Group {
-    pub(crate) fn new(scripts: Scripts) -> Group {
+    /// Starts a group on an empty store. It refuses all work until it has a replica, and its
+    /// fibers end after [`Group::close`].
+    pub(crate) fn start(config: Config, host: impl Host, scripts: Scripts) -> Arc<Group> {
         let (jobs, queue) = channel::bounded(MAX_WAITING);
-        Group { jobs, queue, scripts: Arc::new(scripts) }
-    }
-
-    /// Starts the fibers of the group. They end after [`Group::close`].
-    pub(crate) fn start(&self, host: Arc<dyn Host>) {
-        let (rounds, executed) = channel::bounded(MAX_WAITING);
-        let (queue, scripts) = (self.queue.clone(), Arc::clone(&self.scripts));
-        FiberBuilder::new()
-            .name("executor")
-            .spawn(move || executor::run(&*host, &scripts, &queue, rounds))
-            .detach();
-        FiberBuilder::new().name("replier").spawn(move || job::answer_rounds(&executed)).detach();
+        let group = Arc::new(Group {
+            config,
+            store: KvMachine::new().store(),
+            replica: OnceLock::new(),
+            clock: Clock::new(),
+            stop: Stop::default(),
+            host: Box::new(host),
+            jobs,
+            queue,
+            scripts,
+            own_memory_limit: AtomicU64::new(config.bounds.memory_bytes),
+            knows_programs: AtomicBool::new(false),
+        });
+        let fibers: [(_, fn(&Group)); 3] =
+            [("executor", executor::run), ("keep-time", clock::keep_time), ("expiry", expiry::remove_keys)];
+        for (name, run) in fibers {
+            let group = Arc::clone(&group);
+            FiberBuilder::new().name(name).spawn(move || run(&group)).detach();
+        }
+        group
     }
 
     /// Takes no further batch, and stops the scripts that run.
     pub(crate) fn close(&self) {
+        self.stop.begin();
         self.queue.close();
         self.scripts.kill(Duration::ZERO);
+        self.store.changes().tell();
+    }
+
+    /// # Panics
+    /// Before recovery.
+    pub(crate) fn replica(&self) -> &Replica<KvMachine> {
+        self.replica.get().expect("a batch is routed here after recovery")
+    }
+
+    /// Whether this node leads.
+    pub(crate) fn leads(&self) -> bool {
+        self.leading_term().is_ok()
+    }
+
+    fn leading_term(&self) -> Result<Term, KvError> {
+        match self.replica.get().ok_or(KvError::refused(Refusal::Starting))?.standing() {
+            (Role::Leader, term, _) => Ok(term),
+            (_, _, leader) => Err(KvError::NotAppended { reason: Refusal::NotLeader, leader }),
+        }
+    }
+
+    /// How long a request may wait for a leader to appear: time for two elections in a row, the
+    /// second after a split vote.
+    pub(crate) fn leader_patience(&self) -> Duration {
+        self.config.election_timeout * 4
+    }
+
+    /// Waits until the store has everything that was acknowledged before this call.
+    ///
+    /// # Errors
+    /// This node does not lead, or no majority confirms it until `deadline`.
+    pub(crate) fn confirm(&self, deadline: Instant, mode: ReadMode) -> Result<(), KvError> {
+        let may_use_lease = match mode {
+            ReadMode::Configured => self.config.prefers_lease,
+            ReadMode::Quorum => false,
+            ReadMode::Lease => true,
+        };
+        if !(may_use_lease && self.replica().has_lease()) {
+            self.replica().read_barrier(deadline).map_err(from_read)?;
+        }
+        Ok(())
     }
 
     /// Executes the first operations of a batch, at least one, and returns their answers.
     ///
     /// # Errors
     /// [`KvError::OutcomeUnknown`] if any of the batch may take effect, otherwise why none does.
-    pub(crate) fn execute<T: Operation>(
-        &self,
-        host: &dyn Host,
-        batch: &[T],
-        terms: Terms,
-    ) -> Result<Vec<Answer<T>>, KvError> {
+    pub(crate) fn execute<T: Operation>(&self, batch: &[T], terms: Terms) -> Result<Vec<Answer<T>>, KvError> {
         if let Some(answer) = batch[0].answer_at_once(&self.scripts) {
             return Ok(vec![Ok(answer)]);
         }
         let batch = &batch[..T::together(batch)];
         let Needs { writes, lua } = batch.iter().map(T::needs).fold(Needs::default(), Needs::with);
-        if !writes && let Some(answers) = T::read(self, host, batch, lua, terms)? {
+        if !writes && let Some(answers) = T::read(self, batch, lua, terms)? {
             return Ok(answers);
         }
-        self.write(host, batch, lua, terms)
+        self.write(batch, lua, terms)
     }
 
     /// Gives the log the leader's time, in `entries` entries. Each removes some expired keys.
     ///
     /// # Errors
     /// Never [`KvError::OutcomeUnknown`]: it may be repeated.
-    pub(crate) fn log_time(&self, host: &dyn Host, entries: usize, deadline: Instant) -> Result<(), KvError> {
+    fn log_time(&self, entries: usize, deadline: Instant) -> Result<(), KvError> {
         let terms = Terms { deadline, reply_bytes: usize::MAX, read_mode: ReadMode::Configured };
-        match self.write(host, &vec![Chore::Time; entries], false, terms) {
+        match self.write(&vec![Chore::Time; entries], false, terms) {
             Err(KvError::OutcomeUnknown { .. }) => Err(KvError::refused(Refusal::DeadlineExceeded)),
             result => result.map(drop),
         }
@@ -154,7 +226,6 @@ impl Group {
     /// Sends a batch through the executor.
     fn write<T: Operation>(
         &self,
-        host: &dyn Host,
         batch: &[T],
         needs_lua: bool,
         terms: Terms,
@@ -172,8 +243,8 @@ impl Group {
                 Ok((answers, None)) => return Ok(answers),
                 // No entry shows that this node still led when it executed the batch.
                 Ok((answers, Some(term))) => {
-                    host.confirm(terms.deadline, terms.read_mode)?;
-                    if leading_term(host)? == term {
+                    self.confirm(terms.deadline, terms.read_mode)?;
+                    if self.leading_term()? == term {
                         return Ok(answers);
                     }
                 }
@@ -184,13 +255,6 @@ impl Group {
                 return Err(KvError::refused(Refusal::Overloaded));
             }
         }
-    }
-}
-
-fn leading_term(host: &dyn Host) -> Result<Term, KvError> {
-    match host.replica().standing() {
-        (Role::Leader, term, _) => Ok(term),
-        (_, _, leader) => Err(KvError::NotAppended { reason: Refusal::NotLeader, leader }),
     }
 }
 
@@ -209,7 +273,7 @@ fn from_propose(error: &ProposeError) -> KvError {
 }
 
 /// What a failed barrier means for the client. Reading has no effect: trying again is always safe.
-pub(crate) fn from_read(error: ReadError) -> KvError {
+fn from_read(error: ReadError) -> KvError {
     match error {
         ReadError::NotLeader { leader } => KvError::NotAppended { reason: Refusal::NotLeader, leader },
         ReadError::Stopped => KvError::refused(Refusal::Stopping),

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 
-use super::{Group, Host, Scripts, Terms};
+use super::{Group, Scripts, Terms};
 use crate::command::stop::{OUT_OF_MEMORY, Stop};
 use crate::command::{Call, Command, KvError, Outcome, Program, Refusal, Reply};
 use crate::keyspace::Draft;
@@ -38,13 +38,7 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     ///
     /// # Errors
     /// None was executed.
-    fn read(
-        _: &Group,
-        _: &dyn Host,
-        _: &[Self],
-        _needs_lua: bool,
-        _: Terms,
-    ) -> Result<Option<Vec<Answer<Self>>>, KvError> {
+    fn read(_: &Group, _: &[Self], _needs_lua: bool, _: Terms) -> Result<Option<Vec<Answer<Self>>>, KvError> {
         Ok(None)
     }
 
@@ -133,12 +127,11 @@ impl Operation for Program {
 
     fn read(
         group: &Group,
-        host: &dyn Host,
         batch: &[Program],
         needs_lua: bool,
         terms: Terms,
     ) -> Result<Option<Vec<Answer<Program>>>, KvError> {
-        group.read_programs(host, batch, needs_lua, terms)
+        group.read_programs(batch, needs_lua, terms)
     }
 
     fn together(batch: &[Program]) -> usize {

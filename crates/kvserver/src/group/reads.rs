@@ -9,7 +9,7 @@ use fiber_runtime::{offload, time};
 
 use super::job::Job;
 use super::operation::{Answer, Chore, Context, Operation};
-use super::{Group, Host, Terms};
+use super::{Group, Terms};
 use crate::command::backend::answer_bytes;
 use crate::command::{KvError, Program, Read, ReadOutcome, Refusal, Request, Response};
 use crate::keyspace::Draft;
@@ -18,16 +18,15 @@ impl Group {
     /// See [`Operation::read`].
     pub(super) fn read_programs(
         &self,
-        host: &dyn Host,
         batch: &[Program],
         has_lua: bool,
         terms: Terms,
     ) -> Result<Option<Vec<Answer<Program>>>, KvError> {
         let Terms { deadline, reply_bytes, read_mode } = terms;
         let arrived = time::now();
-        host.confirm(deadline, read_mode)?;
-        let now = host.now(deadline)?;
-        let version = if has_lua { host.version() } else { 0 };
+        self.confirm(deadline, read_mode)?;
+        let now = self.now(deadline)?;
+        let version = if has_lua { self.version() } else { 0 };
         let mut context = Context {
             scripts: &self.scripts,
             arrived,
@@ -38,8 +37,8 @@ impl Group {
             has_missed: false,
         };
         let mut read = || {
-            let (pin, summary) = host.store().view().pin_with_summary();
-            let mut draft = Draft::for_reads(&pin, &summary.databases, now, host.bounds());
+            let (pin, summary) = self.store.view().pin_with_summary();
+            let mut draft = Draft::for_reads(&pin, &summary.databases, now, self.config.bounds);
             let answers = execute(&mut draft, &mut context, batch, reply_bytes);
             (!draft.needs_time()).then_some(answers)
         };
@@ -56,7 +55,7 @@ impl Group {
         };
         let mut answers = attempt()?;
         if answers.is_none() {
-            self.log_time(host, 1, deadline)?;
+            self.log_time(1, deadline)?;
             answers = attempt()?;
         }
         if !context.texts.is_empty() {
@@ -71,12 +70,11 @@ impl Group {
     /// Answers the first reads of clerks.
     pub(super) fn read_requests(
         &self,
-        host: &dyn Host,
         reads: &[&Read],
         terms: Terms,
     ) -> Result<Vec<Answer<Request>>, KvError> {
-        self.prepare_reads(host, reads, terms)?;
-        let (view, limit) = (host.store().view(), host.bounds().reply_bytes);
+        self.prepare_reads(reads, terms)?;
+        let (view, limit) = (self.store.view(), self.config.bounds.reply_bytes);
         view.prefetch(reads.iter().copied());
         let (mut answers, mut bytes) = (Vec::with_capacity(reads.len()), 0);
         for read in reads {
@@ -100,20 +98,15 @@ impl Group {
     }
 
     /// Waits until the applied state is current, and has no expired key that `reads` would meet.
-    pub(crate) fn prepare_reads(
-        &self,
-        host: &dyn Host,
-        reads: &[&Read],
-        terms: Terms,
-    ) -> Result<(), KvError> {
-        host.confirm(terms.deadline, terms.read_mode)?;
-        let view = host.store().view();
+    pub(crate) fn prepare_reads(&self, reads: &[&Read], terms: Terms) -> Result<(), KvError> {
+        self.confirm(terms.deadline, terms.read_mode)?;
+        let view = self.store.view();
         if !view.has_deadlines() {
             return Ok(());
         }
-        let now = host.now(terms.deadline)?;
+        let now = self.now(terms.deadline)?;
         if reads.iter().any(|read| view.has_ending(read, now)) {
-            self.log_time(host, 1, terms.deadline)
+            self.log_time(1, terms.deadline)
         } else {
             Ok(())
         }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::operation::{Answer, Context, Operation};
-use super::{Group, Host, Terms};
+use super::{Group, Terms};
 use crate::command::backend::answer_bytes;
 use crate::command::effect::{Effect, Remembered};
 use crate::command::program::encode_replies;
@@ -81,7 +81,6 @@ impl Operation for Request {
 
     fn read(
         group: &Group,
-        host: &dyn Host,
         batch: &[Request],
         _: bool,
         terms: Terms,
@@ -89,7 +88,7 @@ impl Operation for Request {
         let reads = batch
             .iter()
             .filter_map(|request| if let Request::Read(read) = request { Some(read) } else { None });
-        group.read_requests(host, &reads.collect::<Vec<_>>(), terms).map(Some)
+        group.read_requests(&reads.collect::<Vec<_>>(), terms).map(Some)
     }
 
     /// A page of keys in ascending order is read from the applied state only.

@@ -11,14 +11,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fiber_runtime::sim::{Sim, random_u64};
 use fiber_runtime::{spawn, time};
-use raft_core::core::{Message, NodeId};
-use raft_core::replica::{Dropped, Replica, ReplicaConfig, Transport, TransportError};
+use raft_core::core::{Member, Membership, Message, NodeId};
+use raft_core::replica::{Dropped, Origin, Replica, ReplicaConfig, Transport, TransportError};
 use raft_core::sim::SimDisk;
 use raft_core::snapshot::{SnapshotAck, SnapshotChunk};
 
-use super::{Group, Host, Scripts, Terms, from_read};
+use super::{Config, Dates, Group, Host, Scripts, Terms};
 use crate::command::{APPLICATION_VERSION, Call, Command, KvError, Program, ReadMode, Reply, Write};
-use crate::keyspace::{Bounds, Store};
+use crate::keyspace::Bounds;
 use crate::machine::KvMachine;
 
 thread_local! {
@@ -30,41 +30,20 @@ const KEYS: [&str; 3] = ["a", "b", "c"];
 const SCRIPT: &str = "local seen = {} for n, key in ipairs(KEYS) do seen[n] = redis.call('get', key) \
     if ARGV[1] then redis.call('append', key, ARGV[1]) end end return seen";
 
-struct Node {
-    replica: Replica<KvMachine>,
-    store: Store,
-    group: Group,
-    version: u16,
+/// All nodes have the same date, and tell it at once.
+struct Machine {
+    id: NodeId,
     started: Instant,
 }
 
-impl Host for Node {
-    fn replica(&self) -> &Replica<KvMachine> {
-        &self.replica
+impl Host for Machine {
+    fn date(&self) -> u64 {
+        1_800_000_000_000 + (time::now() - self.started).as_millis() as u64
     }
 
-    fn store(&self) -> &Store {
-        &self.store
-    }
-
-    fn now(&self, _: Instant) -> Result<u64, KvError> {
-        Ok(1 + (time::now() - self.started).as_millis() as u64)
-    }
-
-    fn confirm(&self, deadline: Instant, _: ReadMode) -> Result<(), KvError> {
-        self.replica.read_barrier(deadline).map(drop).map_err(from_read)
-    }
-
-    fn version(&self) -> u16 {
-        self.version
-    }
-
-    fn bounds(&self) -> Bounds {
-        Bounds::WIDEST
-    }
-
-    fn memory_limit(&self) -> u64 {
-        0
+    fn dates(&self, _: &Membership, _: u64, _: Instant) -> Dates {
+        let (own, date) = (self.id, self.date());
+        Box::new((0..3).map(NodeId).filter(move |id| *id != own).map(move |id| (id, Some(date))))
     }
 
     fn full_disk(&self) -> Option<String> {
@@ -74,7 +53,7 @@ impl Host for Node {
 
 #[derive(Default)]
 struct Network {
-    nodes: OnceLock<Vec<Arc<Node>>>,
+    nodes: OnceLock<Vec<Arc<Group>>>,
     cut_off: Mutex<Option<NodeId>>,
 }
 
@@ -88,7 +67,7 @@ impl Transport for Wire {
         if network.cut_off.lock().unwrap().is_none_or(|id| id != message.to && id != message.from) {
             let deliver = move || {
                 time::sleep(millis(1, 15));
-                peer.replica.deliver(message);
+                peer.replica().deliver(message);
             };
             spawn(deliver).detach();
         }
@@ -145,7 +124,7 @@ fn numbers(reply: &Reply) -> Vec<usize> {
 }
 
 /// Sends a batch of operations to a node, and records what becomes of them.
-fn send(node: &Node, history: &Mutex<Vec<Record>>, plans: Vec<(Vec<usize>, bool)>) {
+fn send(node: &Group, history: &Mutex<Vec<Record>>, plans: Vec<(Vec<usize>, bool)>) {
     let (first, began) = (history.lock().unwrap().len(), time::now());
     let batch: Vec<Program> =
         plans.iter().zip(first..).map(|((keys, writes), number)| program(number, keys, *writes)).collect();
@@ -161,8 +140,7 @@ fn send(node: &Node, history: &Mutex<Vec<Record>>, plans: Vec<(Vec<usize>, bool)
         reply_bytes: usize::MAX,
         read_mode: ReadMode::Quorum,
     };
-    let answers =
-        node.group.execute(node, &batch, terms).unwrap_or_else(|error| vec![Err(error); batch.len()]);
+    let answers = node.execute(&batch, terms).unwrap_or_else(|error| vec![Err(error); batch.len()]);
     for (record, answer) in history.lock().unwrap()[first..].iter_mut().zip(answers) {
         record.is_refused = matches!(answer, Err(KvError::NotAppended { .. }));
         match answer {
@@ -182,20 +160,30 @@ fn history(seed: u64) -> Vec<Record> {
     let start = |id: u64| {
         let mut config = ReplicaConfig::new(NodeId(id), (0..3).map(NodeId).collect(), "/data");
         config.core.seed = random_u64();
-        let (machine, wire) = (KvMachine::new(), Arc::new(Wire(Arc::downgrade(&network))));
-        let store = machine.store();
-        let replica = Replica::start(config, machine, Arc::new(SimDisk::new(seed)), wire).unwrap();
-        // Every fourth run has a member of 0.2.0.
-        let version = if seed % 4 == 3 { 6 } else { APPLICATION_VERSION };
-        let node = Arc::new(Node {
-            replica,
-            store,
-            group: Group::new(Scripts::new(Arc::default())),
-            version,
-            started,
-        });
-        node.group.start(Arc::<Node>::clone(&node));
-        node
+        // Every fourth run has members of 0.2.0.
+        let application = if seed % 4 == 3 { 6 } else { APPLICATION_VERSION };
+        let member = |id| {
+            let mut member = Member::new(NodeId(id));
+            member.application = application;
+            member
+        };
+        let origin = Origin::new(Membership::new(1, (0..3).map(member)));
+        let group = Config {
+            id: NodeId(id),
+            application,
+            bounds: Bounds::WIDEST,
+            prefers_lease: false,
+            election_timeout: Duration::from_millis(300),
+        };
+        let group = Group::start(group, Machine { id: NodeId(id), started }, Scripts::new(Arc::default()));
+        let (machine, wire) =
+            (KvMachine::behind(group.store.clone()), Arc::new(Wire(Arc::downgrade(&network))));
+        let replica = Replica::prepare(origin, config, machine, Arc::new(SimDisk::new(seed)))
+            .unwrap()
+            .start(wire)
+            .unwrap();
+        assert!(group.replica.set(replica).is_ok());
+        group
     };
     let nodes = network.nodes.get_or_init(|| (0..3).map(start).collect()).clone();
     let end = time::now() + Duration::from_secs(6);
@@ -213,8 +201,8 @@ fn history(seed: u64) -> Vec<Record> {
     let clients: Vec<_> = (0..8).map(client).collect();
     while time::now() < end {
         time::sleep(millis(100, 700));
-        let Some(leader) = nodes[below(3)].replica.standing().2 else { continue };
-        let replica = &nodes[leader.0 as usize].replica;
+        let Some(leader) = nodes[below(3)].replica().standing().2 else { continue };
+        let replica = nodes[leader.0 as usize].replica();
         match below(4) {
             0 => *network.cut_off.lock().unwrap() = Some(leader),
             1 => *network.cut_off.lock().unwrap() = None,
@@ -233,8 +221,8 @@ fn history(seed: u64) -> Vec<Record> {
         send(&nodes[below(3)], &history, vec![(vec![0, 1, 2], false)]);
     }
     for node in nodes {
-        node.group.close();
-        node.replica.clone().stop();
+        node.close();
+        node.replica().clone().stop();
     }
     std::mem::take(&mut history.lock().unwrap())
 }

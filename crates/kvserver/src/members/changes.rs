@@ -13,8 +13,8 @@ use raft_core::replica::{ChangeError, Replica, StateMachine};
 
 use super::facts::{Introduction, is_majority, is_recorded, numbers, recorded_place};
 use super::roster::Roster;
-use super::upkeep::lowest_version;
 use crate::command::FIRST_APPLICATION_VERSION;
+use crate::command::since::lowest_version;
 
 /// Pause between two attempts to reach a node.
 const PAUSE: Duration = Duration::from_millis(20);

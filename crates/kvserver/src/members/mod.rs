@@ -54,7 +54,6 @@ pub use recover::{RecoverError, Survivor};
 pub(crate) use recover::{Recoverable, recover};
 pub(crate) use roster::Roster;
 pub use rules::VOTE_FLAG;
-pub(crate) use upkeep::lowest_version;
 
 /// Returns a number that no other start, directory or cluster has. Never 0.
 pub(crate) fn random_number() -> u64 {

@@ -11,6 +11,7 @@ use raft_core::core::{Member, Membership, NodeId, Standing};
 
 use super::facts::{Data, Facts, Introduction, Peer, is_majority, is_recorded, recorded_place};
 use crate::command::FIRST_APPLICATION_VERSION;
+use crate::command::since::lowest_version;
 
 /// What an upgraded cluster records about itself waits so long after a start. Until then, nodes
 /// that are compared have equal logs.
@@ -30,11 +31,6 @@ pub(super) enum Upkeep {
     /// This node does not lead, and asks the leader to record its directory. One of version 0.2
     /// does not notice by itself.
     Request(NodeId),
-}
-
-/// The version of the application that all members understand.
-pub(crate) fn lowest_version(members: &Membership) -> u16 {
-    members.application().max(FIRST_APPLICATION_VERSION)
 }
 
 /// Decides for a leader. `peers` are those of its cluster.

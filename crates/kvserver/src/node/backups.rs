@@ -71,7 +71,7 @@ pub(super) fn write_backups(node: &Arc<Node>) {
     }
     while !node.is_stopping() {
         // A cluster that began with 0.1.0 gets its number while it runs.
-        let number = node.replica.get().map_or(0, |replica| replica.cluster());
+        let number = node.group.replica.get().map_or(0, |replica| replica.cluster());
         let archive = Archive::new(directory, &settings.cluster, number, node.id.0);
         let (look, latest_ms) = (archive.clone(), latest_ms(now_ms(), interval));
         if let Some((last_ms, file)) = offload(move || look.until(latest_ms).pop()) {
@@ -169,7 +169,7 @@ fn write(node: &Node, archive: &Archive, state: Pin) -> io::Result<(BackupStatus
 
 /// Writes all keys, and returns the number of bytes.
 fn fill(node: &Node, state: Pin, directory: &Path, mut file: &File) -> io::Result<u64> {
-    check_room(node, directory, node.store.summary().live_bytes)?;
+    check_room(node, directory, node.group.store.summary().live_bytes)?;
     let (mut bytes, mut looked) = (0, 0);
     for commands in Dump::new(state) {
         if node.is_stopping() {
@@ -189,7 +189,7 @@ fn fill(node: &Node, state: Pin, directory: &Path, mut file: &File) -> io::Resul
 fn check_room(node: &Node, directory: &Path, bytes: u64) -> io::Result<()> {
     let (free, total) = free_and_total(directory)?;
     let is_shared = directory.metadata()?.dev() == node.config.settings.data.metadata()?.dev();
-    let needed = if is_shared { needed_bytes(node.store.summary().live_bytes, total) } else { 0 };
+    let needed = if is_shared { needed_bytes(node.group.store.summary().live_bytes, total) } else { 0 };
     // With the margin of the node itself.
     let needed = needed + needed / 8;
     if free >= needed + bytes {

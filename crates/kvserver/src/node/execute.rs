@@ -12,36 +12,9 @@ use raft_core::replica::leader::{Failed, Route, until_executed};
 
 use super::Node;
 use super::routes::{Routed, Trouble};
-use crate::command::{KvError, ReadMode, Refusal, Request};
-use crate::group::{Answer, Terms};
-
-/// Whether a request that this node cannot execute may be sent on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Forwarding {
-    /// Nowhere: this node must lead, or refuse.
-    Off,
-    /// To the leader. For requests of clerks, which ask another node themselves, and of other
-    /// nodes, so that no request goes round in circles.
-    ToLeader,
-    /// Also to a member that reaches the leader, if this node does not.
-    ThroughOthers,
-}
-
-/// How a batch is executed.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ExecuteOptions {
-    pub(crate) deadline: Instant,
-    /// About how many bytes of answers are wanted. The requests behind them are not started.
-    pub(crate) reply_bytes: usize,
-    pub(crate) read_mode: ReadMode,
-    pub(crate) forwarding: Forwarding,
-}
-
-impl ExecuteOptions {
-    pub(super) fn terms(self) -> Terms {
-        Terms { deadline: self.deadline, reply_bytes: self.reply_bytes, read_mode: self.read_mode }
-    }
-}
+use crate::command::{FIRST_APPLICATION_VERSION, KvError, Program, ReadMode, Refusal, Request};
+use crate::group::Answer;
+use crate::service::{ExecuteOptions, Forwarding};
 
 /// Where a request is sent.
 #[derive(Clone, Copy, Debug)]
@@ -101,15 +74,30 @@ impl Node {
         };
         let answers =
             self.at_leader(options.deadline, options.forwarding, |_| attempt(None), |hop| attempt(Some(hop)));
-        let mut answers = answers.unwrap_or_else(|Trouble { reason, leader }| {
-            vec![Err(KvError::NotAppended { reason, leader }); part.len()]
-        });
+        let mut answers = answers.unwrap_or_else(|trouble| vec![Err(trouble.error()); part.len()]);
         if matches!(answers.last(), Some(Err(KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. }))) {
             let skipped =
                 |operation: &T| operation.check(&limits).and(Err(KvError::refused(Refusal::Skipped)));
             answers.extend(batch[answers.len()..].iter().map(skipped));
         }
         answers
+    }
+
+    /// The first operations of a batch, up to the first one that some member does not understand.
+    ///
+    /// # Errors
+    /// If that is the first one of all: the refusal, which names the older members.
+    pub(super) fn understood<'a, T: Routed>(&self, batch: &'a [T]) -> Result<&'a [T], KvError> {
+        let known = if self.group.knows_programs() { Program::SINCE } else { FIRST_APPLICATION_VERSION };
+        if batch.iter().all(|operation| operation.since() <= known) {
+            return Ok(batch);
+        }
+        let version = self.group.version();
+        match batch.iter().position(|operation| operation.since() > version) {
+            None => Ok(batch),
+            Some(0) => Err(self.group.refusal_for_version(batch[0].since())),
+            Some(place) => Ok(&batch[..place]),
+        }
     }
 
     /// Executes the first operations of a batch on this node.
@@ -121,14 +109,8 @@ impl Node {
         batch: &[T],
         options: ExecuteOptions,
     ) -> Result<Vec<Answer<T>>, Trouble> {
-        match self.group.execute(self, batch, options.terms()) {
-            Ok(answers) => Ok(answers),
-            Err(KvError::NotAppended {
-                reason: reason @ (Refusal::NotLeader | Refusal::Transferring),
-                leader,
-            }) => Err(Trouble { reason, leader }),
-            Err(error) => Ok(failed(batch, &error, KvError::refused(Refusal::Skipped))),
-        }
+        let answers = Trouble::split(self.group.execute(batch, options.terms()))?;
+        Ok(answers.unwrap_or_else(|error| failed(batch, &error, KvError::refused(Refusal::Skipped))))
     }
 
     /// Executes something at the leader: here if this node leads, else there. Tries again for a
@@ -146,7 +128,7 @@ impl Node {
         // The leader that another node has named. One that hears from no leader learns of a new one
         // in this way first.
         let mut named = None;
-        until_executed(deadline, self.leader_patience(), || {
+        until_executed(deadline, self.group.leader_patience(), || {
             if self.is_stopping() {
                 return refuse(Refusal::Stopping, None);
             }
@@ -186,7 +168,7 @@ impl Node {
     }
 
     fn route(&self) -> Option<Route> {
-        let Some(replica) = self.replica.get() else {
+        let Some(replica) = self.group.replica.get() else {
             // A cluster that forms has no leader yet; a node that recovers may take long.
             return self.roster.is_read().then_some(Route::Nowhere);
         };

@@ -22,8 +22,8 @@ use super::Node;
 use crate::command::{Health, MemberHealth, NodeStatus};
 use crate::metrics::Text;
 use crate::metrics::text::labels;
-use crate::service::health;
-use crate::service::proto::MemberEntry;
+use crate::wire::ask_health;
+use crate::wire::proto::MemberEntry;
 
 /// Pause between two looks at the members.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -82,7 +82,7 @@ impl Node {
     /// Returns which members are up, without waiting for anything.
     pub(crate) fn health_now(&self) -> Health {
         let (now, limit) = (time::now(), self.silence_limit());
-        let raft = self.replica.get().map(Replica::status);
+        let raft = self.group.replica.get().map(Replica::status);
         let leader = raft.as_ref().and_then(|raft| raft.leader);
         let (peers, last_contact) = self.observations.0.lock(|observed| {
             if let Some(raft) = raft.as_ref().filter(|raft| raft.role == Role::Leader) {
@@ -108,14 +108,9 @@ impl Node {
         Health { is_cut_off, members }
     }
 
-    /// Whether this node leads, or gets messages from a leader.
-    pub(crate) fn hears_leader(&self) -> bool {
-        self.replica.get().is_some_and(|replica| replica.standing().2.is_some())
-    }
-
     /// Writes what the leader knows about each other member. Other nodes write no samples.
     pub(super) fn write_health(&self, text: &mut Text<'_>) {
-        let leads = self.replica.get().map(Replica::status).filter(|raft| raft.role == Role::Leader);
+        let leads = self.group.replica.get().map(Replica::status).filter(|raft| raft.role == Role::Leader);
         let (peers, last_index) = leads.map_or((Vec::new(), 0), |raft| (raft.peers, raft.last_log_index));
         let health = self.health_now();
         let mut family = |name: &str, help: &str, value: &dyn Fn(&PeerStatus) -> u64| {
@@ -169,7 +164,7 @@ impl Node {
     fn ask_for_health(&self, leader: Option<NodeId>) -> Option<Vec<MemberHealth>> {
         let asked = self.leader_now(leader).or_else(|| self.detour().map(|hop| hop.to))?;
         let channel = Intercepted::new(self.pool.channel_to(&self.target(asked)?), self.calls.clone());
-        match health::ask(channel, time::now() + PERIOD) {
+        match ask_health(channel, time::now() + PERIOD) {
             Ok(health) => Some(health.members),
             // Before 0.3.0 a leader does not report. The members say whether they follow one.
             Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
@@ -191,7 +186,7 @@ impl Node {
 pub(super) fn observe_members(node: &Node) {
     let mut gone = BTreeSet::new();
     while !node.is_stopping() {
-        let raft = node.replica.get().map(Replica::status);
+        let raft = node.group.replica.get().map(Replica::status);
         let leader = raft.as_ref().and_then(|raft| raft.leader);
         let (pause, report) = match raft.filter(|raft| raft.role == Role::Leader) {
             Some(raft) => (node.observe_peers(&raft.peers, &mut gone), None),
@@ -211,7 +206,7 @@ pub(super) fn observe_members(node: &Node) {
                 observed.last_contact = time::now() + pause;
             }
         });
-        node.stop.tick(pause);
+        node.group.stop.tick(pause);
     }
 }
 

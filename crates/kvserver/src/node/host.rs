@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use fiber_runtime::time;
 use raft_core::core::{NodeId, Term};
-use raft_core::replica::{Origin, Prepared, RaftService, Replica, ReplicaError, RpcTransport, Transport};
+use raft_core::replica::{Origin, Prepared, RaftService, Replica, ReplicaError, Transport};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::disk::NodeDisk;
@@ -18,12 +18,11 @@ use super::{Node, directory, space};
 use crate::config::{Config, LeaseUse};
 use crate::machine::KvMachine;
 use crate::members::{Conf, Host, Question, Reply, Roster, Start, StartError};
-use crate::service::proto::{EndTermRequest, KvPeerClient, ReplaceRequest};
+use crate::wire::proto::{EndTermRequest, KvPeerClient, ReplaceRequest};
 
 /// A node as the [`Host`] of its agent.
 pub(super) struct NodeHost {
     pub(super) node: Arc<Node>,
-    pub(super) transport: Arc<RpcTransport>,
 }
 
 impl Host for NodeHost {
@@ -39,7 +38,7 @@ impl Host for NodeHost {
     }
 
     fn prepare(&self, origin: Origin) -> Result<Prepared<KvMachine, NodeDisk>, ReplicaError> {
-        let Node { id, config, store, .. } = &*self.node;
+        let (Node { id, config, .. }, store) = (&*self.node, &self.node.group.store);
         let path = directory::path(&config.settings.data, *id);
         tracing::info!(%id, data = %path.display(), "recovering");
         let begin = time::now();
@@ -68,13 +67,13 @@ impl Host for NodeHost {
         start: Start,
     ) -> Result<Replica<KvMachine>, ReplicaError> {
         let (node, settings) = (&self.node, &self.node.config.settings);
-        self.transport.add_metadata(START_METADATA, start.encode());
-        let replica = prepared.start(Arc::clone(&self.transport) as Arc<dyn Transport>)?;
+        self.node.transport.add_metadata(START_METADATA, start.encode());
+        let replica = prepared.start(Arc::clone(&self.node.transport) as Arc<dyn Transport>)?;
         let roster = Arc::clone(&node.roster);
         let service = RaftService::new(replica.clone(), xxh3_64(settings.cluster.as_bytes()))
             .with_filter(move |incarnation, message| roster.admits(incarnation, message));
         assert!(node.raft.set(service).is_ok(), "a node has one replica");
-        node.recovered(replica.clone());
+        assert!(node.group.replica.set(replica.clone()).is_ok(), "a node recovers once");
         space::watch(node, &replica, &settings.data);
         Ok(replica)
     }
@@ -86,13 +85,13 @@ impl Host for NodeHost {
     fn reach(&self, id: NodeId, place: &str) {
         if let Some(target) = target_at(place) {
             // A further place stays when the node is not in the list, or the list is an old one.
-            self.transport.set_target(id, target.clone());
-            self.transport.set_further_places(id, Some(target));
+            self.node.transport.set_target(id, target.clone());
+            self.node.transport.set_further_places(id, Some(target));
         }
     }
 
     fn end_term(&self, id: NodeId, term: Term, deadline: Instant) {
-        if let Some(channel) = self.transport.channel(id) {
+        if let Some(channel) = self.node.transport.channel(id) {
             // It only saves time.
             let _ = KvPeerClient::new(channel.clone())
                 .end_term(&EndTermRequest { from: self.node.id.0, term }, deadline);
@@ -100,8 +99,10 @@ impl Host for NodeHost {
     }
 
     fn ask_to_replace(&self, leader: NodeId, deadline: Instant) {
-        if let (Some(channel), Some(replica)) = (self.transport.channel(leader), self.node.replica.get()) {
-            let (id, application) = (self.node.id.0, self.node.application.into());
+        if let (Some(channel), Some(replica)) =
+            (self.node.transport.channel(leader), self.node.group.replica.get())
+        {
+            let (id, application) = (self.node.id.0, self.node.group.config.application.into());
             let request = ReplaceRequest { id, incarnation: replica.incarnation(), application };
             // The next round asks again.
             let _ = KvPeerClient::new(channel.clone()).replace(&request, deadline);
@@ -109,10 +110,10 @@ impl Host for NodeHost {
     }
 
     fn numbered(&self) {
-        if let Some(replica) = self.node.replica.get() {
+        if let Some(replica) = self.node.group.replica.get() {
             let mut identity = replica.identity().clone();
             identity.members.set_cluster(replica.cluster());
-            self.transport.identify(&identity, replica.incarnation());
+            self.node.transport.identify(&identity, replica.incarnation());
         }
     }
 }

@@ -4,7 +4,7 @@
 use raft_core::core::{EntryId, Member, Membership, NodeId, Standing};
 
 use crate::members::{Data, Holds, Introduction, StandIn, Start};
-use crate::service::proto::{self, Acquaintance, IntroduceResponse, LogState, Place};
+use crate::wire::proto::{self, Acquaintance, IntroduceResponse, LogState, Place};
 
 /// Encodes everything but the fields for nodes outside of the cluster.
 pub(super) fn encode(node: &Introduction) -> Acquaintance {

@@ -14,12 +14,11 @@ use raft_core::replica::{Replica, TransferError};
 
 use super::Node;
 use crate::command::Member;
+use crate::command::since::lowest_version;
 use crate::config::{is_place, look_up};
 use crate::machine::KvMachine;
-use crate::members::{self, Change, Question, lowest_version};
-use crate::service::proto::{
-    ChangeMemberRequest, KvMembersClient, MemberChange, MemberEntry, TransferRequest,
-};
+use crate::members::{self, Change, Question};
+use crate::wire::proto::{ChangeMemberRequest, KvMembersClient, MemberChange, MemberEntry, TransferRequest};
 
 /// The version of the application that looks up names of members.
 const NAMES_SINCE: u16 = 2;
@@ -33,7 +32,7 @@ type Failure = Failed<Status>;
 impl Node {
     /// Whether another member, or another node of the conf file, has this address.
     pub(super) fn has_peer_at(&self, address: IpAddr) -> bool {
-        let members = self.replica.get().map(Replica::members).unwrap_or_default();
+        let members = self.group.replica.get().map(Replica::members).unwrap_or_default();
         let configured = self.config.nodes.keys().map(|id| NodeId(*id));
         let peers = members.members().iter().map(|member| member.id).chain(configured);
         let mut addresses = peers.filter(|id| *id != self.id).filter_map(|id| self.address(id));
@@ -59,7 +58,7 @@ impl Node {
 
     /// The members that the log of this node records.
     pub(super) fn recorded_members(&self) -> Vec<MemberEntry> {
-        let members = self.replica.get().map(Replica::members).unwrap_or_default();
+        let members = self.group.replica.get().map(Replica::members).unwrap_or_default();
         members.members().iter().map(|member| self.entry(member)).collect()
     }
 
@@ -113,7 +112,7 @@ impl Node {
         forward: impl Fn(LeaderChannel) -> Result<(), CallError>,
     ) -> Result<(), Status> {
         until_executed(deadline, Duration::MAX, || {
-            let replica = self.replica.get().ok_or_else(|| again("the node is starting"))?;
+            let replica = self.group.replica.get().ok_or_else(|| again("the node is starting"))?;
             match replica.standing() {
                 (Role::Leader, ..) => here(replica),
                 _ if must_lead => {

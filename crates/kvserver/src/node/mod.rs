@@ -12,8 +12,6 @@ mod backups;
 
 mod certificates;
 
-mod clock;
-
 mod comparison;
 
 mod descriptors;
@@ -30,13 +28,9 @@ mod host;
 
 mod introduction;
 
-mod leading;
-
 mod manager;
 
 mod members;
-
-mod memory;
 
 mod moment;
 
@@ -62,6 +56,10 @@ mod running;
 
 mod scan;
 
+mod service;
+
+mod settings;
+
 mod signals;
 
 mod space;
@@ -72,9 +70,9 @@ mod status;
 
 mod survey;
 
-mod vanished;
+mod surroundings;
 
-mod versions;
+mod vanished;
 
 mod watches;
 
@@ -99,7 +97,6 @@ use raft_core::replica::{RaftService, Replica, RpcTransport};
 use raft_core::wal::RealDisk;
 
 pub use certificates::check_certificates;
-pub(crate) use execute::{ExecuteOptions, Forwarding};
 pub use process::{NodeError, Options, check, run, run_reloading, run_with, warnings};
 pub use recovery::Recovery;
 pub use signals::stop_signals;
@@ -107,48 +104,36 @@ pub use signals::stop_signals;
 pub use crate::members::{RecoverError, Survivor, VOTE_FLAG};
 
 use crate::command::since::USERS_SINCE;
+use crate::command::stop::OUT_OF_MEMORY;
 use crate::command::{
-    Backend, DatabaseCounts, Health, KeyPage, KvError, NodeStatus, Program, ReadMode, Request, Response,
+    Backend, DatabaseCounts, Health, KeyPage, KvError, NodeStatus, Program, ReadMode, Request,
 };
 use crate::config::{Config, NodeTls};
 use crate::group::{Group, Scripts};
-use crate::keyspace::{RESERVED_DATABASE, Store};
+use crate::keyspace::RESERVED_DATABASE;
 use crate::machine::KvMachine;
 use crate::members::Roster;
 use crate::metrics::Registry;
 use crate::resp::monitor::Monitors;
-use crate::stop::Stop;
+use crate::service::{ExecuteOptions, Forwarding};
 use crate::traces::Traces;
+use crate::wire::programs::ProgramAnswer;
+use crate::wire::requests::Answer;
+use surroundings::Surroundings;
 
 /// The size of a frame without the answers, at most.
 const REPLY_OVERHEAD: usize = 64 << 10;
 
-/// The answer to one request.
-pub(crate) type Answer = Result<Response, KvError>;
-
-/// The reply to one program.
-pub(crate) type ProgramAnswer = Result<crate::command::Reply, KvError>;
-
 /// One node of a cluster. Its listeners share it.
 pub struct Node {
     id: NodeId,
-    /// The version of the application that this node understands.
-    application: u16,
     config: Config,
-    store: Store,
-    group: Group,
-    memory: memory::Limit,
-    clock: clock::Clock,
+    group: Arc<Group>,
     findings: comparison::Findings,
     /// Redis clients that are shown the commands of others.
     monitors: Arc<Monitors>,
-    /// Whether every member understands programs. It stays so.
-    knows_programs: AtomicBool,
     /// With leases: the index that a leader had applied when it last reported to a watch.
     applied_at_leader: AtomicU64,
-    /// Set once the replica has recovered.
-    replica: OnceLock<Replica<KvMachine>>,
-    stop: Stop,
     /// Its place in the cluster.
     roster: Arc<Roster<KvMachine>>,
     /// Set with the replica.
@@ -168,8 +153,7 @@ pub struct Node {
     /// Requests of this node do not reach that one.
     #[cfg(test)]
     cut_off_from: Spin<Option<NodeId>>,
-    /// Set once it exists.
-    transport: OnceLock<Arc<RpcTransport>>,
+    transport: Arc<RpcTransport>,
     /// Connections to the other nodes, for forwarding.
     pool: Pool,
     started: Instant,
@@ -191,7 +175,13 @@ impl fmt::Debug for Node {
 
 impl Node {
     /// A node that has not recovered yet: it refuses every request.
-    pub(crate) fn new(id: NodeId, options: Options, config: Config, store: Store, pool: Pool) -> Node {
+    pub(crate) fn new(
+        id: NodeId,
+        options: Options,
+        config: Config,
+        transport: Arc<RpcTransport>,
+        pool: Pool,
+    ) -> Node {
         let metrics = Registry::new();
         let forwarded =
             metrics.counter("kv_forwarded_total", "Batches of requests forwarded to the leader.", &[]);
@@ -200,23 +190,19 @@ impl Node {
         let path = directory::path(&config.settings.data, id);
         let roster = Arc::new(Roster::new(host::conf(&config, id, options), path, Arc::new(RealDisk)));
         let monitors = Arc::<Monitors>::default();
+        let space = Arc::<space::Space>::default();
+        let host = Surroundings { id, transport: Arc::clone(&transport), space: Arc::clone(&space) };
+        let group_config = surroundings::group_config(&config.settings, id, options);
         Node {
             id,
-            application: options.application(),
-            group: Group::new(Scripts::new(Arc::clone(&monitors))),
-            memory: memory::Limit::new(config.settings.max_memory),
+            group: Group::start(group_config, host, Scripts::new(Arc::clone(&monitors))),
             config,
-            store,
-            clock: clock::Clock::new(),
             findings: comparison::Findings::default(),
             monitors,
-            knows_programs: AtomicBool::new(false),
             applied_at_leader: AtomicU64::new(0),
-            replica: OnceLock::new(),
-            stop: Stop::default(),
             roster,
             raft: OnceLock::new(),
-            space: Arc::default(),
+            space,
             backups: backups::Backups::default(),
             forwards: vanished::Forwards::default(),
             observations: health::Observations::new(),
@@ -226,7 +212,7 @@ impl Node {
             misses_leader: AtomicBool::new(false),
             #[cfg(test)]
             cut_off_from: Spin::new(None),
-            transport: OnceLock::new(),
+            transport,
             pool,
             started: time::now(),
             metrics,
@@ -253,52 +239,25 @@ impl Node {
         Intercepted::new(counted, self.traces().map(Traces::client))
     }
 
-    /// The listeners add their own metrics.
-    pub(crate) fn registry(&self) -> &Registry {
-        &self.metrics
-    }
-
-    /// From now on requests are executed.
-    pub(crate) fn recovered(&self, replica: Replica<KvMachine>) {
-        assert!(self.replica.set(replica).is_ok(), "a node recovers once");
-    }
-
     /// From now on requests are refused.
     pub(crate) fn begin_stop(&self) {
-        self.stop.begin();
+        self.group.close();
         self.roster.stop();
         self.forwards.stop();
-        self.group.close();
-        self.store.changes().tell();
-    }
-
-    /// The state that this node has applied.
-    pub(crate) fn store(&self) -> &Store {
-        &self.store
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
-        self.stop.has_begun()
+        self.group.stop.has_begun()
     }
 
     /// Waits for so long, or until the node stops.
     pub(crate) fn pause(&self, length: Duration) {
-        self.stop.sleep(length);
+        self.group.stop.sleep(length);
     }
 
     /// Where the known leader listens for clerks.
     pub(crate) fn leader_address(&self) -> Option<SocketAddr> {
-        self.address(self.leader_now(self.replica.get()?.standing().2)?)
-    }
-
-    /// The same as text; empty if no leader is known.
-    pub(crate) fn leader_text(&self) -> String {
-        self.leader_address().map(|address| address.to_string()).unwrap_or_default()
-    }
-
-    /// The length of a key's value in the local state, which may be behind.
-    pub(crate) fn value_length(&self, key: &Bytes) -> usize {
-        self.store.view().length(key)
+        self.address(self.leader_now(self.group.replica.get()?.standing().2)?)
     }
 
     /// Bytes that the answers to one call may take.
@@ -309,12 +268,6 @@ impl Node {
     /// How far requests of this node's own clients may go.
     fn forwarding(&self) -> Forwarding {
         if self.forwards() { Forwarding::ThroughOthers } else { Forwarding::Off }
-    }
-
-    /// How long a request may wait for a leader to appear: time for two elections in a row, the
-    /// second after a split vote.
-    fn leader_patience(&self) -> Duration {
-        self.config.settings.election_ms * 4
     }
 }
 
@@ -334,12 +287,22 @@ impl Backend for Node {
         self.execute_first(batch, ExecuteOptions { deadline, reply_bytes, read_mode, forwarding })
     }
 
-    fn scan(&self, from: u64, limit: u32, deadline: Instant, mode: ReadMode) -> Result<KeyPage, KvError> {
-        self.scan_keys(from, limit, deadline, mode, self.forwarding())
+    fn scan(
+        &self,
+        from: u64,
+        limit: u32,
+        deadline: Instant,
+        read_mode: ReadMode,
+    ) -> Result<KeyPage, KvError> {
+        self.scan_keys(
+            from,
+            limit,
+            ExecuteOptions { deadline, reply_bytes: 1, read_mode, forwarding: self.forwarding() },
+        )
     }
 
     fn takes_programs(&self) -> bool {
-        self.knows_programs()
+        self.group.knows_programs()
     }
 
     fn run(
@@ -354,16 +317,16 @@ impl Backend for Node {
     }
 
     fn users(&self) -> Option<Bytes> {
-        self.store.view().users()
+        self.group.store.view().users()
     }
 
     fn knows_users(&self) -> bool {
-        self.replica.get().is_some_and(Replica::caught_up)
+        self.group.replica.get().is_some_and(Replica::caught_up)
     }
 
     fn keeps_users(&self) -> Result<(), KvError> {
-        let is_known = self.application_version() >= USERS_SINCE;
-        if is_known { Ok(()) } else { Err(self.refusal_for_version(USERS_SINCE)) }
+        let is_known = self.group.version() >= USERS_SINCE;
+        if is_known { Ok(()) } else { Err(self.group.refusal_for_version(USERS_SINCE)) }
     }
 
     fn status(&self) -> NodeStatus {
@@ -387,34 +350,34 @@ impl Backend for Node {
     }
 
     fn databases(&self) -> Vec<DatabaseCounts> {
-        let mut databases = self.store.summary().databases.to_vec();
+        let mut databases = self.group.store.summary().databases.to_vec();
         let last = &mut databases[usize::from(RESERVED_DATABASE)];
-        last.keys = last.keys.saturating_sub(self.store.view().hidden_keys());
+        last.keys = last.keys.saturating_sub(self.group.store.view().hidden_keys());
         databases
     }
 
     fn remembered_scripts(&self) -> usize {
-        self.store.view().scripts() as usize
+        self.group.store.view().scripts() as usize
     }
 
     fn ended_keys(&self) -> u64 {
-        self.store.summary().ended_keys
+        self.group.store.summary().ended_keys
     }
 
     fn max_memory(&self) -> Option<u64> {
-        Some(self.memory.get(&self.store))
+        Some(self.group.memory_limit())
     }
 
     fn refusal_to_queue(&self) -> Option<&'static str> {
-        self.refusal_for_memory()
+        (self.group.is_beyond_memory() && self.group.leads()).then_some(OUT_OF_MEMORY)
     }
 
     fn set_max_memory(&self, bytes: u64) {
-        self.memory.set(bytes);
+        self.group.set_own_memory_limit(bytes);
     }
 
     fn setting(&self, name: &str) -> Option<i64> {
-        self.store.view().setting(name)
+        self.group.store.view().setting(name)
     }
 
     fn keep_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, KvError> {

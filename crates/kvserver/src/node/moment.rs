@@ -8,7 +8,6 @@ use raft_core::core::{NodeId, Role};
 
 use super::Node;
 use crate::command::{KvError, ReadMode, Refusal};
-use crate::group::Host as _;
 use crate::keyspace::Pin;
 
 /// How long a reply waits for the node's own state. A node that was removed may never get it.
@@ -20,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(2);
 impl Node {
     /// Waits a short time until this node has applied what was acknowledged before the call.
     pub(crate) fn await_own_state(&self, deadline: Instant) {
-        let leader = self.replica.get().and_then(|replica| replica.standing().2);
+        let leader = self.group.replica.get().and_then(|replica| replica.standing().2);
         if let Some(leader) = leader.filter(|leader| *leader != self.id) {
             // The request has succeeded either way.
             let _ = self.catch_up_with(leader, patience(deadline));
@@ -30,7 +29,8 @@ impl Node {
     /// Waits a short time until this node knows that `leader` leads.
     pub(crate) fn await_own_leader(&self, leader: NodeId, deadline: Instant) {
         let deadline = patience(deadline);
-        let is_behind = || self.replica.get().is_some_and(|replica| replica.standing().2 != Some(leader));
+        let is_behind =
+            || self.group.replica.get().is_some_and(|replica| replica.standing().2 != Some(leader));
         while is_behind() && time::now() < deadline {
             time::sleep(PAUSE);
         }
@@ -41,20 +41,20 @@ impl Node {
         if self.is_stopping() {
             return Err(KvError::refused(Refusal::Stopping));
         }
-        let replica = self.replica.get().ok_or(KvError::refused(Refusal::Starting))?;
+        let replica = self.group.replica.get().ok_or(KvError::refused(Refusal::Starting))?;
         let status = replica.status();
         if status.role == Role::Leader {
-            self.confirm(deadline, ReadMode::Configured)?;
+            self.group.confirm(deadline, ReadMode::Configured)?;
         } else {
             let leader = self.leader_now(status.leader).ok_or(KvError::refused(Refusal::NoLeader))?;
             self.catch_up_with(leader, deadline)?;
-            let pin = self.store.view().pin_one();
+            let pin = self.group.store.view().pin_one();
             // A leader with a lease reads its own state, which must not be older than what was
             // shown here.
             self.await_applied_at(leader, pin.revision(), deadline)?;
             return Ok(pin);
         }
-        Ok(self.store.view().pin_one())
+        Ok(self.group.store.view().pin_one())
     }
 }
 

@@ -61,7 +61,7 @@ impl Node {
     }
 
     fn raft_channel(&self, id: NodeId) -> Option<&Channel> {
-        self.transport.get()?.channel(id)
+        self.transport.channel(id)
     }
 }
 

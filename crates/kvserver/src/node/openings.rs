@@ -73,13 +73,14 @@ impl Node {
     /// The users as this node has applied them.
     pub(crate) fn known_users(&self) -> Arc<Directory> {
         let Openings { password, users, .. } = self.openings();
-        users.directory(self.store.view().users(), &password.lock(|password| password.clone()))
+        users.directory(self.group.store.view().users(), &password.lock(|password| password.clone()))
     }
 
     /// The users after all acknowledged changes. A node that does not lead asks the leader.
     pub(crate) fn current_users(&self, deadline: Instant) -> Result<Arc<Directory>, KvError> {
-        let leads = self.replica.get().is_some_and(|it| it.standing().0 == Role::Leader && it.caught_up());
-        if leads || !self.knows_programs() {
+        let leads =
+            self.group.replica.get().is_some_and(|it| it.standing().0 == Role::Leader && it.caught_up());
+        if leads || !self.group.knows_programs() {
             return Ok(self.known_users());
         }
         let (reply_bytes, read_mode, forwarding) =

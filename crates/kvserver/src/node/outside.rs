@@ -17,7 +17,7 @@ use raft_core::core::{NodeId, Role, Term};
 use super::Node;
 use super::execute::Hop;
 use super::names::target_at;
-use crate::service::proto::MemberEntry;
+use crate::wire::proto::MemberEntry;
 
 /// Pause between two rounds of questions.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -72,7 +72,7 @@ impl Node {
     /// The newest report, if this node stands outside of the cluster.
     pub(super) fn report_from_outside(&self) -> Option<Arc<Report>> {
         let report = self.report()?;
-        let replica = self.replica.get()?;
+        let replica = self.group.replica.get()?;
         let is_member = replica.members().get(self.id).is_some();
         let is_outside = report.get(self.id).is_none() && !(is_member && replica.status().leader.is_some());
         is_outside.then_some(report)
@@ -87,7 +87,7 @@ impl Node {
     /// Returns why this node is outside of the cluster, as text for operators. `None` if it is a
     /// member.
     pub(super) fn outside(&self) -> Option<String> {
-        let members = self.replica.get()?.members();
+        let members = self.group.replica.get()?.members();
         if members.is_empty() {
             return Some("this node waits until it is made a member of the cluster".to_owned());
         }
@@ -111,7 +111,7 @@ impl Node {
         if let Some(report) = self.report_from_outside() {
             return Some(Report::clone(&report));
         }
-        let status = self.replica.get()?.status();
+        let status = self.group.replica.get()?.status();
         let mut members = self.recorded_members();
         let position = |id: NodeId| members.iter().position(|member| member.id == id.0);
         let (leader, _) = (position(status.leader?)?, position(self.id)?);
@@ -133,7 +133,7 @@ impl Node {
     /// Whether this node has to ask others for the members. `silent_since` is the time of the last
     /// message from a leader.
     fn needs_report(&self, silent_since: &mut Instant) -> bool {
-        let Some(replica) = self.replica.get() else { return false };
+        let Some(replica) = self.group.replica.get() else { return false };
         let (members, status) = (replica.members(), replica.status());
         let leader = status.leader;
         if leader.is_some() {
@@ -145,7 +145,7 @@ impl Node {
         let is_unknown = |leader: NodeId| leader != self.id && members.get(leader).is_none();
         members.get(self.id).is_none()
             || leader.is_some_and(is_unknown)
-            || time::now().saturating_duration_since(*silent_since) >= self.leader_patience()
+            || time::now().saturating_duration_since(*silent_since) >= self.group.leader_patience()
             || self.misses_leader.load(Ordering::Relaxed)
     }
 
@@ -203,7 +203,7 @@ pub(super) fn follow_members(node: &Arc<Node>) {
             tracing::info!("{reason}. It sends requests on to their leader");
         }
         was_outside = outside.is_some();
-        if needs_report { node.pause(PAUSE) } else { node.stop.tick(IDLE_PAUSE) }
+        if needs_report { node.pause(PAUSE) } else { node.group.stop.tick(IDLE_PAUSE) }
     }
 }
 

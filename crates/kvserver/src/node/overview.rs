@@ -8,7 +8,7 @@ use raft_core::core::NodeId;
 
 use super::Node;
 use crate::command::{Member, NodeStatus};
-use crate::service::proto::{KvClient, StatusRequest};
+use crate::wire::proto::{KvClient, StatusRequest};
 
 /// How long a member may take to answer.
 const PATIENCE: Duration = Duration::from_millis(800);

@@ -14,7 +14,7 @@ use super::running::hand_over;
 use super::{Node, introduction};
 use crate::command::{NodeStatus, Role};
 use crate::members::{Data, Holds, Introduction, Question, Reply, Start};
-use crate::service::proto::{
+use crate::wire::proto::{
     Acquaintance, EndTermRequest, EndTermResponse, IntroduceRequest, IntroduceResponse, KvClient, KvMeeting,
     KvMeetingClient, KvMeetingServer, KvPeer, KvPeerClient, KvPeerServer, MeetRequest, ReplaceRequest,
     ReplaceResponse, StatusRequest,
@@ -81,7 +81,9 @@ impl KvPeer for PeerService {
     }
 
     fn end_term(&self, _: &CallContext, request: EndTermRequest) -> Result<EndTermResponse, Status> {
-        if let Some(replica) = self.0.replica.get().filter(|replica| replica.status().term <= request.term) {
+        if let Some(replica) =
+            self.0.group.replica.get().filter(|replica| replica.status().term <= request.term)
+        {
             hand_over(&self.0, replica, Some(NodeId(request.from)));
         }
         Ok(EndTermResponse {})
@@ -138,7 +140,7 @@ impl Node {
             return Err("it is cut off".to_owned());
         }
         let target = target_at(place).ok_or_else(|| format!("{place:?} is not an address"))?;
-        let raft = self.transport.get().and_then(|transport| transport.channel(id));
+        let raft = self.transport.channel(id);
         let leads_there = |channel: &&Channel| target.contains(&channel.target());
         Ok(raft.filter(leads_there).cloned().unwrap_or_else(|| self.pool.channel_to(&target)))
     }
@@ -173,7 +175,7 @@ impl Node {
 
     /// Whether another than node `id` of this cluster has answered.
     pub(super) fn is_stranger(&self, id: NodeId, answer: &IntroduceResponse) -> bool {
-        let own = self.replica.get().map_or(0, Replica::cluster);
+        let own = self.group.replica.get().map_or(0, Replica::cluster);
         answer.cluster != self.config.settings.cluster
             || answer.id != id.0
             || own != 0 && ![0, own].contains(&answer.number)

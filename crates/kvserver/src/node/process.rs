@@ -300,10 +300,10 @@ fn wait_for_refusal(agent: JoinHandle<Result<(), NodeError>>) -> Option<Stop> {
 
 /// Waits until the replica cannot go on. `None` if the node was asked to stop.
 fn wait_for_failure(node: &Node) -> Option<Stop> {
-    while node.replica.get().is_none() && !node.is_stopping() {
+    while node.group.replica.get().is_none() && !node.is_stopping() {
         node.pause(Duration::from_millis(100));
     }
-    node.replica.get()?.wait_fatal().map(Stop::Failed)
+    node.group.replica.get()?.wait_fatal().map(Stop::Failed)
 }
 
 fn runtime(settings: &Settings) -> Result<Runtime, NodeError> {

@@ -8,21 +8,40 @@ use fiber_runtime::time;
 use raft_core::core::NodeId;
 
 use super::Node;
-use super::execute::{ExecuteOptions, Hop, failed};
+use super::execute::{Hop, failed};
 use crate::command::backend::MAX_BATCH_REQUESTS;
 use crate::command::program::MAX_PROGRAMS;
 use crate::command::{Choice, CommandError, KvError, Limits, NodeStatus, Program, Refusal, Request, Write};
 use crate::group::{Answer, Operation};
 use crate::redis::{self, Needs};
-use crate::service::client::{self, Options};
-use crate::service::programs::{self, Failure};
-use crate::service::proto::{KvClient, StatusRequest};
+use crate::service::ExecuteOptions;
+use crate::wire::programs::{self, Failure};
+use crate::wire::proto::{KvClient, StatusRequest};
+use crate::wire::requests::{self, Options};
 
 /// Why a batch was not appended anywhere.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Trouble {
     pub(super) reason: Refusal,
     pub(super) leader: Option<NodeId>,
+}
+
+impl Trouble {
+    /// Takes the errors out of a result after which another node may be asked.
+    pub(super) fn split<T>(result: Result<T, KvError>) -> Result<Result<T, KvError>, Trouble> {
+        use Refusal::{LeaderUnreachable, NoLeader, NotLeader, Transferring};
+        match result {
+            Err(KvError::NotAppended {
+                reason: reason @ (NotLeader | NoLeader | Transferring | LeaderUnreachable),
+                leader,
+            }) => Err(Trouble { reason, leader }),
+            result => Ok(result),
+        }
+    }
+
+    pub(super) fn error(self) -> KvError {
+        KvError::NotAppended { reason: self.reason, leader: self.leader }
+    }
 }
 
 /// An operation that clients send to any node.
@@ -70,7 +89,7 @@ impl Routed for Request {
     }
 
     fn one_call(batch: &[Request]) -> &[Request] {
-        client::one_call(batch)
+        requests::one_call(batch)
     }
 
     fn send<C: Caller + Clone>(
@@ -78,15 +97,15 @@ impl Routed for Request {
         batch: &[Request],
         options: Options,
     ) -> Result<Vec<Answer<Request>>, Failure> {
-        match client::execute(caller, batch, options) {
+        match requests::execute(caller, batch, options) {
             Ok(answers) => Ok(answers.answers),
-            Err(client::Failure::BadReply(reason)) => Err(Failure::Unknown(reason)),
-            Err(client::Failure::Call(CallError::Remote(status)))
+            Err(requests::Failure::BadReply(reason)) => Err(Failure::Unknown(reason)),
+            Err(requests::Failure::Call(CallError::Remote(status)))
                 if status.code() == Code::InvalidArgument =>
             {
                 Ok(vec![Err(KvError::Invalid { message: status.to_string() }); batch.len()])
             }
-            Err(client::Failure::Call(error)) => Err(error.into()),
+            Err(requests::Failure::Call(error)) => Err(error.into()),
         }
     }
 }
@@ -159,7 +178,11 @@ impl Node {
             read_mode,
             reply_bytes,
             frame_bytes: self.config.settings.max_frame_bytes,
-            deadline: if is_quick { deadline.min(time::now() + self.leader_patience()) } else { deadline },
+            deadline: if is_quick {
+                deadline.min(time::now() + self.group.leader_patience())
+            } else {
+                deadline
+            },
         };
         let channel = self.pool.channel_to(&address);
         let _under_way = self.forwards.begin(leader, &channel);

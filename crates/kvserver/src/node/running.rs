@@ -7,7 +7,7 @@ use fiber_rpc::ServerHandle;
 use fiber_runtime::sync::WaitGroup;
 use fiber_runtime::{FiberBuilder, JoinHandle, time};
 use raft_core::core::{Member, NodeId, Role};
-use raft_core::replica::{Replica, RpcTransport};
+use raft_core::replica::Replica;
 
 use super::Node;
 use super::process::NodeError;
@@ -32,7 +32,6 @@ pub(super) struct Running {
     pub(super) under_way: WaitGroup,
     /// Ends with a report if the state of the node differs from that of the majority.
     pub(super) comparing: Option<JoinHandle<Option<String>>>,
-    pub(super) transport: Arc<RpcTransport>,
     pub(super) resp: Option<(resp::ServerHandle, JoinHandle<()>)>,
     pub(super) http: Option<(http::ServerHandle, JoinHandle<()>)>,
     pub(super) rpc: ServerHandle,
@@ -63,17 +62,17 @@ impl Running {
             // A listener that panicked is closed, too.
             let _ = listener.join();
         }
-        if let Some(replica) = self.node.replica.get() {
+        if let Some(replica) = self.node.group.replica.get() {
             hand_over(&self.node, replica, None);
         }
         self.node.begin_stop();
         self.rpc.shutdown(deadline.min(time::now() + HAND_OVER));
         let last_sync = deadline.max(time::now() + LAST_SYNC);
         self.under_way.wait_until(last_sync);
-        if let Some(replica) = self.node.replica.get() {
+        if let Some(replica) = self.node.group.replica.get() {
             replica.clone().stop_until(last_sync);
         }
-        self.transport.close();
+        self.node.transport.close();
         if let Some(traces) = self.node.traces() {
             traces.finish(time::now() + LAST_TRACES);
         }

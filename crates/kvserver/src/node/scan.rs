@@ -1,10 +1,10 @@
 //! Pages of keys for `SCAN`: from this node's state if it leads, else from the leader's.
 //!
-//! A leader of the last release has no such pages. It can still say how far its state is, and this
+//! A leader of 0.1.0 has no such pages. It can still say how far its state is, and this
 //! node's own state is good enough as soon as it is as far:
 //!
 //! ```text
-//!   this node                        leader of the last release
+//!   this node                        leader of 0.1.0
 //!   a linearizable read        ──►   confirms that it leads, and has applied whatever was acknowledged before
 //!   its status                 ──►   applied_index
 //!   wait until that is applied here, then answer from here
@@ -15,87 +15,36 @@ use std::time::{Duration, Instant};
 use fiber_rpc::intercept::Intercepted;
 use fiber_rpc::{CallError, Code};
 use fiber_runtime::time;
-use raft_core::core::{NodeId, Role};
+use raft_core::core::NodeId;
 
 use super::Node;
-use super::execute::{ExecuteOptions, Forwarding, Hop};
+use super::execute::Hop;
 use super::routes::Trouble;
 use crate::command::{KeyPage, KvError, NodeStatus, Read, ReadMode, Refusal, Request};
-use crate::group::Terms;
-use crate::service::proto::{self, KvClient, KvScanClient, PageRequest, StatusRequest};
+use crate::service::{ExecuteOptions, Forwarding};
+use crate::wire::proto::{self, KvClient, KvScanClient, PageRequest, StatusRequest};
 
-/// Pause before the next attempt, and between two looks at the own state.
+/// Pause between two looks at a state.
 const PAUSE: Duration = Duration::from_millis(2);
 
 impl Node {
     /// See [`Backend::scan`](crate::command::Backend::scan).
-    pub(crate) fn scan_keys(
+    pub(super) fn scan_keys(
         &self,
         from: u64,
         limit: u32,
-        deadline: Instant,
-        read_mode: ReadMode,
-        forwarding: Forwarding,
+        options: ExecuteOptions,
     ) -> Result<KeyPage, KvError> {
-        let patience = deadline.min(time::now() + self.leader_patience());
-        loop {
-            let error = match self.scan_once(from, limit, deadline, read_mode, forwarding) {
-                Ok(page) => return Ok(page),
-                Err(error) => error,
-            };
-            // Leadership may be on its way to somewhere.
-            let is_passing = matches!(
-                &error,
-                KvError::NotAppended {
-                    reason: Refusal::NoLeader
-                        | Refusal::NotLeader
-                        | Refusal::LeaderUnreachable
-                        | Refusal::Transferring,
-                    ..
-                }
-            );
-            if !is_passing || forwarding == Forwarding::Off || time::now() + PAUSE >= patience {
-                return Err(error);
-            }
-            time::sleep(PAUSE);
-        }
-    }
-
-    fn scan_once(
-        &self,
-        from: u64,
-        limit: u32,
-        deadline: Instant,
-        read_mode: ReadMode,
-        forwarding: Forwarding,
-    ) -> Result<KeyPage, KvError> {
-        if self.is_stopping() {
-            return Err(KvError::refused(Refusal::Stopping));
-        }
-        let replica = self.replica.get().ok_or(KvError::refused(Refusal::Starting))?;
-        let status = replica.status();
-        let direct = self.leader_now(status.leader).filter(|leader| *leader != self.id);
-        let hop = match self.detour().filter(|_| forwarding == Forwarding::ThroughOthers) {
-            None => direct.map(Hop::to_leader),
-            detour => detour,
+        let here = |_| {
+            let ready = self.group.prepare_reads(&[&Read::Count], options.terms());
+            Trouble::split(ready.map(|()| self.group.store.view().scan(from, limit)))
         };
-        match hop {
-            _ if status.role == Role::Leader => {
-                self.group.prepare_reads(
-                    self,
-                    &[&Read::Count],
-                    Terms { deadline, reply_bytes: 0, read_mode },
-                )?;
-                Ok(self.store.view().scan(from, limit))
-            }
-            Some(Hop { to, must_lead }) if forwarding != Forwarding::Off => {
-                let read_mode = proto::ReadMode::from(read_mode).into();
-                let request = PageRequest { position: from, limit, forward: !must_lead, read_mode };
-                self.scan_at(to, request, deadline)
-            }
-            Some(_) => Err(KvError::NotAppended { reason: Refusal::NotLeader, leader: direct }),
-            None => Err(KvError::refused(Refusal::NoLeader)),
-        }
+        let there = |Hop { to, must_lead }| {
+            let read_mode = proto::ReadMode::from(options.read_mode).into();
+            let request = PageRequest { position: from, limit, forward: !must_lead, read_mode };
+            Trouble::split(self.scan_at(to, request, options.deadline))
+        };
+        self.at_leader(options.deadline, options.forwarding, here, there).map_err(Trouble::error)?
     }
 
     /// Asks the leader for a page, or a member that reaches it.
@@ -106,13 +55,13 @@ impl Node {
         };
         let client = KvScanClient::new(Intercepted::new(self.pool.channel_to(&address), self.calls.clone()));
         // What gets no answer may be asked of the next leader.
-        let attempt = deadline.min(time::now() + self.leader_patience());
+        let attempt = deadline.min(time::now() + self.group.leader_patience());
         match client.page(&request, attempt) {
             Ok(page) => Ok(KeyPage { keys: page.keys, next: (page.next > 0).then_some(page.next) }),
             Err(CallError::Remote(status)) => match status.code() {
                 Code::UnknownService => {
                     self.catch_up_with(leader, deadline)?;
-                    Ok(self.store.view().scan(request.position, request.limit))
+                    Ok(self.group.store.view().scan(request.position, request.limit))
                 }
                 Code::Overloaded => refuse(Refusal::Overloaded),
                 _ => refuse(Refusal::LeaderUnreachable),
@@ -122,7 +71,7 @@ impl Node {
     }
 
     /// Waits until this node has applied everything that was acknowledged before the call, as its
-    /// leader of the last release tells.
+    /// leader of 0.1.0 tells.
     pub(super) fn catch_up_with(&self, leader: NodeId, deadline: Instant) -> Result<(), KvError> {
         let unreachable =
             || KvError::NotAppended { reason: Refusal::LeaderUnreachable, leader: Some(leader) };
@@ -134,14 +83,14 @@ impl Node {
             forwarding: Forwarding::Off,
         };
         let answers = self.forward(Hop::to_leader(leader), &[Request::Read(Read::Count)], options);
-        answers.map_err(|Trouble { reason, leader }| KvError::NotAppended { reason, leader })?.remove(0)?;
+        answers.map_err(Trouble::error)?.remove(0)?;
         let status = self.status_at(leader, deadline)?;
         let since = time::now().saturating_duration_since(began);
         if u128::from(status.uptime_ms) <= since.as_millis() {
             // It has started since the read, and may not have applied as much again.
             return Err(unreachable());
         }
-        while self.store.summary().applied_index < status.applied_index {
+        while self.group.store.summary().applied_index < status.applied_index {
             if time::now() >= deadline {
                 return Err(KvError::refused(Refusal::DeadlineExceeded));
             }

@@ -22,6 +22,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use fiber_runtime::{FiberBuilder, offload, time};
+use raft_core::core::NodeId;
 use raft_core::core::{Member, Role};
 use raft_core::replica::Replica;
 use raft_core::wal::{self, DiskFile as _};
@@ -70,6 +71,19 @@ impl Space {
         self.is_full.load(Ordering::Relaxed)
     }
 
+    /// The error of node `id` for writes that add data, if the disk is full.
+    pub(super) fn refusal(&self, id: NodeId) -> Option<String> {
+        self.is_full().then(|| {
+            let cause = match self.free_bytes() >> 20 {
+                free @ 1.. if self.is_refused.load(Ordering::Relaxed) => {
+                    format!("{free} MiB free, but writes are refused, as by a quota")
+                }
+                free => format!("{free} MiB free"),
+            };
+            format!("the disk of node {id} is full ({cause}): delete keys or free space, reads go on")
+        })
+    }
+
     /// Whether the disk may be full soon. The log then keeps no spare files.
     pub(super) fn is_scarce(&self) -> bool {
         self.is_scarce.load(Ordering::Relaxed)
@@ -116,7 +130,7 @@ pub(super) fn watch(node: &Arc<Node>, replica: &Replica<KvMachine>, dir: &Path) 
         let mut relieved = time::now();
         while !node.is_stopping() {
             let (path, space) = (directory::path(&dir, node.id), Arc::clone(&node.space));
-            let live_bytes = node.store.summary().live_bytes;
+            let live_bytes = node.group.store.summary().live_bytes;
             // Without an answer the log finds out by itself, and waits.
             let mut has_plenty = false;
             if let Ok((free, total)) = offload(move || measure(&space, &path, live_bytes)) {
@@ -127,7 +141,7 @@ pub(super) fn watch(node: &Arc<Node>, replica: &Replica<KvMachine>, dir: &Path) 
                 relieve(&node, &replica);
                 relieved = time::now();
             }
-            node.stop.tick(if has_plenty { IDLE_PERIOD } else { PERIOD });
+            node.group.stop.tick(if has_plenty { IDLE_PERIOD } else { PERIOD });
         }
     };
     FiberBuilder::new().name("space").spawn(body).detach();
@@ -153,7 +167,7 @@ pub(super) fn free_and_total(path: &Path) -> io::Result<(u64, u64)> {
 }
 
 fn look(node: &Node, free: u64, total: u64) {
-    let needed = needed_bytes(node.store.summary().live_bytes, total);
+    let needed = needed_bytes(node.group.store.summary().live_bytes, total);
     if !node.space.note(free, needed) {
         return;
     }
@@ -176,7 +190,7 @@ pub(super) fn needed_bytes(live_bytes: u64, total: u64) -> u64 {
 /// Removes what can be removed, and lets another node lead if it has room.
 fn relieve(node: &Node, replica: &Replica<KvMachine>) {
     let status = replica.status();
-    let fits = node.space.free_bytes() > node.store.summary().live_bytes;
+    let fits = node.space.free_bytes() > node.group.store.summary().live_bytes;
     if fits && status.applied_index > status.snapshot_index {
         replica.trigger_snapshot();
     }
@@ -190,21 +204,6 @@ fn relieve(node: &Node, replica: &Replica<KvMachine>) {
     if let Some(heir) = heir {
         tracing::info!(to = %heir.id, "handing the leadership to a node whose disk has room");
         replica.transfer_leadership(heir.id);
-    }
-}
-
-impl Node {
-    /// The error for writes that add data, if the disk is full.
-    pub(super) fn refusal_for_disk(&self) -> Option<String> {
-        self.space.is_full().then(|| {
-            let cause = match self.space.free_bytes() >> 20 {
-                free @ 1.. if self.space.is_refused.load(Ordering::Relaxed) => {
-                    format!("{free} MiB free, but writes are refused, as by a quota")
-                }
-                free => format!("{free} MiB free"),
-            };
-            format!("the disk of node {} is full ({cause}): delete keys or free space, reads go on", self.id)
-        })
     }
 }
 

@@ -15,30 +15,29 @@ use raft_core::replica::{ReplicaConfig, RpcTransport};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::backups::write_backups;
-use super::clock::{ClockService, keep_time};
 use super::comparison::{StateService, compare_states};
 use super::descriptors::{ConnectionLimits, MEMBER_CONNECTIONS, limit_connections};
 use super::health::observe_members;
 use super::host::NodeHost;
-use super::leading::remove_ended_keys;
 use super::names::{listen_addresses, target_at};
 use super::openings::Openings;
 use super::outside::follow_members;
 use super::peers::{LateRaftService, PeerService};
 use super::process::{NodeError, Options};
 use super::running::Running;
+use super::surroundings::ClockService;
 use super::vanished::leave_vanished_leaders;
 use super::watches::tell_watches;
 use super::{Node, certificates, directory};
 use crate::clerk::Credentials;
 use crate::command::Backend;
 use crate::config::{ClusterSecret, Config, NodeTls, Password, Settings, SyncMode, TlsClients};
-use crate::machine::KvMachine;
 use crate::members::Agent;
 use crate::service::KvService;
 use crate::service::gate::Gate;
 use crate::service::login::LoginService;
 use crate::traces::Traces;
+use crate::wire::proto::KvClockServer;
 use crate::{http, resp};
 
 /// What a frame with one entry takes beside it, at most.
@@ -66,12 +65,13 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
     // Every connection to another node comes from the pool or the transport, and begins with this.
     let secret = load_secret(&settings)?;
     let login = Credentials::Secret(secret.clone()).into_login(Some(id.0));
-    let store = KvMachine::new().store();
-    store.changes().set_limit(settings.watch_history_bytes);
     let pool = Pool::new(PoolConfig { channel: channels.clone(), ..PoolConfig::default() })
         .with_login(login.clone());
-    let node = Arc::new(Node::new(id, options, config.clone(), store, pool));
-    if let Some(traces) = Traces::start(&settings, id.0, node.registry()).map_err(no_traces)? {
+    let cluster = xxh3_64(settings.cluster.as_bytes());
+    let transport = Arc::new(RpcTransport::with_login(cluster, &BTreeMap::new(), &channels, login));
+    let node = Arc::new(Node::new(id, options, config.clone(), Arc::clone(&transport), pool));
+    node.group.store.changes().set_limit(settings.watch_history_bytes);
+    if let Some(traces) = Traces::start(&settings, id.0, &node.metrics).map_err(no_traces)? {
         assert!(node.traces.set(traces).is_ok(), "a node starts once");
     }
     if let Some(tls) = &tls {
@@ -97,30 +97,27 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
     if settings.sync == SyncMode::None {
         tracing::warn!("sync=none: a power failure loses acknowledged writes");
     }
-    let cluster = xxh3_64(settings.cluster.as_bytes());
-    let transport = Arc::new(RpcTransport::with_login(cluster, &BTreeMap::new(), &channels, login));
     let place = |peer: &u64| Some((NodeId(*peer), target_at(&config.member(*peer)?.rpc)?));
     let peers = config.nodes.keys().filter_map(place).filter(|(peer, _)| *peer != id);
     peers.for_each(|(peer, target)| transport.set_target(peer, target));
-    assert!(node.transport.set(Arc::clone(&transport)).is_ok(), "a node has one transport");
     for (peer, channel) in
         config.nodes.keys().filter_map(|peer| Some((peer, transport.channel(NodeId(*peer))?)))
     {
         node.diagnostics().clone().channel(format!("raft to node {peer}"), channel);
     }
-    let host = NodeHost { node: Arc::clone(&node), transport: Arc::clone(&transport) };
+    let host = NodeHost { node: Arc::clone(&node) };
     let mut agent = Agent::open(Arc::new(host), has_data).map_err(|error| node.failure(error))?;
 
     let member = Arc::clone(&node);
     let rpc = Server::builder()
-        .interceptor(Gate::new(Arc::clone(&node)))
-        .service(LoginService::new(Arc::clone(&node)))
+        .interceptor(Gate::new(Arc::<Node>::clone(&node), &node.metrics))
+        .service(LoginService::new(Arc::<Node>::clone(&node)))
         .reflection(true)
         .diagnostics(node.diagnostics().clone())
         .service(LateRaftService(Arc::clone(&node)))
         .service(PeerService::new(Arc::clone(&node)))
         .service(PeerService::meetings(Arc::clone(&node)))
-        .service(ClockService::new(Arc::clone(&node)))
+        .service(KvClockServer::new(ClockService(Arc::clone(&node.group))))
         .service(StateService::new(Arc::clone(&node)))
         .service(KvService::new(Arc::clone(&node)))
         .service(KvService::scans(Arc::clone(&node)))
@@ -150,7 +147,7 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         Ok(server) => server.spawn(),
         Err(error) => {
             node.begin_stop();
-            if let Some(replica) = node.replica.get() {
+            if let Some(replica) = node.group.replica.get() {
                 replica.clone().stop();
             }
             return Err(error);
@@ -166,24 +163,20 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         agent.run().map_err(|error| member.failure(error))
     };
     let agent = begun.is_ok().then(|| FiberBuilder::new().name("members").spawn(run));
-    let member = Arc::clone(&node);
-    FiberBuilder::new().name("follow-members").spawn(move || follow_members(&member)).detach();
-    let member = Arc::clone(&node);
-    FiberBuilder::new().name("observe-members").spawn(move || observe_members(&member)).detach();
-    let member = Arc::clone(&node);
-    FiberBuilder::new().name("keep-time").spawn(move || keep_time(&member)).detach();
-    let member = Arc::clone(&node);
-    FiberBuilder::new().name("remove-ended-keys").spawn(move || remove_ended_keys(&member)).detach();
-    node.group.start(Arc::<Node>::clone(&node));
-    let member = Arc::clone(&node);
-    FiberBuilder::new().name("tell-watches").spawn(move || tell_watches(&member)).detach();
-    let member = Arc::clone(&node);
-    FiberBuilder::new().name("leave-vanished").spawn(move || leave_vanished_leaders(&member)).detach();
-    let member = Arc::clone(&node);
-    FiberBuilder::new().name("write-backups").spawn(move || write_backups(&member)).detach();
+    let fibers: [(_, fn(&Arc<Node>)); 5] = [
+        ("follow-members", follow_members),
+        ("observe-members", |node| observe_members(node)),
+        ("tell-watches", |node| tell_watches(node)),
+        ("leave-vanished", |node| leave_vanished_leaders(node)),
+        ("write-backups", write_backups),
+    ];
+    for (name, run) in fibers {
+        let node = Arc::clone(&node);
+        FiberBuilder::new().name(name).spawn(move || run(&node)).detach();
+    }
     let member = Arc::clone(&node);
     let comparing = Some(FiberBuilder::new().name("compare-states").spawn(move || compare_states(&member)));
-    let running = Running { node, agent, comparing, under_way, transport, resp, http, rpc };
+    let running = Running { node, agent, comparing, under_way, resp, http, rpc };
     if let Err(error) = begun {
         let error = running.node.failure(error);
         running.stop(Duration::ZERO);
@@ -224,7 +217,7 @@ fn open_http(
         ..http::Config::default()
     };
     let backend: Arc<dyn Backend> = Arc::clone(node) as Arc<dyn Backend>;
-    let server = http::Server::bind(address, config, backend, node.registry())
+    let server = http::Server::bind(address, config, backend, &node.metrics)
         .map_err(|source| NodeError::Listen { door: "http", address, source })?;
     let server = match tls {
         None => server,
@@ -259,7 +252,7 @@ fn open_resp(
         ..resp::Config::default()
     };
     let backend: Arc<dyn Backend> = Arc::clone(node) as Arc<dyn Backend>;
-    let server = resp::Server::bind(address, config, backend, node.registry())
+    let server = resp::Server::bind(address, config, backend, &node.metrics)
         .map_err(|source| NodeError::Listen { door: "resp", address, source })?;
     let password = load_password(settings)?;
     // A certificate that every client must show is as good as a password.

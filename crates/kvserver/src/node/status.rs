@@ -11,7 +11,7 @@ use crate::metrics::{Text, process};
 
 impl Node {
     pub(crate) fn status_now(&self) -> NodeStatus {
-        let summary = self.store.summary();
+        let summary = self.group.store.summary();
         let mut status = NodeStatus {
             id: self.id.0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -19,7 +19,7 @@ impl Node {
             uptime_ms: time::now().saturating_duration_since(self.started).as_millis() as u64,
             applied_index: summary.applied_index,
             revision: summary.revision,
-            keys: summary.keys.saturating_sub(self.store.view().hidden_keys()),
+            keys: summary.keys.saturating_sub(self.group.store.view().hidden_keys()),
             live_bytes: summary.live_bytes,
             sessions: summary.sessions,
             state_hash: format!("{:016x}", summary.state_hash),
@@ -31,7 +31,7 @@ impl Node {
             ..NodeStatus::default()
         };
         status.note = self.roster.note();
-        if let Some(replica) = self.replica.get() {
+        if let Some(replica) = self.group.replica.get() {
             if status.note.is_empty() && replica.identity().forgotten_term > 0 && self.roster.is_replacing() {
                 "its earlier data is lost; it gets it back from the others, and votes after that"
                     .clone_into(&mut status.note);
@@ -87,7 +87,7 @@ impl Node {
         if self.is_stopping() {
             return Err("node is stopping".to_owned());
         }
-        let Some(replica) = self.replica.get() else {
+        let Some(replica) = self.group.replica.get() else {
             let reason = Some(self.roster.note()).filter(|reason| !reason.is_empty());
             return Err(reason.unwrap_or_else(|| "node is starting".to_owned()));
         };
@@ -116,7 +116,7 @@ impl Node {
         self.metrics.encode(out);
         self.diagnostics.write_prometheus(out);
         let status = self.status_now();
-        let versions = self.store.summary().versions;
+        let versions = self.group.store.summary().versions;
         let mut text = Text::new(out);
         text.family("kv_build_info", "1, with the version of the program.", "gauge");
         text.sample("kv_build_info", &labels(&[("version", &status.version)]), 1);
@@ -138,7 +138,7 @@ impl Node {
         text.gauge(
             "kv_clock_offset_seconds",
             "How far the clock of the cluster is ahead of the date of this node.",
-            self.clock_offset_ms() as f64 / 1000.0,
+            self.group.clock_offset_ms() as f64 / 1000.0,
         );
         text.gauge("kv_keys", "Keys in the store.", status.keys);
         text.gauge("kv_live_bytes", "Bytes of keys and values in the store.", status.live_bytes);
@@ -156,7 +156,7 @@ impl Node {
             text.gauge("kv_backup_failed", "1 if the last backup of this node has failed.", has_failed);
         }
         self.write_certificates(&mut text);
-        if let Some(replica) = self.replica.get() {
+        if let Some(replica) = self.group.replica.get() {
             write_replica(&mut text, &replica.status());
         }
         self.write_health(&mut text);

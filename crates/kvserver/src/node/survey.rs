@@ -6,8 +6,7 @@ use fiber_rpc::{CallError, Channel, Code};
 use fiber_runtime::FiberBuilder;
 use fiber_runtime::sync::channel;
 use raft_core::core::{Membership, NodeId};
-
-use super::Node;
+use raft_core::replica::RpcTransport;
 
 /// What came of the question to one member.
 pub(super) enum Heard<T> {
@@ -18,32 +17,34 @@ pub(super) enum Heard<T> {
     Nothing,
 }
 
-impl Node {
-    /// Calls `ask` for each of the other `members`, on fibers of their own. Returns the results as
-    /// they come, until `deadline`. The caller may stop early.
-    pub(super) fn survey<T: Send + 'static>(
-        &self,
-        members: &Membership,
-        deadline: Instant,
-        ask: impl Fn(Channel) -> Result<T, CallError> + Clone + Send + 'static,
-    ) -> impl Iterator<Item = (NodeId, Heard<T>)> {
-        let (tell, results) = channel::bounded(members.members().len().max(1));
-        for id in members.members().iter().map(|member| member.id).filter(|id| *id != self.id) {
-            let Some(channel) = self.transport.get().and_then(|transport| transport.channel(id)) else {
-                continue;
+/// Calls `ask` for each of the other `members`, on fibers of their own. Returns the results as
+/// they come, until `deadline`. The caller may stop early.
+pub(super) fn survey<T: Send + 'static, F>(
+    transport: &RpcTransport,
+    own: NodeId,
+    members: &Membership,
+    deadline: Instant,
+    ask: F,
+) -> impl Iterator<Item = (NodeId, Heard<T>)> + use<T, F>
+where
+    F: Fn(Channel) -> Result<T, CallError> + Clone + Send + 'static,
+{
+    let (tell, results) = channel::bounded(members.members().len().max(1));
+    for id in members.members().iter().map(|member| member.id).filter(|id| *id != own) {
+        let Some(channel) = transport.channel(id) else {
+            continue;
+        };
+        let (channel, ask, tell) = (channel.clone(), ask.clone(), tell.clone());
+        let ask = move || {
+            let heard = match ask(channel) {
+                Ok(answer) => Heard::Answer(answer),
+                Err(CallError::Remote(status)) if status.code() == Code::UnknownService => Heard::Older,
+                Err(_) => Heard::Nothing,
             };
-            let (channel, ask, tell) = (channel.clone(), ask.clone(), tell.clone());
-            let ask = move || {
-                let heard = match ask(channel) {
-                    Ok(answer) => Heard::Answer(answer),
-                    Err(CallError::Remote(status)) if status.code() == Code::UnknownService => Heard::Older,
-                    Err(_) => Heard::Nothing,
-                };
-                // The caller may have heard enough.
-                let _ = tell.try_send((id, heard));
-            };
-            FiberBuilder::new().name("survey").spawn(ask).detach();
-        }
-        std::iter::from_fn(move || results.recv_until(deadline).ok())
+            // The caller may have heard enough.
+            let _ = tell.try_send((id, heard));
+        };
+        FiberBuilder::new().name("survey").spawn(ask).detach();
     }
+    std::iter::from_fn(move || results.recv_until(deadline).ok())
 }

@@ -40,8 +40,7 @@ use crate::command::{
     Refusal, Request, Response, Role, Session, Write, decode_answers, encode_requests,
 };
 use crate::config::{Config, NodeAddresses};
-use crate::group::Host as _;
-use crate::service::proto::{ChangeMemberRequest, ExecuteRequest, KvClient, MemberChange, MemberEntry};
+use crate::wire::proto::{ChangeMemberRequest, ExecuteRequest, KvClient, MemberChange, MemberEntry};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 

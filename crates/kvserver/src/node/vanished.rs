@@ -85,7 +85,7 @@ pub(super) fn leave_vanished_leaders(node: &Node) {
     while !node.is_stopping() {
         node.forwards.wait();
         node.pause(PERIOD);
-        let Some(replica) = node.replica.get() else { continue };
+        let Some(replica) = node.group.replica.get() else { continue };
         let leader = node.leader_now(replica.standing().2);
         for (id, channels) in node.forwards.elsewhere(leader) {
             if channels[0].ping(time::now() + node.config.settings.election_ms).is_ok() {

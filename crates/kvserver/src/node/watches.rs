@@ -27,7 +27,7 @@ impl Node {
         if self.config.settings.read_mode == LeaseUse::Never || is_known() {
             return Ok(());
         }
-        let replica = self.replica.get().ok_or(KvError::refused(Refusal::Starting))?;
+        let replica = self.group.replica.get().ok_or(KvError::refused(Refusal::Starting))?;
         let (role, _, leader) = replica.standing();
         if role != Role::Leader {
             let leader = self.leader_now(leader).ok_or(KvError::refused(Refusal::NoLeader))?;
@@ -42,9 +42,9 @@ impl Node {
 /// Wakes the watches when keys have changed. Returns when the node stops.
 pub(super) fn tell_watches(node: &Node) {
     while !node.is_stopping() {
-        let watches = node.store.changes().relay();
+        let watches = node.group.store.changes().relay();
         node.pause(PAUSE + PAUSE_PER_WATCH * u32::try_from(watches).unwrap_or(u32::MAX));
     }
     // They end.
-    node.store.changes().wake_all();
+    node.group.store.changes().wake_all();
 }

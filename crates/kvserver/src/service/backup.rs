@@ -16,7 +16,7 @@ impl proto::KvBackup for KvService {
         _request: DumpRequest,
         parts: TypedOutgoing<DumpPart>,
     ) -> Result<(), Status> {
-        let state = self.node.state_now(time::now() + DEFAULT_DEADLINE);
+        let state = self.node.current_state(time::now() + DEFAULT_DEADLINE);
         let state = state.map_err(|error| Status::new(Code::Unavailable, error.to_string()))?;
         gate::audit(cx, format_args!("backup: all keys are read"));
         for commands in Dump::new(state) {

@@ -16,17 +16,18 @@ use fiber_rpc::intercept::{IncomingCall, Interceptor, Next};
 use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::time;
 
-use super::login::{self, Caller, Claim, Identity, identity};
+use super::Host;
+use super::login::{Caller, Claim, Identity, identity};
 use super::server::DEFAULT_DEADLINE;
 use crate::acl::Directory;
 use crate::acl::clerks::Rights;
 use crate::command::Call;
 use crate::keyspace::USERS;
 use crate::logging::Throttle;
-use crate::metrics::Counter;
-use crate::node::Node;
+use crate::metrics::{Counter, Registry};
 use crate::redis;
 use crate::resp::check_reserved;
+use crate::wire::{is_refusal, login};
 
 /// What a user needs for a method.
 enum Needs {
@@ -55,15 +56,15 @@ const FOR_USERS: &[(&str, &str, Needs)] = &[
 
 /// The first interceptor of the peer port. It counts and logs all refusals, also those of methods.
 pub(crate) struct Gate {
-    node: Arc<Node>,
+    node: Arc<dyn Host>,
     refusals: Arc<Counter>,
     log: Throttle,
 }
 
 impl Gate {
-    pub(crate) fn new(node: Arc<Node>) -> Gate {
+    pub(crate) fn new(node: Arc<dyn Host>, metrics: &Registry) -> Gate {
         let help = "Calls on the peer port that were refused for a missing login or right.";
-        let refusals = node.registry().counter("kv_peer_port_refusals_total", help, &[]);
+        let refusals = metrics.counter("kv_peer_port_refusals_total", help, &[]);
         Gate { node, refusals, log: Throttle::default() }
     }
 
@@ -72,7 +73,7 @@ impl Gate {
         let claim = match identity(cx) {
             Some(Identity::User(claim)) => claim,
             Some(Identity::Secret { .. }) => return Ok(()),
-            None if service == login::SERVICE || !self.node.cluster_secret().is_required() => return Ok(()),
+            None if service == login::SERVICE || !self.node.secret().is_required() => return Ok(()),
             None => {
                 let reason = "this node has a cluster secret: prove it, or log in as a user (kvctl --user)";
                 return Err(Status::not_executed(Code::Unauthenticated, reason));
@@ -80,9 +81,9 @@ impl Gate {
         };
         match FOR_USERS.iter().find(|row| (row.0, row.1) == (service, method)) {
             None => Err(denied("this method needs the cluster secret".to_owned())),
-            Some((.., Needs::Password)) => known_rights(&self.node, cx).map(drop),
+            Some((.., Needs::Password)) => known_rights(&*self.node, cx).map(drop),
             Some((.., Needs::Rights(check))) => {
-                check(&current_rights(&self.node, cx, claim)?).map_err(denied)
+                check(&current_rights(&*self.node, cx, claim)?).map_err(denied)
             }
             Some((.., Needs::Arguments)) => Ok(()),
         }
@@ -110,11 +111,6 @@ impl Interceptor for Gate {
     }
 }
 
-/// Whether a call was refused for its caller. Nothing was executed, and a retry does not help.
-pub(crate) fn is_refusal(status: &Status) -> bool {
-    matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
-}
-
 /// Makes the status for a missing right.
 pub(super) fn denied(reason: String) -> Status {
     Status::not_executed(Code::PermissionDenied, reason)
@@ -122,34 +118,34 @@ pub(super) fn denied(reason: String) -> Status {
 
 /// Returns the rights of the user that makes a call, after all acknowledged changes of the users.
 /// `None` if the caller is no user: the gate lets it do everything.
-pub(super) fn rights(node: &Node, cx: &CallContext) -> Result<Option<Rights>, Status> {
+pub(super) fn rights(node: &dyn Host, cx: &CallContext) -> Result<Option<Rights>, Status> {
     let Some(Identity::User(claim)) = identity(cx) else { return Ok(None) };
     current_rights(node, cx, claim).map(Some)
 }
 
 /// As [`rights`], by the users that this node knows. It does not wait.
-pub(super) fn known_rights(node: &Node, cx: &CallContext) -> Result<Option<Rights>, Status> {
+pub(super) fn known_rights(node: &dyn Host, cx: &CallContext) -> Result<Option<Rights>, Status> {
     let Some(Identity::User(claim)) = identity(cx) else { return Ok(None) };
-    let known = node.known_users();
+    let known = node.applied_users();
     let newer = claim.newer_users.as_ref().filter(|newer| !known.is_since(newer));
     admit(node, newer.unwrap_or(&known), claim).map(Some)
 }
 
-fn current_rights(node: &Node, cx: &CallContext, claim: &Claim) -> Result<Rights, Status> {
+fn current_rights(node: &dyn Host, cx: &CallContext, claim: &Claim) -> Result<Rights, Status> {
     let limit = time::now() + DEFAULT_DEADLINE;
-    let users = node.current_users(cx.deadline().map_or(limit, |deadline| deadline.min(limit)));
+    let users = node.newest_users(cx.deadline().map_or(limit, |deadline| deadline.min(limit)));
     let users = users.map_err(|error| {
         Status::not_executed(Code::Unavailable, format!("cannot check the user: {error}"))
     })?;
     admit(node, &users, claim)
 }
 
-fn admit(node: &Node, users: &Directory, claim: &Claim) -> Result<Rights, Status> {
+fn admit(node: &dyn Host, users: &Directory, claim: &Claim) -> Result<Rights, Status> {
     let refused = |reason| Err(Status::not_executed(Code::Unauthenticated, reason));
     match Rights::of(users, &claim.name, &claim.password_hash) {
         None => refused("wrong user name or password, or the user is turned off"),
         // Otherwise a new cluster would be open to `default` until it gets a password.
-        Some(rights) if rights.needs_no_password() && node.cluster_secret().is_required() => {
+        Some(rights) if rights.needs_no_password() && node.secret().is_required() => {
             refused("a user without a password cannot log in on the peer port")
         }
         Some(rights) => Ok(rights),

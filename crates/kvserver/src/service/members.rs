@@ -1,25 +1,13 @@
 //! The serving side of `KvMembers`: operators look at the members and change them.
 
-use std::sync::Arc;
-
 use fiber_rpc::{CallContext, Status};
 use fiber_runtime::time;
-use raft_core::core::NodeId;
 
 use super::proto::{
-    ChangeMemberRequest, KvMembers, KvMembersServer, ListMembersRequest, MemberList, TransferRequest,
-    TransferResponse,
+    ChangeMemberRequest, KvMembers, ListMembersRequest, MemberList, TransferRequest, TransferResponse,
 };
 use super::server::DEFAULT_DEADLINE;
 use super::{KvService, gate};
-use crate::node::Node;
-
-impl KvService {
-    /// The service for operators, to be given to the same server.
-    pub fn members(node: Arc<Node>) -> KvMembersServer<KvService> {
-        KvMembersServer::new(KvService { node })
-    }
-}
 
 impl KvMembers for KvService {
     /// A change that still waits for a leader must not be made after its operator has given up.
@@ -28,7 +16,7 @@ impl KvMembers for KvService {
     }
 
     fn list(&self, _: &CallContext, _: ListMembersRequest) -> Result<MemberList, Status> {
-        Ok(MemberList { members: self.node.member_entries() })
+        Ok(MemberList { members: self.node.list_members() })
     }
 
     fn change(&self, cx: &CallContext, request: ChangeMemberRequest) -> Result<MemberList, Status> {
@@ -36,16 +24,14 @@ impl KvMembers for KvService {
         // Before the change, because a caller that goes away interrupts this method.
         let id = request.member.as_ref().map_or(0, |member| member.id);
         gate::audit(cx, format_args!("member change requested: {:?} node {id}", request.change()));
-        self.node.change_member(&request, deadline)?;
-        self.node.await_own_state(deadline);
-        Ok(MemberList { members: self.node.member_entries() })
+        self.node.change(&request, deadline)?;
+        Ok(MemberList { members: self.node.list_members() })
     }
 
     fn transfer(&self, cx: &CallContext, request: TransferRequest) -> Result<TransferResponse, Status> {
         let deadline = cx.deadline().unwrap_or_else(|| time::now() + DEFAULT_DEADLINE);
         gate::audit(cx, format_args!("leadership transfer to node {} requested", request.to));
-        self.node.move_leadership(&request, deadline)?;
-        self.node.await_own_leader(NodeId(request.to), deadline);
+        self.node.transfer(&request, deadline)?;
         Ok(TransferResponse {})
     }
 }

@@ -1,20 +1,16 @@
-//! The key-value service over fiber-rpc: how nodes forward to the leader, and what clerks call.
+//! The key-value service over fiber-rpc: what clerks call, and how nodes forward to the leader.
 
 mod backup;
+mod health;
+mod host;
 mod members;
+mod programs;
 mod server;
+mod watch;
 
-pub(crate) mod client;
 pub(crate) mod gate;
-pub(crate) mod health;
 pub(crate) mod login;
-pub(crate) mod programs;
-pub(crate) mod watch;
 
+pub use crate::wire::proto;
+pub(crate) use host::{ExecuteOptions, Forwarding, Host};
 pub use server::KvService;
-
-/// Messages, client and server made from `proto/kv.proto`.
-#[allow(missing_docs, reason = "the messages are documented in their .proto file")]
-pub mod proto {
-    fiber_rpc::include_proto!("moon.kv");
-}

@@ -1,119 +1,18 @@
-//! Programs between nodes: how a follower has the leader execute them.
+//! The serving side of `KvProgram`.
 
-use std::time::{Duration, Instant};
-
-use bytes::Bytes;
-use fiber_rpc::intercept::{ClientInterceptor, Intercepted};
 use fiber_rpc::typed::TypedOutgoing;
-use fiber_rpc::{CallContext, CallError, Caller, ClientStream, Code, Request, Status};
-use fiber_runtime::time;
+use fiber_rpc::{CallContext, Status};
 
-use super::client::Options;
 use super::gate;
-use super::proto::{self, ExecuteRequest, ExecuteResponse, KvProgramClient};
+use super::proto::{self, ExecuteRequest, ExecuteResponse};
 use super::server::{KvService, options};
-use crate::command::program::{decode_answers, decode_programs, encode_answers, encode_programs};
+use crate::command::program::{decode_programs, encode_answers};
 use crate::command::reply::Types;
-use crate::command::{Program, ReadMode, Refusal};
-use crate::legacy;
-use crate::node::ProgramAnswer;
 use crate::traces::names;
-
-/// How much longer a call may take than the execution: time for the replies to arrive.
-const TRANSFER: Duration = Duration::from_secs(30);
+use crate::wire::programs::TYPED;
 
 /// Bytes of replies in one message.
 const PART_BYTES: usize = 512 << 10;
-
-/// Name of the metadata with which a node asks for replies in the types of RESP3. Other callers
-/// get flat replies, and nodes before 0.3.0 ignore it.
-const TYPED: &str = "typed";
-
-#[derive(Clone)]
-struct AskForTypes;
-
-impl ClientInterceptor for AskForTypes {
-    fn open(&self, mut request: Request, next: &dyn Caller) -> Result<ClientStream, CallError> {
-        request.options.metadata.push(TYPED, "");
-        next.open(request)
-    }
-}
-
-/// Why there are no answers.
-#[derive(Debug)]
-pub(crate) enum Failure {
-    /// Nothing was executed, and nothing will be.
-    NotStarted(Refusal),
-    /// The same: there is no connection, for this reason.
-    Unreachable(String),
-    /// The same: the caller has not logged in, or lacks a right.
-    Refused(String),
-    /// The same: the node runs an older release, which does not know the request.
-    Unsupported(String),
-    /// The programs may have been executed.
-    Unknown(String),
-}
-
-impl From<CallError> for Failure {
-    fn from(error: CallError) -> Failure {
-        match &error {
-            CallError::NotSent { .. } => Failure::Unreachable(error.to_string()),
-            CallError::Remote(status) if gate::is_refusal(status) => Failure::Refused(status.to_string()),
-            CallError::Remote(status)
-                if matches!(
-                    status.code(),
-                    Code::UnknownService | Code::UnknownMethod | Code::InvalidArgument
-                ) =>
-            {
-                Failure::Unsupported(format!("this needs a newer release on all nodes: {status}"))
-            }
-            _ => super::client::refusal(&error).map_or_else(Failure::Unknown, Failure::NotStarted),
-        }
-    }
-}
-
-/// As [`run`], for a node that forwards: the replies have the types of RESP3.
-pub(crate) fn forward<C: Caller + Clone>(
-    caller: &C,
-    programs: &[Program],
-    Options { deadline, reply_bytes, read_mode, no_forward, .. }: Options,
-) -> Result<Vec<ProgramAnswer>, Failure> {
-    let caller = Intercepted::new(caller.clone(), AskForTypes);
-    let mut answers = run(&caller, programs, deadline, reply_bytes, read_mode, no_forward)?;
-    for (program, answer) in programs.iter().zip(&mut answers) {
-        answer.iter_mut().for_each(|reply| legacy::restore_types(program, reply));
-    }
-    Ok(answers)
-}
-
-/// Has a node execute the first of some programs. If it must not lead, it may send them on to the
-/// leader. The replies are flat.
-pub(crate) fn run<C: Caller + Clone>(
-    caller: &C,
-    programs: &[Program],
-    deadline: Instant,
-    reply_bytes: usize,
-    read_mode: ReadMode,
-    must_lead: bool,
-) -> Result<Vec<ProgramAnswer>, Failure> {
-    let request = ExecuteRequest {
-        batch: encode_programs(programs),
-        no_forward: must_lead,
-        reply_bytes: reply_bytes as u64,
-        timeout_ms: deadline.saturating_duration_since(time::now()).as_millis() as u64,
-        read_mode: proto::ReadMode::from(read_mode).into(),
-    };
-    let mut parts = KvProgramClient::new(caller.clone()).run(&request, deadline + TRANSFER)?;
-    let mut answers = Vec::new();
-    while let Some(part) = parts.recv()? {
-        answers.extend_from_slice(&part.answers);
-    }
-    match decode_answers(Bytes::from(answers)) {
-        Ok(answers) if (1..=programs.len()).contains(&answers.len()) => Ok(answers),
-        Ok(answers) => Err(Failure::Unknown(format!("{} answers to {}", answers.len(), programs.len()))),
-        Err(error) => Err(Failure::Unknown(format!("the answers cannot be decoded: {error}"))),
-    }
-}
 
 impl proto::KvProgram for KvService {
     fn run(
@@ -124,14 +23,14 @@ impl proto::KvProgram for KvService {
     ) -> Result<(), Status> {
         let mut programs = decode_programs(request.batch.clone())
             .map_err(|error| Status::invalid_argument(format!("the programs cannot be decoded: {error}")))?;
-        if let Some(rights) = gate::rights(&self.node, cx)? {
+        if let Some(rights) = gate::rights(&*self.node, cx)? {
             let limited = programs.into_iter().map(|program| rights.limit(program));
             programs = limited.collect::<Result<_, _>>().map_err(gate::denied)?;
         }
         programs.iter().for_each(|program| gate::audit_users(cx, program.calls()));
-        let options = options(&self.node, cx, &request);
+        let options = options(&*self.node, cx, &request);
         let answers = self.traced(&request, programs.iter().map(names::of_program), || {
-            self.node.execute_first(&programs, options)
+            self.node.execute_programs(&programs, options)
         });
         let types = if cx.metadata().get(TYPED).is_some() { Types::All } else { Types::Flat };
         let mut answers = encode_answers(&answers, types);

@@ -10,15 +10,12 @@ use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Code, Dispatch, Status};
 use fiber_runtime::time;
 
-use super::gate;
 use super::proto::{self, ExecuteRequest, ExecuteResponse};
+use super::{ExecuteOptions, Forwarding, Host, gate};
 use crate::command::backend::{answer_bytes, encode_answers_in_parts};
-use crate::command::{
-    Backend as _, Command, KvError, NodeStatus, ReadMode, Request, Response, Write, decode_requests,
-    encode_answers,
-};
-use crate::node::{Answer, ExecuteOptions, Forwarding, Node};
+use crate::command::{Command, KvError, ReadMode, Request, Response, Write, decode_requests, encode_answers};
 use crate::traces::{Traces, names};
+use crate::wire::requests::Answer;
 
 /// Time for a call whose caller gave no deadline.
 pub(super) const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
@@ -29,40 +26,10 @@ const PART_BYTES: usize = 512 << 10;
 /// Serves the services of `kv.proto` for a node.
 #[derive(Clone, Debug)]
 pub struct KvService {
-    pub(super) node: Arc<Node>,
+    pub(crate) node: Arc<dyn Host>,
 }
 
 impl KvService {
-    /// The service of `node`, to be given to a server.
-    pub fn new(node: Arc<Node>) -> proto::KvServer<KvService> {
-        proto::KvServer::new(KvService { node })
-    }
-
-    /// The service that gives other nodes pages of keys, to be given to the same server.
-    pub fn scans(node: Arc<Node>) -> proto::KvScanServer<KvService> {
-        proto::KvScanServer::new(KvService { node })
-    }
-
-    /// The service of `node` for answers of any size, to be given to the same server.
-    pub fn streams(node: Arc<Node>) -> proto::KvStreamServer<KvService> {
-        proto::KvStreamServer::new(KvService { node })
-    }
-
-    /// The service of `node` for backups, to be given to the same server.
-    pub fn backups(node: Arc<Node>) -> proto::KvBackupServer<KvService> {
-        proto::KvBackupServer::new(KvService { node })
-    }
-
-    /// The service of `node` for watches, to be given to the same server.
-    pub fn watches(node: Arc<Node>) -> proto::KvWatchServer<KvService> {
-        proto::KvWatchServer::new(KvService { node })
-    }
-
-    /// The service of `node` for programs, to be given to the same server.
-    pub fn programs(node: Arc<Node>) -> proto::KvProgramServer<KvService> {
-        proto::KvProgramServer::new(KvService { node })
-    }
-
     /// Executes commands of a clerk in a span that names them, if the call is traced. Those of
     /// another node's client have such a span there.
     pub(super) fn traced<R>(
@@ -80,7 +47,7 @@ impl KvService {
     /// Decodes the batch of a call. If its caller may not make one of the requests, refuses all.
     fn permitted(&self, cx: &CallContext, request: &ExecuteRequest) -> Result<Vec<Request>, Status> {
         let batch = decoded(request)?;
-        if let Some(rights) = gate::rights(&self.node, cx)? {
+        if let Some(rights) = gate::rights(&*self.node, cx)? {
             batch.iter().try_for_each(|request| rights.check_request(request)).map_err(gate::denied)?;
         }
         for request in &batch {
@@ -100,7 +67,7 @@ impl KvService {
             let rest = &batch[answers.len()..];
             let expected = match &rest[0] {
                 Request::Write(command) => {
-                    command.write.returned_key().map_or(0, |key| self.node.value_length(key))
+                    command.write.returned_key().map_or(0, |key| self.node.group().store.view().length(key))
                 }
                 Request::Read(_) => 0,
             };
@@ -108,7 +75,7 @@ impl KvService {
                 answers.push(Err(too_long()));
                 continue;
             }
-            let some = self.node.execute_first(rest, ExecuteOptions { reply_bytes: left, ..options });
+            let some = self.node.execute_requests(rest, ExecuteOptions { reply_bytes: left, ..options });
             answers.extend(some.into_iter().map(|answer| {
                 let is_read = matches!(answer, Ok(Response::Read(_)));
                 let bytes = answer_bytes(&answer);
@@ -124,7 +91,7 @@ impl KvService {
 }
 
 /// How the batch of a call is executed.
-pub(super) fn options(node: &Node, cx: &CallContext, request: &ExecuteRequest) -> ExecuteOptions {
+pub(super) fn options(node: &dyn Host, cx: &CallContext, request: &ExecuteRequest) -> ExecuteOptions {
     let mut deadline = cx.deadline().unwrap_or_else(|| time::now() + DEFAULT_DEADLINE);
     if request.timeout_ms > 0 {
         deadline = deadline.min(time::now() + Duration::from_millis(request.timeout_ms));
@@ -146,18 +113,8 @@ fn read_mode(value: i32) -> ReadMode {
     }
 }
 
-impl From<ReadMode> for proto::ReadMode {
-    fn from(mode: ReadMode) -> proto::ReadMode {
-        match mode {
-            ReadMode::Configured => proto::ReadMode::Configured,
-            ReadMode::Quorum => proto::ReadMode::Quorum,
-            ReadMode::Lease => proto::ReadMode::Lease,
-        }
-    }
-}
-
 /// Whether a request of a clerk or of another node may be sent on.
-pub(super) fn forwarding(node: &Node, no_forward: bool) -> Forwarding {
+pub(super) fn forwarding(node: &dyn Host, no_forward: bool) -> Forwarding {
     if node.forwards() && !no_forward { Forwarding::ToLeader } else { Forwarding::Off }
 }
 
@@ -173,14 +130,14 @@ fn too_long() -> KvError {
 impl proto::Kv for KvService {
     fn execute(&self, cx: &CallContext, request: ExecuteRequest) -> Result<ExecuteResponse, Status> {
         let batch = self.permitted(cx, &request)?;
-        let options = options(&self.node, cx, &request);
+        let options = options(&*self.node, cx, &request);
         let room = self.node.reply_bytes();
         let answers = self.traced(&request, batch.iter().map(names::of_request), || {
             if request.reply_bytes == 0 {
                 return self.answer_all(&batch, options, room);
             }
             let reply_bytes = options.reply_bytes.min(room);
-            let mut answers = self.node.execute_first(&batch, ExecuteOptions { reply_bytes, ..options });
+            let mut answers = self.node.execute_requests(&batch, ExecuteOptions { reply_bytes, ..options });
             cut(&mut answers, room);
             answers
         });
@@ -192,10 +149,7 @@ impl proto::Kv for KvService {
         _cx: &CallContext,
         _request: proto::StatusRequest,
     ) -> Result<proto::StatusResponse, Status> {
-        let status: NodeStatus = self.node.status_now();
-        let mut json = serde_json::json!(status);
-        json["capacity"] = serde_json::json!(self.node.capacity());
-        Ok(proto::StatusResponse { json: json.to_string() })
+        Ok(proto::StatusResponse { json: self.node.status_text() })
     }
 
     fn dispatch(&self, method: &str) -> Dispatch {
@@ -206,9 +160,10 @@ impl proto::Kv for KvService {
 impl proto::KvScan for KvService {
     fn page(&self, cx: &CallContext, request: proto::PageRequest) -> Result<proto::PageResponse, Status> {
         let deadline = cx.deadline().unwrap_or_else(|| time::now() + DEFAULT_DEADLINE);
-        let forwarding = forwarding(&self.node, !request.forward);
-        let mode = read_mode(request.read_mode);
-        match self.node.scan_keys(request.position, request.limit, deadline, mode, forwarding) {
+        let forwarding = forwarding(&*self.node, !request.forward);
+        let options =
+            ExecuteOptions { deadline, reply_bytes: 1, read_mode: read_mode(request.read_mode), forwarding };
+        match self.node.page(request.position, request.limit, options) {
             Ok(page) => Ok(proto::PageResponse { keys: page.keys, next: page.next.unwrap_or(0) }),
             Err(error) => Err(Status::new(Code::Unavailable, error.to_string())),
         }
@@ -223,9 +178,9 @@ impl proto::KvStream for KvService {
         replies: TypedOutgoing<ExecuteResponse>,
     ) -> Result<(), Status> {
         let batch = self.permitted(cx, &request)?;
-        let options = options(&self.node, cx, &request);
+        let options = options(&*self.node, cx, &request);
         let answers = self.traced(&request, batch.iter().map(names::of_request), || {
-            self.node.execute_first(&batch, options)
+            self.node.execute_requests(&batch, options)
         });
         let part_bytes = PART_BYTES.min(self.node.reply_bytes() / 2);
         encode_answers_in_parts(&answers, part_bytes, |part| {

@@ -15,12 +15,12 @@ use fiber_runtime::sync::Semaphore;
 use fiber_runtime::{time, with_timeout, yield_now};
 
 use super::gate;
-use super::proto::{self, ChangeKind, KeyChange, WatchPart, WatchRequest};
+use super::proto::{self, KeyChange, WatchPart, WatchRequest};
 use super::server::{DEFAULT_DEADLINE, KvService};
 use crate::acl::clerks::Rights;
-use crate::command::Backend as _;
-use crate::command::change::{Change, Event, Scope};
+use crate::command::change::Scope;
 use crate::keyspace::{Compacted, Place};
+use crate::wire::SIGN_OF_LIFE;
 
 /// Most watches of a node.
 const MAX_WATCHES: usize = 10_000;
@@ -33,33 +33,6 @@ static LARGE_PARTS: Semaphore = Semaphore::new(8);
 
 /// A client that does not take such a part for so long loses its watch, and may continue it.
 const LARGE_PATIENCE: Duration = Duration::from_secs(60);
-
-/// After so long a part comes even if nothing has changed.
-pub(crate) const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
-
-impl From<Change> for KeyChange {
-    fn from(Change { revision, event }: Change) -> KeyChange {
-        let change = KeyChange { revision, ..KeyChange::default() };
-        match event {
-            Event::Set { key, value, deadline } => {
-                KeyChange { kind: ChangeKind::Set.into(), key, value, deadline, ..change }
-            }
-            Event::Removed { key } => KeyChange { kind: ChangeKind::Removed.into(), key, ..change },
-            Event::AllRemoved => KeyChange { kind: ChangeKind::AllRemoved.into(), ..change },
-        }
-    }
-}
-
-/// Reads a change. `None` for a kind that only later releases know.
-pub(crate) fn change(change: KeyChange) -> Option<Change> {
-    let KeyChange { revision, kind, key, value, deadline } = change;
-    let event = match ChangeKind::try_from(kind).ok()? {
-        ChangeKind::Set => Event::Set { key, value, deadline },
-        ChangeKind::Removed => Event::Removed { key },
-        ChangeKind::AllRemoved => Event::AllRemoved,
-    };
-    Some(Change { revision, event })
-}
 
 fn unavailable(reason: impl ToString) -> Status {
     Status::new(Code::Unavailable, reason.to_string())
@@ -78,17 +51,17 @@ impl proto::KvWatch for KvService {
         request: WatchRequest,
         parts: TypedOutgoing<WatchPart>,
     ) -> Result<(), Status> {
-        let changes = self.node.store().changes();
+        let changes = self.node.group().store.changes();
         let too_many =
             || Status::new(Code::Overloaded, format!("this node has {MAX_WATCHES} watches already"));
         let _watching = changes.begin_watch(MAX_WATCHES).ok_or_else(too_many)?;
         let scope = Scope { key: request.key, is_prefix: request.is_prefix };
         let check =
             |rights: Option<Rights>| rights.map_or(Ok(()), |it| it.check_watch(&scope).map_err(gate::denied));
-        check(gate::rights(&self.node, cx)?)?;
+        check(gate::rights(&*self.node, cx)?)?;
         let mut place = match request.from {
             0 => {
-                let now = self.node.state_now(time::now() + DEFAULT_DEADLINE).map_err(unavailable)?;
+                let now = self.node.current_state(time::now() + DEFAULT_DEADLINE).map_err(unavailable)?;
                 Place::at(now.revision() + 1)
             }
             revision => Place { revision, seen: usize::try_from(request.skip).unwrap_or(usize::MAX) },
@@ -104,7 +77,7 @@ impl proto::KvWatch for KvService {
             };
             let has_moved = next != place;
             place = next;
-            if self.node.is_stopping() {
+            if self.node.group().stop.has_begun() {
                 return Err(unavailable("the node is stopping"));
             }
             if found.is_empty() && time::now() < next_sign {
@@ -117,13 +90,13 @@ impl proto::KvWatch for KvService {
                 continue;
             }
             match found.last() {
-                Some(change) => self.node.await_leader(change.revision).map_err(unavailable)?,
+                Some(change) => self.node.await_visible(change.revision).map_err(unavailable)?,
                 // A node that hears from no leader may be far behind.
                 None => self.node.ready().map_err(unavailable)?,
             }
             // The user may have lost its right. This node may be behind, so the leader decides.
-            if gate::known_rights(&self.node, cx).and_then(check).is_err() {
-                check(gate::rights(&self.node, cx)?)?;
+            if gate::known_rights(&*self.node, cx).and_then(check).is_err() {
+                check(gate::rights(&*self.node, cx)?)?;
             }
             let changes: Vec<KeyChange> = found.into_iter().map(KeyChange::from).collect();
             let (from, skip) = (place.revision, place.seen as u64);

@@ -26,12 +26,10 @@ use raft_core::replica::Replica;
 
 use super::Node;
 use super::running::hand_over;
-use super::survey::Heard;
+use super::survey::{Heard, survey};
 use crate::machine::KvMachine;
 use crate::metrics::Text;
-use crate::service::proto::{
-    HashesRequest, HashesResponse, KvState, KvStateClient, KvStateServer, StateHash,
-};
+use crate::wire::proto::{HashesRequest, HashesResponse, KvState, KvStateClient, KvStateServer, StateHash};
 use repair::MAX_KEPT;
 pub(super) use repair::repair;
 use verdict::{Verdict, judge};
@@ -140,9 +138,9 @@ pub(super) fn compare_states(node: &Node) -> Option<String> {
     note_kept(node);
     let mut disputes = 0;
     while !node.is_stopping() {
-        let hashes = node.store.newest_hashes();
+        let hashes = node.group.store.newest_hashes();
         node.pause(HEAD_START);
-        let Some(replica) = node.replica.get() else { continue };
+        let Some(replica) = node.group.replica.get() else { continue };
         match compare(node, replica, &hashes).map(|comparison| (comparison.verdict(), comparison)) {
             Some((Verdict::Agrees, comparison)) => {
                 disputes = 0;
@@ -174,7 +172,7 @@ pub(super) fn compare_states(node: &Node) -> Option<String> {
         if node.findings.0.lock(|found| !found.kept.is_empty()) {
             note_kept(node);
         }
-        node.stop.tick(PAUSE);
+        node.group.stop.tick(PAUSE);
     }
     None
 }
@@ -188,10 +186,10 @@ fn compare(node: &Node, replica: &Replica<KvMachine>, hashes: &[(u64, u64)]) -> 
         return None;
     }
     let request = HashesRequest { indices: hashes.iter().map(|(index, _)| *index).collect() };
-    let deadline = time::now() + node.leader_patience();
+    let deadline = time::now() + node.group.leader_patience();
     let ask = move |channel| KvStateClient::new(channel).hashes(&request, deadline);
     let mut told = BTreeMap::new();
-    for (id, heard) in node.survey(&members, deadline, ask) {
+    for (id, heard) in survey(&node.transport, node.id, &members, deadline, ask) {
         // Another node may listen at the address of a member.
         if let Heard::Answer(answer) = heard
             && (answer.id, answer.cluster) == (id.0, replica.cluster())
@@ -253,10 +251,10 @@ impl StateService {
 
 impl KvState for StateService {
     fn hashes(&self, _: &CallContext, request: HashesRequest) -> Result<HashesResponse, Status> {
-        let Some(replica) = self.0.replica.get() else {
+        let Some(replica) = self.0.group.replica.get() else {
             return Err(Status::new(Code::Unavailable, "the node does not take part in its cluster yet"));
         };
-        let hash = |index: u64| Some(StateHash { index, hash: self.0.store.hash_at(index)? });
+        let hash = |index: u64| Some(StateHash { index, hash: self.0.group.store.hash_at(index)? });
         let hashes = request.indices.into_iter().filter_map(hash).collect();
         Ok(HashesResponse { id: self.0.id.0, cluster: replica.cluster(), hashes })
     }

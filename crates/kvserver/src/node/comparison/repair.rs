@@ -39,7 +39,7 @@ pub(in crate::node) fn repair(
     options: Options,
 ) -> Result<Running, NodeError> {
     let (id, path) = (running.node.id, directory(&running.node));
-    let store = running.node.store.clone();
+    let store = running.node.group.store.clone();
     running.stop(GRACE);
     // The memory is needed for the next state, whichever fiber still holds the former node.
     drop(KvMachine::behind(store));

@@ -11,7 +11,7 @@ use crate::node::Node;
 const DAY: i64 = 86_400_000;
 
 fn shift(node: &Node, by_ms: i64) {
-    node.clock.shift_ms.store(by_ms, Ordering::Relaxed);
+    node.group.clock.shift_ms.store(by_ms, Ordering::Relaxed);
 }
 
 fn real_ms() -> i64 {
@@ -36,7 +36,7 @@ fn days(ms: i64) -> i64 {
 fn shift_log(node: &Node) {
     let nothing = Write::Delete { keys: Vec::new() }.into();
     let entry = crate::command::program::stamped((real_ms() + DAY) as u64, &nothing);
-    node.replica().propose(vec![entry], time::now() + PATIENCE).unwrap();
+    node.group.replica().propose(vec![entry], time::now() + PATIENCE).unwrap();
 }
 
 #[track_caller]
@@ -67,11 +67,15 @@ fn the_wrong_date_of_one_node_does_not_enter_the_log_and_shows_in_its_metric() {
         for wrong in [first, heir] {
             shift(cluster.node(wrong), DAY);
             assert_eq!(days_ahead(cluster.node(wrong)), 0);
-            wait("the offset", || (days(cluster.node(wrong).clock_offset_ms()) == -1).then_some(()));
+            wait("the offset", || (days(cluster.node(wrong).group.clock_offset_ms()) == -1).then_some(()));
             shift(cluster.node(first), 0);
         }
         let transfer = || {
-            cluster.node(cluster.leader()).replica().transfer_to(NodeId(heir as u64), time::now() + PATIENCE)
+            cluster
+                .node(cluster.leader())
+                .group
+                .replica()
+                .transfer_to(NodeId(heir as u64), time::now() + PATIENCE)
         };
         wait("the transfer", || transfer().ok());
         assert_absolute_times_work(cluster.node(heir));
@@ -106,14 +110,14 @@ fn a_shifted_cluster_returns_to_real_time_when_its_last_member_is_upgraded() {
         let leader = cluster.node(cluster.leader());
         (0..20).for_each(|key| drop(run(leader, &format!("SET key{key} v EX 3600"))));
         shift_log(leader);
-        wait("the offset", || (days(leader.clock_offset_ms()) == 1).then_some(()));
+        wait("the offset", || (days(leader.group.clock_offset_ms()) == 1).then_some(()));
         run(leader, "SET short v PX 20");
         wait("expiry in a shifted cluster", || (run(leader, "GET short") == Reply::Null).then_some(()));
         assert_eq!(days_ahead(leader), 1);
         cluster.stop(0);
         cluster.restart(0);
         wait("the return", || {
-            (days(cluster.node(1).store.summary().time as i64 - real_ms()) == 0).then_some(())
+            (days(cluster.node(1).group.store.summary().time as i64 - real_ms()) == 0).then_some(())
         });
         assert_eq!(run(cluster.node(1), "KEYS key*"), Reply::Array(Vec::new()));
         assert_absolute_times_work(cluster.node(1));

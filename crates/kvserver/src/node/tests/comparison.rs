@@ -21,7 +21,7 @@ fn wait_for_agreement(cluster: &Cluster) {
 /// Writes a key that node `id` does not get.
 fn make_differ(cluster: &Cluster, id: usize) {
     wait_for_agreement(cluster);
-    cluster.node(id).store.skip_next_entry();
+    cluster.node(id).group.store.skip_next_entry();
     execute_one(cluster.node(cluster.leader()), put("lost", "v")).unwrap();
 }
 
@@ -33,7 +33,7 @@ fn repair_node(cluster: &mut Cluster, id: usize) {
     let report = comparing.join().unwrap().unwrap();
     cluster.nodes[id] = Some(repair(running, &report, cluster.config.clone(), Options::default()).unwrap());
     wait_for_agreement(cluster);
-    assert_eq!(cluster.node(id).store.view().get(&Bytes::from("lost")), Some(Bytes::from("v")));
+    assert_eq!(cluster.node(id).group.store.view().get(&Bytes::from("lost")), Some(Bytes::from("v")));
 }
 
 fn aside(cluster: &Cluster, id: usize, number: usize) -> PathBuf {
@@ -118,7 +118,7 @@ fn nodes_agree_under_writes_and_after_snapshots_and_restarts() {
         cluster.stop(absent);
         write(&cluster);
         for node in cluster.running() {
-            node.replica().trigger_snapshot();
+            node.group.replica().trigger_snapshot();
             wait("a snapshot", || (node.status().snapshot_index > 0).then_some(()));
         }
         cluster.restart(absent);

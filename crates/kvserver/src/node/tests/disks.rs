@@ -79,9 +79,9 @@ fn disks_replaced_one_after_the_other_lose_nothing() {
             cluster.replace_disk(id);
             cluster.restart(id);
             cluster.wait_until_ready(id);
-            let replica = cluster.node(id).replica();
+            let replica = cluster.node(id).group.replica();
             assert!(replica.remembers() && replica.identity().forgotten_term > 0);
-            let members = cluster.node(cluster.leader()).replica().members();
+            let members = cluster.node(cluster.leader()).group.replica().members();
             let member = members.get(NodeId(id as u64)).unwrap();
             assert!(member.votes() && member.incarnation == replica.incarnation(), "{members}");
         }
@@ -139,7 +139,7 @@ fn damaged_data_is_copied_from_the_others_and_the_damaged_files_are_kept() {
         cluster.damage_log(id);
         cluster.restart(id);
         cluster.wait_until_ready(id);
-        assert!(cluster.node(id).replica().identity().forgotten_term > 0);
+        assert!(cluster.node(id).group.replica().identity().forgotten_term > 0);
         assert!(cluster.directory(id).join("damaged-1/wal/0000000000000001.wal").exists());
         cluster.assert_has("k");
         cluster.assert_equal_states();
@@ -172,7 +172,7 @@ fn a_command_of_a_newer_release_stops_the_node_and_the_message_says_what_to_do()
     in_runtime(|| {
         let cluster = Cluster::start(1, &[]);
         cluster.put_some(cluster.leader(), "k");
-        let replica = cluster.node(0).replica().clone();
+        let replica = cluster.node(0).group.replica().clone();
         assert!(replica.propose(vec![bytes::Bytes::from_static(&[9, 1])], time::now() + PATIENCE).is_err());
         let message = replica.wait_fatal().unwrap().to_string();
         assert!(message.contains("version 9 is not supported. A newer release wrote it."), "{message}");
@@ -190,9 +190,9 @@ fn a_new_cluster_waits_for_a_missing_node_and_names_it() {
         assert!(reason.contains(super::super::VOTE_FLAG), "{reason}");
         cluster.restart(2);
         cluster.leader();
-        let members = |id: usize| cluster.node(id).replica().identity().members.clone();
+        let members = |id: usize| cluster.node(id).group.replica().identity().members.clone();
         assert!(members(0).cluster() != 0 && members(0) == members(1) && members(1) == members(2));
-        assert!((0..3).all(|id| cluster.node(id).replica().identity().forgotten_term == 0));
+        assert!((0..3).all(|id| cluster.node(id).group.replica().identity().forgotten_term == 0));
     });
 }
 
@@ -316,7 +316,8 @@ fn clusters_of_the_last_release_get_numbers_and_refuse_each_other() {
                 Wal::open(Arc::new(RealDisk), cluster.directory(id).join("wal"), log).unwrap();
             }
             (0..3).for_each(|id| cluster.restart(id));
-            let numbers = || cluster.running().map(|node| node.replica().cluster()).collect::<BTreeSet<_>>();
+            let numbers =
+                || cluster.running().map(|node| node.group.replica().cluster()).collect::<BTreeSet<_>>();
             wait("a number", || (numbers().len() == 1 && !numbers().contains(&0)).then_some(()));
             cluster
         };

@@ -30,11 +30,11 @@ fn a_member_that_does_not_reach_the_leader_serves_its_clients_through_another() 
         wait("silence", || {
             // An answer that was in flight may bring the right address back.
             for (from, to) in [(leader, cut_off), (cut_off, leader)] {
-                let transport = cluster.node(from).transport.get().unwrap();
+                let transport = &cluster.node(from).transport;
                 transport.set_further_places(id(to), None);
                 transport.set_address(id(to), dead);
             }
-            node.replica().status().leader.is_none().then_some(())
+            node.group.replica().status().leader.is_none().then_some(())
         });
         works("no way");
         assert_eq!(cluster.leader(), leader);

@@ -8,7 +8,7 @@ fn a_leader_reads_alone_only_as_long_as_a_majority_has_promised() {
     in_runtime(|| {
         let mut cluster = Cluster::start(3, &[("read_mode", "lease")]);
         let leader = cluster.leader();
-        let has_lease = |cluster: &Cluster, id: usize| cluster.node(id).replica().has_lease();
+        let has_lease = |cluster: &Cluster, id: usize| cluster.node(id).group.replica().has_lease();
         wait("a lease", || has_lease(&cluster, leader).then_some(()));
         assert!((0..3).all(|id| id == leader || !has_lease(&cluster, id)));
         for reader in 0..3 {
@@ -39,7 +39,7 @@ fn asks_majority(cluster: &Cluster, node: usize, mode: ReadMode) -> Vec<bool> {
         &|| assert_eq!(run("GETRANGE k 0 -1"), Ok(bulk("v"))),
         &|| assert_eq!(run("EVAL_RO return(redis.call('get','k')) 0"), Ok(bulk("v"))),
     ];
-    let asked = || cluster.node(cluster.leader()).replica().status().counters.reads;
+    let asked = || cluster.node(cluster.leader()).group.replica().status().counters.reads;
     let asks = |read: &&dyn Fn()| {
         let before = asked();
         (0..3).for_each(|_| read());

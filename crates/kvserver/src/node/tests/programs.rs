@@ -71,7 +71,7 @@ fn a_key_that_has_ended_stays_so_under_a_leader_whose_clock_is_behind() {
         run(node, "SET long v EX 1000");
         wait("the end of a key", || (run(node, "GET short") == Reply::Null).then_some(()));
         for node in cluster.running() {
-            node.clock.shift_ms.store(-3_600_000, Ordering::Relaxed);
+            node.group.clock.shift_ms.store(-3_600_000, Ordering::Relaxed);
         }
         cluster.stop(first);
         for node in cluster.running() {
@@ -178,11 +178,11 @@ fn a_node_that_joins_older_members_refuses_programs_though_it_took_them_before()
         let joining = Options { joins: true, ..Options::default() };
         cluster.nodes[1] = Some(start_with(all.clone(), NodeId(1), joining).unwrap());
         let node = cluster.node(1);
-        wait("the start of the new node", || node.replica.get());
+        wait("the start of the new node", || node.group.replica.get());
         assert!(node.takes_programs(), "it would send them to a leader");
         let clerk = Clerk::new(vec![cluster.endpoints()[0]], ClerkConfig::default()).unwrap();
         clerk.change_member(&change(MemberChange::Add, 1, &all)).unwrap();
-        wait("the list of members", || (node.application_version() == 1).then_some(()));
+        wait("the list of members", || (node.group.version() == 1).then_some(()));
         assert!(!node.takes_programs());
         let error = node
             .run(&[call("SETEX k 10 v")], time::now() + PATIENCE, 100, ReadMode::Configured)

@@ -98,7 +98,7 @@ fn a_follower_that_caught_up_has_every_acknowledged_write() {
             execute_one(cluster.node(leader), put(&key, "v")).unwrap();
             let follower = cluster.node(follower);
             follower.catch_up_with(NodeId(leader as u64), time::now() + PATIENCE).unwrap();
-            assert!(follower.store.view().get(&Bytes::from(key)).is_some(), "after {number} others");
+            assert!(follower.group.store.view().get(&Bytes::from(key)).is_some(), "after {number} others");
         }
     });
 }
@@ -108,7 +108,7 @@ fn writes_and_reads_in_turn_wait_once() {
     in_runtime(|| {
         let cluster = Cluster::start(3, &[]);
         let node = cluster.node(cluster.leader());
-        let proposals = || node.replica().status().counters.proposals;
+        let proposals = || node.group.replica().status().counters.proposals;
         execute_one(node, put("k", "0")).unwrap();
         // The first append of a leader makes sure that it has the entries of earlier terms.
         execute_one(node, append("first", "x")).unwrap();

@@ -43,7 +43,7 @@ fn every_node_runs_scripts_and_all_states_are_equal() {
             assert_eq!(reply, Reply::Array(vec![bulk("a"), bulk("b")]));
         }
         // A script that is known and only reads changes nothing.
-        let revision = || cluster.node(cluster.leader()).store.summary().revision;
+        let revision = || cluster.node(cluster.leader()).group.store.summary().revision;
         let before = revision();
         eval(cluster.node(0), &["EVAL", release, "1", "lock", "mine"]);
         assert_eq!(revision(), before);

@@ -11,8 +11,9 @@ fn a_node_whose_disk_hangs_stops_in_time() {
         let is_recorded =
             |member: &raft_core::core::Member| member.incarnation != 0 && member.application > 1;
         wait("the records of the members", || {
-            (node.replica().cluster() != 0 && node.replica().members().members().iter().all(is_recorded))
-                .then_some(())
+            (node.group.replica().cluster() != 0
+                && node.group.replica().members().members().iter().all(is_recorded))
+            .then_some(())
         });
         let before = execute_one(cluster.node(0), put("key", "before"));
         let Ok(Response::Written(Outcome::Done { revision })) = before else { panic!("{before:?}") };

@@ -10,7 +10,7 @@ impl Cluster {
     }
 
     fn versions(&self) -> Vec<u16> {
-        self.running().map(|node| node.application_version()).collect()
+        self.running().map(|node| node.group.version()).collect()
     }
 }
 

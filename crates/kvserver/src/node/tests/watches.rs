@@ -8,7 +8,7 @@ use fiber_runtime::sync::Mutex;
 use super::*;
 use crate::clerk::{Watch, WatchError};
 use crate::command::{Change, Event};
-use crate::service::proto::{KvWatchClient, WatchRequest};
+use crate::wire::proto::{KvWatchClient, WatchRequest};
 
 /// The revision and the value of a key that was set.
 fn number(change: &Change) -> (u64, u64) {
@@ -73,7 +73,7 @@ fn a_client_that_does_not_read_holds_up_nothing_and_is_told_what_it_has_missed()
         let mut seen = 0;
         let oldest = loop {
             let part = parts.recv().unwrap().expect("it is told what it has missed");
-            for change in part.changes.into_iter().filter_map(crate::service::watch::change) {
+            for change in part.changes.into_iter().filter_map(crate::wire::change) {
                 assert_eq!(number(&change).1, seen, "no change is missing before the end");
                 seen += 1;
             }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::cut;
 use crate::command::backend::answer_bytes;
 use crate::command::{KvError, Outcome, ReadOutcome, Response, encode_answers};
-use crate::node::Answer;
+use crate::wire::requests::Answer;
 
 fn value(length: usize) -> Option<Bytes> {
     Some(Bytes::from(vec![b'v'; length]))

@@ -13,20 +13,15 @@ mod rule;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
-use fiber_rpc::{CallContext, Status};
 use fiber_runtime::sync::{Mutex, Spin};
 use fiber_runtime::time;
-use raft_core::core::{Member, Role, Term};
+use raft_core::core::{Member, Term};
 
-use super::Node;
-use super::survey::Heard;
+use super::Group;
 use crate::command::since::SET_BACK_SINCE;
 use crate::command::{KvError, ReadMode, Refusal, program};
-use crate::group::Host as _;
-use crate::service::proto::{DateRequest, DateResponse, KvClock, KvClockClient, KvClockServer};
 use rule::{Facts, Moment, Setting, TOLERANCE_MS};
 
 /// Pause between two looks at the date, and between two comparisons while it is in doubt.
@@ -45,7 +40,7 @@ const OFFSET_LIFETIME: Duration = Duration::from_secs(10);
 const SET_BACKS: usize = 8;
 
 /// A node's part in the clock of the cluster.
-pub(super) struct Clock {
+pub(crate) struct Clock {
     started: Instant,
     /// The setting of a term in which this node has led.
     leading: Spin<Option<(Term, Setting)>>,
@@ -55,7 +50,7 @@ pub(super) struct Clock {
     told_offset: Spin<Option<(Instant, i64)>>,
     /// Tests move the date by so many milliseconds.
     #[cfg(test)]
-    pub(super) shift_ms: std::sync::atomic::AtomicI64,
+    pub(crate) shift_ms: std::sync::atomic::AtomicI64,
 }
 
 impl Clock {
@@ -70,33 +65,46 @@ impl Clock {
         }
     }
 
-    fn now(&self) -> Moment {
-        let date = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
-        #[cfg(test)]
-        let date = date.saturating_add_signed(self.shift_ms.load(std::sync::atomic::Ordering::Relaxed));
-        Moment { uptime: time::now().saturating_duration_since(self.started).as_millis() as u64, date }
-    }
-
     fn setting(&self, term: Term) -> Option<Setting> {
         self.leading.lock(|leading| *leading).filter(|(own, _)| *own == term).map(|(_, setting)| setting)
     }
-
-    /// Milliseconds since 1970. The time of the log may be a little later.
-    fn read(&self, term: Term) -> Option<u64> {
-        Some(self.setting(term)?.time(self.now()))
-    }
 }
 
-impl Node {
+impl Group {
+    fn moment(&self) -> Moment {
+        let date = self.host.date();
+        #[cfg(test)]
+        let date = date.saturating_add_signed(self.clock.shift_ms.load(std::sync::atomic::Ordering::Relaxed));
+        Moment { uptime: time::now().saturating_duration_since(self.clock.started).as_millis() as u64, date }
+    }
+
+    /// Milliseconds since 1970. The time of the log may be a little later.
+    fn time_in(&self, term: Term) -> Option<u64> {
+        Some(self.clock.setting(term)?.time(self.moment()))
+    }
+
+    /// Returns this node's date to a leader whose clock shows `clock_ms`, or 0.
+    pub(crate) fn tell_date(&self, clock_ms: u64) -> u64 {
+        let date = self.moment().date;
+        if clock_ms > 0 {
+            let offset = (clock_ms as i64).saturating_sub(date as i64);
+            self.clock.told_offset.lock(|told| *told = Some((time::now(), offset)));
+        }
+        date
+    }
+
     /// Reads the clock. The first call of a term waits for the dates of a majority.
     ///
     /// # Errors
     /// This node does not lead, or no majority has answered until `deadline`.
-    pub(super) fn read_clock(&self, deadline: Instant) -> Result<u64, KvError> {
+    pub(super) fn now(&self, deadline: Instant) -> Result<u64, KvError> {
         let late = || KvError::refused(Refusal::DeadlineExceeded);
         loop {
+            if self.stop.has_begun() {
+                return Err(KvError::refused(Refusal::Stopping));
+            }
             let term = self.leading_term()?;
-            if let Some(time) = self.clock.read(term) {
+            if let Some(time) = self.time_in(term) {
                 return Ok(time);
             }
             let _turn = self.clock.comparing.lock_until(deadline).ok_or_else(late)?;
@@ -110,8 +118,8 @@ impl Node {
     }
 
     /// Returns how far the clock of the cluster is ahead of this node's date, as far as it knows.
-    pub(super) fn clock_offset_ms(&self) -> i64 {
-        let now = self.clock.now();
+    pub(crate) fn clock_offset_ms(&self) -> i64 {
+        let now = self.moment();
         let ahead = |time: u64| time as i64 - now.date as i64;
         let own = self.leading_term().ok().and_then(|term| self.clock.setting(term));
         let told = self.clock.told_offset.lock(|told| *told);
@@ -119,14 +127,6 @@ impl Node {
         let offset = own.map(|setting| ahead(setting.time(now))).or(told).unwrap_or(0);
         // The log of an idle cluster is behind its clock.
         offset.max(ahead(self.store.summary().time))
-    }
-
-    fn leading_term(&self) -> Result<Term, KvError> {
-        match self.replica.get().ok_or(KvError::refused(Refusal::Starting))?.standing() {
-            _ if self.is_stopping() => Err(KvError::refused(Refusal::Stopping)),
-            (Role::Leader, term, _) => Ok(term),
-            (_, _, leader) => Err(KvError::NotAppended { reason: Refusal::NotLeader, leader }),
-        }
     }
 
     /// Compares the dates, and sets the clock and the log by the result. Returns whether the node
@@ -154,29 +154,28 @@ impl Node {
         let members = self.replica().members();
         let votes = |id| members.get(id).is_some_and(Member::votes);
         let is_upgraded = self.version_among(&members) >= SET_BACK_SINCE;
-        let patience = if is_upgraded { self.leader_patience() } else { self.config.settings.election_ms };
-        let (asked, deadline) = (self.clock.now(), deadline.min(time::now() + patience));
-        let request = DateRequest { clock_ms: setting.map_or(0, |setting| setting.time(asked)) };
-        let mut answers = self
-            .survey(&members, deadline, move |channel| KvClockClient::new(channel).date(&request, deadline));
+        let patience = if is_upgraded { self.leader_patience() } else { self.config.election_timeout };
+        let (asked, deadline) = (self.moment(), deadline.min(time::now() + patience));
+        let mut answers =
+            self.host.dates(&members, setting.map_or(0, |setting| setting.time(asked)), deadline);
         // The dates are those at the moment of the question.
         let mut facts = Facts {
             now: asked,
-            dates: votes(self.id).then_some(asked.date).into_iter().collect(),
+            dates: votes(self.config.id).then_some(asked.date).into_iter().collect(),
             voters: members.members().iter().filter(|member| member.votes()).count(),
             log: self.store.summary().time,
             may_set_back: is_upgraded,
         };
         while !rule::is_confirmed(&facts)
-            && let Some((id, heard)) = answers.next()
+            && let Some((id, date)) = answers.next()
         {
-            match heard {
-                Heard::Answer(DateResponse { date_ms }) if votes(id) => {
+            match date {
+                Some(date_ms) if votes(id) => {
                     // The member has read its date at some time during the call.
-                    let took = self.clock.now().uptime - asked.uptime;
+                    let took = self.moment().uptime - asked.uptime;
                     facts.dates.push(asked.date.clamp(date_ms.saturating_sub(took), date_ms));
                 }
-                Heard::Older if votes(id) => facts.voters -= 1,
+                None if votes(id) => facts.voters -= 1,
                 _ => {}
             }
         }
@@ -191,7 +190,7 @@ impl Node {
     /// follows after the next comparison.
     fn set_log_back(&self, term: Term, deadline: Instant) {
         let ahead_ms = || {
-            let (log, time) = (self.store.summary().time, self.clock.read(term)?);
+            let (log, time) = (self.store.summary().time, self.time_in(term)?);
             rule::is_ahead(log, time).then(|| (time, log - time))
         };
         let Some((_, by_ms)) = ahead_ms() else { return };
@@ -213,21 +212,21 @@ impl Node {
 
 /// Compares the dates whenever this node leads, and logs when its own date is wrong. Returns when
 /// the node stops.
-pub(super) fn keep_time(node: &Node) {
+pub(super) fn keep_time(group: &Group) {
     let (mut next, mut was_off) = (time::now(), false);
-    while !node.is_stopping() {
-        node.stop.tick(PAUSE);
-        if let Ok(term) = node.leading_term() {
-            let (now, log) = (node.clock.now(), node.store.summary().time);
+    while !group.stop.has_begun() {
+        group.stop.tick(PAUSE);
+        if let Ok(term) = group.leading_term() {
+            let (now, log) = (group.moment(), group.store.summary().time);
             let is_settled = |setting: Setting| !setting.is_in_doubt(now) && !rule::is_ahead(log, now.date);
-            if time::now() >= next || !node.clock.setting(term).is_some_and(is_settled) {
-                let _turn = node.clock.comparing.lock();
+            if time::now() >= next || !group.clock.setting(term).is_some_and(is_settled) {
+                let _turn = group.clock.comparing.lock();
                 next = time::now() + PERIOD;
                 // After an error the next round tries again.
-                let _ = node.set_clock(term, next + node.leader_patience());
+                let _ = group.set_clock(term, next + group.leader_patience());
             }
         }
-        let offset_ms = node.clock_offset_ms();
+        let offset_ms = group.clock_offset_ms();
         let is_off = offset_ms.unsigned_abs() > 2 * TOLERANCE_MS;
         match (std::mem::replace(&mut was_off, is_off), is_off) {
             (false, true) => {
@@ -238,25 +237,5 @@ pub(super) fn keep_time(node: &Node) {
             }
             _ => {}
         }
-    }
-}
-
-/// Tells the leader the date of this node.
-pub(super) struct ClockService(Arc<Node>);
-
-impl ClockService {
-    pub(super) fn new(node: Arc<Node>) -> KvClockServer<ClockService> {
-        KvClockServer::new(ClockService(node))
-    }
-}
-
-impl KvClock for ClockService {
-    fn date(&self, _: &CallContext, DateRequest { clock_ms }: DateRequest) -> Result<DateResponse, Status> {
-        let date_ms = self.0.clock.now().date;
-        if clock_ms > 0 {
-            let offset = (clock_ms as i64).saturating_sub(date_ms as i64);
-            self.0.clock.told_offset.lock(|told| *told = Some((time::now(), offset)));
-        }
-        Ok(DateResponse { date_ms })
     }
 }

@@ -1,4 +1,4 @@
-//! The calling side of the key-value service: how a follower asks the leader, and a clerk any node.
+//! Has a node execute the requests of clerks.
 //!
 //! A batch whose answers are small is one call with one reply. Answers of any size come as a stream
 //! of parts, and a write that returns a value is always sent that way: once it was executed, its
@@ -11,22 +11,21 @@
 //!
 //! Servers of the last release know the first form only, and answer the whole batch.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_rpc::{CallError, Caller, Code};
 use fiber_runtime::time;
 use raft_core::replica::ForwardError;
 
+use super::TRANSFER;
 use super::proto::{self, ExecuteRequest, KvClient, KvStreamClient};
 use crate::command::{
     KvError, Read, ReadMode, ReadOutcome, Refusal, Request, Response, decode_answers, encode_requests,
 };
-use crate::node::Answer;
 
-/// How much longer a stream may take than the execution of its batch: time for the answers to
-/// arrive.
-const TRANSFER: Duration = Duration::from_secs(30);
+/// The answer to one request.
+pub(crate) type Answer = Result<Response, KvError>;
 
 /// The size of a reply of one frame without its value.
 const OVERHEAD: usize = 64 << 10;

@@ -10,31 +10,30 @@ use std::sync::atomic::Ordering;
 use raft_core::core::Membership;
 use raft_core::replica::Replica;
 
-use super::Node;
-use super::routes::Routed;
-use crate::command::{FIRST_APPLICATION_VERSION, KvError, Program};
-use crate::members::lowest_version;
+use super::Group;
+use crate::command::since::lowest_version;
+use crate::command::{KvError, Program};
 
-impl Node {
+impl Group {
     /// The version of the application that all members understand: the lowest one among them.
-    pub(crate) fn application_version(&self) -> u16 {
+    pub(crate) fn version(&self) -> u16 {
         self.version_among(&self.replica.get().map(Replica::members).unwrap_or_default())
     }
 
     /// The same for a list of members.
     pub(super) fn version_among(&self, members: &Membership) -> u16 {
-        match members.get(self.id) {
+        match members.get(self.config.id) {
             // A node that receives its log anew passes through old lists, and forwards as well.
             Some(own)
                 if self.replica.get().is_some_and(|it| {
                     ![0, it.incarnation()].contains(&own.incarnation) && !it.caught_up()
                 }) =>
             {
-                self.application
+                self.config.application
             }
             Some(_) => lowest_version(members),
             // The node does not take part. It sends requests on to a leader, which decides.
-            None => self.application,
+            None => self.config.application,
         }
     }
 
@@ -46,30 +45,14 @@ impl Node {
         }
         let members = self.replica.get().map(Replica::members).unwrap_or_default();
         let is_known = self.version_among(&members) >= Program::SINCE;
-        if is_known && members.get(self.id).is_some() {
+        if is_known && members.get(self.config.id).is_some() {
             self.knows_programs.store(true, Ordering::Relaxed);
         }
         is_known
     }
 
-    /// The first operations of a batch, up to the first one that some member does not understand.
-    ///
-    /// # Errors
-    /// If that is the first one of all: the refusal, which names the older members.
-    pub(super) fn understood<'a, T: Routed>(&self, batch: &'a [T]) -> Result<&'a [T], KvError> {
-        let known = if self.knows_programs() { Program::SINCE } else { FIRST_APPLICATION_VERSION };
-        if batch.iter().all(|operation| operation.since() <= known) {
-            return Ok(batch);
-        }
-        let version = self.application_version();
-        match batch.iter().position(|operation| operation.since() > version) {
-            None => Ok(batch),
-            Some(0) => Err(self.refusal_for_version(batch[0].since())),
-            Some(place) => Ok(&batch[..place]),
-        }
-    }
-
-    pub(super) fn refusal_for_version(&self, version: u16) -> KvError {
+    /// The error for a command of `version`. It names the older members.
+    pub(crate) fn refusal_for_version(&self, version: u16) -> KvError {
         let members = self.replica.get().map(Replica::members).unwrap_or_default();
         let older = members.members().iter().filter(|member| member.application < version);
         let older: Vec<String> = older.map(|member| format!("node {}", member.id)).collect();

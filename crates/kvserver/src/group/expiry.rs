@@ -1,0 +1,46 @@
+//! The leader has expired keys removed: each entry with a time removes some of them.
+
+use std::time::Duration;
+
+use fiber_runtime::time;
+
+use super::Group;
+use crate::keyspace::Summary;
+
+/// How often the leader looks for expired keys.
+const PERIOD: Duration = Duration::from_millis(100);
+
+/// The same while no key has a deadline.
+const IDLE_PERIOD: Duration = Duration::from_secs(1);
+
+/// Entries that the leader appends at once to remove expired keys. Each removes some.
+const REMOVALS: usize = 8;
+
+impl Group {
+    /// Removes some expired keys, and what emptied databases have left in memory, if this node
+    /// leads. Returns the time until there may be more of them.
+    fn remove_some_keys(&self) -> Duration {
+        let summary = self.store.summary();
+        let is_behind = |summary: &Summary| summary.has_ended || self.store.view().can_sweep();
+        let was_behind = is_behind(&summary);
+        if !was_behind && summary.next_deadline == u64::MAX {
+            return IDLE_PERIOD;
+        }
+        let deadline = time::now() + PERIOD * 10;
+        // Only a leader has a clock.
+        let Ok(now) = self.now(deadline) else { return PERIOD };
+        if !was_behind && summary.next_deadline > now {
+            return PERIOD;
+        }
+        let result = self.log_time(if was_behind { REMOVALS } else { 1 }, deadline);
+        // Many keys may expire at once: clients' commands come between the removals.
+        if result.is_ok() && is_behind(&self.store.summary()) { PERIOD / 50 } else { PERIOD }
+    }
+}
+
+/// Removes expired keys whenever this node leads. Returns when the node stops.
+pub(super) fn remove_keys(group: &Group) {
+    while !group.stop.has_begun() {
+        group.stop.tick(group.remove_some_keys());
+    }
+}

@@ -1,0 +1,34 @@
+//! The limit on memory. The executor refuses what would pass it. Members never decide this when
+//! they apply an entry, so their states stay equal whatever their conf files say.
+
+use std::sync::atomic::Ordering;
+
+use super::Group;
+use crate::command::DatabaseCounts;
+
+/// The name of the limit among the settings that the store keeps.
+pub(crate) const MEMORY_SETTING: &str = "maxmemory";
+
+impl Group {
+    /// The most bytes that keys and values may take; 0 is no limit. It is `max_memory` of the conf
+    /// file, unless `CONFIG SET` has given another one.
+    pub(crate) fn memory_limit(&self) -> u64 {
+        self.store.view().setting(MEMORY_SETTING).map_or_else(|| self.own_memory_limit(), i64::cast_unsigned)
+    }
+
+    /// `max_memory` of the conf file.
+    pub(crate) fn own_memory_limit(&self) -> u64 {
+        // Relaxed: no other data depends on it.
+        self.own_memory_limit.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_own_memory_limit(&self, bytes: u64) {
+        self.own_memory_limit.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Whether there is no room for a further key.
+    pub(crate) fn is_beyond_memory(&self) -> bool {
+        let most = self.memory_limit();
+        most > 0 && self.store.view().memory_bytes() + DatabaseCounts::KEY_BYTES > most
+    }
+}

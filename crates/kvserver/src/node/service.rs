@@ -1,0 +1,131 @@
+//! The node behind the services of its peer port.
+
+use std::sync::Arc;
+use std::time::{Instant, UNIX_EPOCH};
+
+use fiber_rpc::Status;
+use raft_core::core::NodeId;
+
+use super::Node;
+use crate::acl::Directory;
+use crate::command::backend::Capacity;
+use crate::command::{KeyPage, KvError, Program, Request};
+use crate::config::ClusterSecret;
+use crate::group::{Answer, Group};
+use crate::keyspace::Pin;
+use crate::service::{ExecuteOptions, Host, KvService};
+use crate::traces::Traces;
+use crate::wire::proto::{self, ChangeMemberRequest, MemberEntry, TransferRequest};
+
+impl KvService {
+    /// The service of `node`, to be given to a server.
+    pub fn new(node: Arc<Node>) -> proto::KvServer<KvService> {
+        proto::KvServer::new(KvService { node })
+    }
+
+    /// The service that gives other nodes pages of keys, to be given to the same server.
+    pub fn scans(node: Arc<Node>) -> proto::KvScanServer<KvService> {
+        proto::KvScanServer::new(KvService { node })
+    }
+
+    /// The service of `node` for answers of any size, to be given to the same server.
+    pub fn streams(node: Arc<Node>) -> proto::KvStreamServer<KvService> {
+        proto::KvStreamServer::new(KvService { node })
+    }
+
+    /// The service of `node` for backups, to be given to the same server.
+    pub fn backups(node: Arc<Node>) -> proto::KvBackupServer<KvService> {
+        proto::KvBackupServer::new(KvService { node })
+    }
+
+    /// The service of `node` for watches, to be given to the same server.
+    pub fn watches(node: Arc<Node>) -> proto::KvWatchServer<KvService> {
+        proto::KvWatchServer::new(KvService { node })
+    }
+
+    /// The service of `node` for programs, to be given to the same server.
+    pub fn programs(node: Arc<Node>) -> proto::KvProgramServer<KvService> {
+        proto::KvProgramServer::new(KvService { node })
+    }
+
+    /// The service that reports which members are up, to be given to the same server.
+    pub fn health(node: Arc<Node>) -> proto::KvHealthServer<KvService> {
+        proto::KvHealthServer::new(KvService { node })
+    }
+
+    /// The service for operators, to be given to the same server.
+    pub fn members(node: Arc<Node>) -> proto::KvMembersServer<KvService> {
+        proto::KvMembersServer::new(KvService { node })
+    }
+}
+
+impl Host for Node {
+    fn group(&self) -> &Group {
+        &self.group
+    }
+
+    fn traces(&self) -> Option<&Traces> {
+        self.traces.get()
+    }
+
+    fn reply_bytes(&self) -> usize {
+        Node::reply_bytes(self)
+    }
+
+    fn leader_text(&self) -> String {
+        self.leader_address().map(|address| address.to_string()).unwrap_or_default()
+    }
+
+    fn status_text(&self) -> String {
+        let date_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+        let time_ms = date_ms.saturating_add_signed(self.group.clock_offset_ms());
+        let capacity = Capacity::new(self.config.settings.limits(), self.group.memory_limit(), time_ms);
+        let mut json = serde_json::json!(self.status_now());
+        json["capacity"] = serde_json::json!(capacity);
+        json.to_string()
+    }
+
+    fn execute_requests(&self, batch: &[Request], options: ExecuteOptions) -> Vec<Answer<Request>> {
+        self.execute_first(batch, options)
+    }
+
+    fn execute_programs(&self, batch: &[Program], options: ExecuteOptions) -> Vec<Answer<Program>> {
+        self.execute_first(batch, options)
+    }
+
+    fn page(&self, from: u64, limit: u32, options: ExecuteOptions) -> Result<KeyPage, KvError> {
+        self.scan_keys(from, limit, options)
+    }
+
+    fn current_state(&self, deadline: Instant) -> Result<Pin, KvError> {
+        self.state_now(deadline)
+    }
+
+    fn await_visible(&self, index: u64) -> Result<(), KvError> {
+        self.await_leader(index)
+    }
+
+    fn secret(&self) -> &ClusterSecret {
+        self.cluster_secret()
+    }
+
+    fn applied_users(&self) -> Arc<Directory> {
+        self.known_users()
+    }
+
+    fn newest_users(&self, deadline: Instant) -> Result<Arc<Directory>, KvError> {
+        self.current_users(deadline)
+    }
+
+    fn list_members(&self) -> Vec<MemberEntry> {
+        self.member_entries()
+    }
+
+    fn change(&self, request: &ChangeMemberRequest, deadline: Instant) -> Result<(), Status> {
+        self.change_member(request, deadline).map(|()| self.await_own_state(deadline))
+    }
+
+    fn transfer(&self, request: &TransferRequest, deadline: Instant) -> Result<(), Status> {
+        self.move_leadership(request, deadline).map(|()| self.await_own_leader(NodeId(request.to), deadline))
+    }
+}

@@ -1,0 +1,39 @@
+//! The settings that `CONFIG SET` changes on all nodes.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+
+use super::Node;
+use crate::command::since::RESERVED_SINCE;
+use crate::command::{Backend as _, Call, KvError, Program, ReadMode};
+use crate::group::MEMORY_SETTING;
+use crate::keyspace::{RESERVED_DATABASE, reserved};
+
+impl Node {
+    /// See [`Backend::keep_settings`](crate::command::Backend::keep_settings).
+    pub(super) fn store_settings(
+        &self,
+        settings: &[(&str, i64)],
+        deadline: Instant,
+    ) -> Result<bool, KvError> {
+        if self.group.version() < RESERVED_SINCE {
+            return Ok(false);
+        }
+        let call = |&(name, value): &(&str, i64)| {
+            let key = reserved::key(reserved::SETTING, name.as_bytes());
+            // With the value of the conf file, the conf files decide again.
+            let words = match name == MEMORY_SETTING && value.cast_unsigned() == self.group.own_memory_limit()
+            {
+                true => vec![Bytes::from("DEL"), key],
+                false => vec![Bytes::from("SET"), key, value.to_string().into()],
+            };
+            Call { database: RESERVED_DATABASE, words }
+        };
+        let transaction =
+            Program::Transaction { watched: Vec::new(), calls: settings.iter().map(call).collect() };
+        self.run(&[transaction], deadline, usize::MAX, ReadMode::Configured).remove(0)?;
+        self.await_own_state(deadline);
+        Ok(true)
+    }
+}
