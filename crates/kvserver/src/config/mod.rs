@@ -6,6 +6,8 @@
 //! given twice and an invalid value are errors that name their place. The rules for quotes and
 //! comments are the same for all of them (`written.rs`).
 
+pub(crate) mod endpoint;
+
 mod file;
 
 mod nodes;
@@ -15,6 +17,8 @@ mod password;
 pub(crate) mod secret;
 
 pub mod settings;
+
+pub(crate) mod share;
 
 mod tls;
 

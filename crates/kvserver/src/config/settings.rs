@@ -7,16 +7,17 @@ use std::time::Duration;
 
 use fiber_rpc::tls::Plaintext;
 
+use super::endpoint::Endpoint;
 use super::nodes::Advertised;
 use super::password::Password;
 use super::secret::{self, ClusterSecret};
+use super::share::Share;
 use super::tls::TlsClients;
 use super::values::{bytes, count, milliseconds, one_of, switch};
 use crate::command::Limits;
 use crate::command::program::MAX_COMMAND_KEYS;
 use crate::command::write::MAX_KEY_BYTES;
 use crate::logging;
-use crate::traces::{Endpoint, Share};
 
 /// When the log is synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,13 +15,11 @@
 //! Without a collector there is no `Traces`, and each place where a span could begin compares an
 //! `Option`.
 
-mod endpoint;
 mod environment;
 mod exporter;
 pub(crate) mod names;
 pub mod otlp;
 mod post;
-mod share;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -32,8 +30,8 @@ use fiber_rpc::intercept::{IncomingCall, Interceptor, Next};
 use fiber_rpc::trace::{ClientTracing, OpenSpan, ServerTracing, SpanKind, SpanSink, TraceContext};
 use fiber_rpc::{Bytes, Status};
 
-pub use endpoint::Endpoint;
-pub use share::Share;
+pub use crate::config::endpoint::Endpoint;
+pub use crate::config::share::Share;
 
 use crate::config::Settings;
 use crate::metrics::Registry;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use fiber_rpc::tls::ClientTls;
 use fiber_runtime::net::TcpStream;
 
-use super::endpoint::Endpoint;
+use super::Endpoint;
 use crate::stream::Stream;
 
 /// Bytes of an answer. Collectors answer with some ten bytes, or with a short reason.

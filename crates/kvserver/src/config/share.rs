@@ -1,4 +1,4 @@
-//! The share of commands that are traced.
+//! The value of `traces_share`: the share of commands that are traced.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,9 +1,9 @@
-//! The URL of a collector.
+//! The value of `traces_endpoint`: the URL of a collector.
 
 use std::fmt;
 use std::str::FromStr;
 
-use crate::config::is_place;
+use super::is_place;
 
 /// Where collectors take traces.
 const PATH: &str = "/v1/traces";
@@ -14,16 +14,16 @@ const PORT: u16 = 4318;
 /// A collector that takes traces over HTTP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    pub(super) is_encrypted: bool,
+    pub(crate) is_encrypted: bool,
     /// A name or an IP address. An IPv6 address has no brackets.
-    pub(super) host: String,
-    pub(super) port: u16,
-    pub(super) path: String,
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    pub(crate) path: String,
 }
 
 impl Endpoint {
     /// `host:port`, with brackets around an IPv6 address.
-    pub(super) fn place(&self) -> String {
+    pub(crate) fn place(&self) -> String {
         if self.host.contains(':') {
             format!("[{}]:{}", self.host, self.port)
         } else {
