@@ -276,18 +276,12 @@ fn node_name(id: u64) -> String {
 
 /// The slot of a key: CRC16 (XMODEM) of the part between the first braces, or of all of it.
 fn key_slot(key: &[u8]) -> u16 {
+    static CRC: crc::Crc<u16> = crc::Crc::<u16>::new(&crc::CRC_16_XMODEM);
     let tag = key.iter().position(|&byte| byte == b'{').and_then(|open| {
         let rest = &key[open + 1..];
         rest.iter().position(|&byte| byte == b'}').filter(|&length| length > 0).map(|length| &rest[..length])
     });
-    let mut crc = 0_u16;
-    for &byte in tag.unwrap_or(key) {
-        crc ^= u16::from(byte) << 8;
-        for _ in 0..8 {
-            crc = if crc & 0x8000 != 0 { crc << 1 ^ 0x1021 } else { crc << 1 };
-        }
-    }
-    crc % SLOTS
+    CRC.checksum(tag.unwrap_or(key)) % SLOTS
 }
 
 #[cfg(test)]
