@@ -19,6 +19,7 @@ const TLS_READ_BYTES: usize = 64 * 1024;
 const SHORT_TLS_BYTES: usize = 1024;
 
 /// One fiber may read it while another writes.
+#[derive(Debug)]
 pub(crate) enum Stream {
     Plain(TcpStream),
     Tls(Arc<TlsStream>),

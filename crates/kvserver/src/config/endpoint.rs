@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use ureq::http::Uri;
+
 use super::is_place;
 
 /// Where collectors take traces.
@@ -13,29 +15,26 @@ const PORT: u16 = 4318;
 
 /// A collector that takes traces over HTTP.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Endpoint {
-    pub(crate) is_encrypted: bool,
-    /// A name or an IP address. An IPv6 address has no brackets.
-    pub(crate) host: String,
-    pub(crate) port: u16,
-    pub(crate) path: String,
-}
+pub struct Endpoint(pub(crate) Uri);
 
 impl Endpoint {
-    /// `host:port`, with brackets around an IPv6 address.
-    pub(crate) fn place(&self) -> String {
-        if self.host.contains(':') {
-            format!("[{}]:{}", self.host, self.port)
-        } else {
-            format!("{}:{}", self.host, self.port)
-        }
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.0.scheme_str() == Some("https")
+    }
+
+    /// A name or an IP address. An IPv6 address has no brackets.
+    pub(crate) fn host(&self) -> &str {
+        self.0.host().expect("an endpoint has a host").trim_matches(['[', ']'])
+    }
+
+    pub(crate) fn port(&self) -> u16 {
+        self.0.port_u16().expect("an endpoint has a port")
     }
 }
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scheme = if self.is_encrypted { "https" } else { "http" };
-        write!(f, "{scheme}://{}{}", self.place(), self.path)
+        write!(f, "{}", self.0)
     }
 }
 
@@ -59,23 +58,18 @@ impl FromStr for Endpoint {
         }
         let has_port =
             authority.rsplit_once(':').is_some_and(|(host, _)| !host.contains(':') || host.ends_with(']'));
-        let port = if is_encrypted { 443 } else { PORT };
+        let (scheme, port) = if is_encrypted { ("https", 443) } else { ("http", PORT) };
         let place = if has_port { authority.to_owned() } else { format!("{authority}:{port}") };
-        if !is_place(&place) {
-            return Err(format!("{text:?} is not a URL such as http://collector.example:4318"));
-        }
         if !path.bytes().all(|byte| byte.is_ascii_graphic() && !matches!(byte, b'?' | b'#')) {
             return Err(format!("{text:?} has a path that collectors do not have"));
         }
         let path = path.trim_end_matches('/');
-        let path = if path.ends_with(PATH) { path.to_owned() } else { format!("{path}{PATH}") };
-        let (host, port) = place.rsplit_once(':').expect("a place has a port");
-        Ok(Endpoint {
-            is_encrypted,
-            host: host.trim_matches(['[', ']']).to_owned(),
-            port: port.parse().expect("a place has a port"),
-            path,
-        })
+        let path = path.strip_suffix(PATH).unwrap_or(path);
+        // `Uri` accepts these three only percent-encoded.
+        let path = path.replace('<', "%3C").replace('>', "%3E").replace('`', "%60");
+        let url = format!("{scheme}://{place}{path}{PATH}").parse().ok().filter(|_| is_place(&place));
+        url.map(Endpoint)
+            .ok_or_else(|| format!("{text:?} is not a URL such as http://collector.example:4318"))
     }
 }
 
@@ -93,6 +87,7 @@ mod tests {
             ("https://example.com/otlp/", "https://example.com:443/otlp/v1/traces"),
             ("http://[::1]", "http://[::1]:4318/v1/traces"),
             ("http://[::1]:80", "http://[::1]:80/v1/traces"),
+            ("http://a_b.example./<{`}>", "http://a_b.example.:4318/%3C{%60}%3E/v1/traces"),
         ] {
             assert_eq!(text.parse::<Endpoint>().unwrap().to_string(), url, "{text}");
         }

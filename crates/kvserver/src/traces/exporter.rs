@@ -71,7 +71,8 @@ impl Target {
         id: u64,
         environment: &Environment,
     ) -> Result<Target, String> {
-        let tls = endpoint.is_encrypted.then(|| tls(endpoint, settings.traces_ca.as_deref())).transpose()?;
+        let tls =
+            endpoint.is_encrypted().then(|| tls(endpoint, settings.traces_ca.as_deref())).transpose()?;
         Ok(Target {
             endpoint: endpoint.clone(),
             tls,
@@ -86,7 +87,7 @@ fn tls(endpoint: &Endpoint, authorities: Option<&Path>) -> Result<ClientTls, Str
     let file = authorities.map(Path::to_owned).or_else(system);
     let file =
         file.ok_or("https needs the certificates of authorities, and this machine has none: set traces_ca")?;
-    let builder = ClientTls::builder().root_file(file).server_name(&endpoint.host).protocols(&["http/1.1"]);
+    let builder = ClientTls::builder().root_file(file).server_name(endpoint.host()).protocols(&["http/1.1"]);
     builder.build().map_err(|error| error.to_string())
 }
 
@@ -316,7 +317,7 @@ impl Work {
         if !std::mem::replace(&mut self.is_failing, true) {
             let to = &self.target.endpoint;
             let hint =
-                if to.port == 4317 { ". Port 4317 is usually for gRPC, and 4318 for HTTP" } else { "" };
+                if to.port() == 4317 { ". Port 4317 is usually for gRPC, and 4318 for HTTP" } else { "" };
             tracing::warn!(%to, "cannot send traces: {reason}{hint}. Spans that wait for too long are dropped");
         }
     }

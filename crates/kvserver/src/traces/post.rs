@@ -1,20 +1,27 @@
 //! One HTTP request to a collector.
+//!
+//! ureq speaks HTTP over a [`Stream`], which has the node's TLS and waits as a fiber that can be
+//! cancelled. The default transport of ureq starts a thread for each name lookup and waits for it
+//! on a channel of `std`, which blocks the worker in a stripped program.
 
-use std::io::{self, ErrorKind, Write as _};
-use std::sync::Arc;
+use std::io::{self, Read as _, Write as _};
 use std::time::{Duration, Instant};
 
 use fiber_rpc::tls::ClientTls;
-use fiber_runtime::net::TcpStream;
+use ureq::config::Config;
+use ureq::http::Uri;
+use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
+use ureq::unversioned::transport::{
+    Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport,
+};
+use ureq::{Agent, Error};
 
 use super::Endpoint;
 use crate::stream::Stream;
 
-/// Bytes of an answer. Collectors answer with some ten bytes, or with a short reason.
+/// Bytes of an answer. Collectors answer with some ten bytes, or with a short reason. A longer
+/// answer is an error.
 const MAX_ANSWER: usize = 64 << 10;
-
-/// Lines in the head of an answer.
-const MAX_HEADERS: usize = 64;
 
 /// What a collector has answered.
 #[derive(Debug, PartialEq, Eq)]
@@ -26,7 +33,8 @@ pub(super) struct Answer {
     pub(super) body: Vec<u8>,
 }
 
-/// Sends `body` on a connection of its own and waits for the answer. Called in a fiber.
+/// Sends `body` on a connection of its own and waits for the answer. Follows no redirect and uses
+/// no proxy. Called in a fiber.
 ///
 /// # Errors
 /// There was no answer before `deadline`.
@@ -37,105 +45,180 @@ pub(super) fn post(
     body: &[u8],
     deadline: Instant,
 ) -> io::Result<Answer> {
-    let stream = TcpStream::connect_until((&*endpoint.host, endpoint.port), Some(deadline))?;
-    let stream = match tls {
-        None => Stream::Plain(stream),
-        Some(tls) => Stream::Tls(Arc::new(tls.connect(stream, Some(deadline))?)),
-    };
+    let stream = Stream::connect(endpoint.host(), endpoint.port(), tls, deadline)?;
     stream.set_write_deadline(Some(deadline));
     stream.set_read_deadline(Some(deadline));
-    let mut request = format!(
-        "POST {} HTTP/1.1\r\nHost: {}\r\nUser-Agent: moon-kvserver/{}\r\nContent-Type: application/x-protobuf\r\n\
-         Content-Length: {}\r\nConnection: close\r\n",
-        endpoint.path,
-        endpoint.place(),
-        env!("CARGO_PKG_VERSION"),
-        body.len()
-    );
-    for (name, value) in headers {
-        request.push_str(&format!("{name}: {value}\r\n"));
-    }
-    request.push_str("\r\n");
-    let written = (&stream).write_all(request.as_bytes()).and_then(|()| (&stream).write_all(body));
-    // A collector may refuse a request before it has read all of it.
-    read_answer(&mut &stream).map_err(|error| written.err().unwrap_or(error))
+    let config = Config::builder().proxy(None).max_redirects(0).http_status_as_error(false);
+    let config = config.user_agent(concat!("moon-kvserver/", env!("CARGO_PKG_VERSION"))).build();
+    let request = Agent::with_parts(config, Connected(stream), NoLookup).post(&endpoint.0);
+    let request = request.content_type("application/x-protobuf").header("Connection", "close");
+    let request = headers.iter().fold(request, |request, (name, value)| request.header(name, value));
+    let mut response = request.send(body).map_err(explain)?;
+    let retry_after = response.headers().get("retry-after");
+    let seconds = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
+    let body = response.body().content_length().map(|_| response.body_mut().read_to_vec());
+    Ok(Answer {
+        status: response.status().as_u16(),
+        retry_after: seconds.map(Duration::from_secs),
+        body: body.transpose().map_err(explain)?.unwrap_or_default(),
+    })
 }
 
-fn read_answer(stream: &mut impl io::Read) -> io::Result<Answer> {
-    let mut bytes = Vec::new();
-    loop {
-        if let Some(answer) = parse(&bytes)? {
-            return Ok(answer);
-        }
-        let before = bytes.len();
-        if before >= MAX_ANSWER {
-            return Err(malformed("the answer is too long"));
-        }
-        bytes.resize(MAX_ANSWER.min(before + 4096), 0);
-        let read = stream.read(&mut bytes[before..])?;
-        bytes.truncate(before + read);
-        if read == 0 {
-            return Err(ErrorKind::UnexpectedEof.into());
-        }
+fn explain(error: Error) -> io::Error {
+    match error {
+        Error::Io(error) => error,
+        error => io::Error::other(format!("not an answer of a collector for OTLP over HTTP: {error}")),
     }
 }
 
-fn malformed(reason: &str) -> io::Error {
-    io::Error::new(
-        ErrorKind::InvalidData,
-        format!("not an answer of a collector for OTLP over HTTP: {reason}"),
-    )
+/// [`Stream::connect`] has looked the name up.
+#[derive(Debug)]
+struct NoLookup;
+
+impl Resolver for NoLookup {
+    fn resolve(&self, _: &Uri, _: &Config, _: NextTimeout) -> Result<ResolvedSocketAddrs, Error> {
+        Ok(self.empty())
+    }
 }
 
-/// The answer at the beginning of `bytes`; nothing if it is not complete.
-fn parse(bytes: &[u8]) -> io::Result<Option<Answer>> {
-    let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
-    let mut head = httparse::Response::new(&mut headers);
-    let length = match head.parse(bytes).map_err(|error| malformed(&error.to_string()))? {
-        httparse::Status::Partial => return Ok(None),
-        httparse::Status::Complete(length) => length,
-    };
-    let status = head.code.unwrap_or_default();
-    if (100..200).contains(&status) {
-        return parse(&bytes[length..]);
+/// Gives ureq a stream that is connected already.
+#[derive(Debug)]
+struct Connected(Stream);
+
+impl Connector for Connected {
+    type Out = Exchange;
+
+    fn connect(&self, _: &ConnectionDetails<'_>, _: Option<()>) -> Result<Option<Exchange>, Error> {
+        let buffers = LazyBuffers::new(MAX_ANSWER, MAX_ANSWER);
+        Ok(Some(Exchange { stream: self.0.share(), buffers, received: 0, write_error: None }))
     }
-    let number = |name: &str| {
-        let header = head.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
-        std::str::from_utf8(header.value).ok()?.trim().parse::<u64>().ok()
-    };
-    let body = &bytes[length..];
-    let expected = usize::try_from(number("content-length").unwrap_or(0)).unwrap_or(usize::MAX);
-    if body.len() < expected {
-        return Ok(None);
+}
+
+/// The bytes of one request and its answer. The stream has the deadline.
+#[derive(Debug)]
+struct Exchange {
+    stream: Stream,
+    buffers: LazyBuffers,
+    received: usize,
+    /// Counts only if no answer comes: a collector may refuse a request before it has read it.
+    write_error: Option<io::Error>,
+}
+
+impl Transport for Exchange {
+    fn buffers(&mut self) -> &mut dyn Buffers {
+        &mut self.buffers
     }
-    let retry_after = number("retry-after").map(Duration::from_secs);
-    Ok(Some(Answer { status, retry_after, body: body[..expected].to_vec() }))
+
+    fn transmit_output(&mut self, amount: usize, _: NextTimeout) -> Result<(), Error> {
+        if self.write_error.is_none() {
+            self.write_error = (&self.stream).write_all(&self.buffers.output()[..amount]).err();
+        }
+        Ok(())
+    }
+
+    fn await_input(&mut self, _: NextTimeout) -> Result<bool, Error> {
+        if self.received >= MAX_ANSWER {
+            return Err(Error::BodyExceedsLimit(MAX_ANSWER as u64));
+        }
+        let read = (&self.stream).read(self.buffers.input_append_buf());
+        if let Some(error) = self.write_error.take_if(|_| !matches!(read, Ok(1..))) {
+            return Err(error.into());
+        }
+        let read = read?;
+        self.buffers.input_appended(read);
+        self.received += read;
+        Ok(read > 0)
+    }
+
+    fn is_open(&mut self) -> bool {
+        false
+    }
+
+    fn is_tls(&self) -> bool {
+        matches!(self.stream, Stream::Tls(_))
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead as _, BufReader};
+    use std::net::TcpListener;
+
     use super::*;
+    use crate::traces::tests::{PATIENCE, in_runtime};
+
+    /// Posts to a server that reads the head of the request, sends `answer` and closes. Also
+    /// returns that head.
+    fn exchange(body: &[u8], answer: &[u8]) -> (io::Result<Answer>, Vec<String>) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = listener.local_addr().unwrap().to_string().parse().unwrap();
+        let answer = answer.to_vec();
+        let server = fiber_runtime::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            let lines = BufReader::new(&stream).lines().map(|line| line.unwrap().to_lowercase());
+            let head = lines.take_while(|line| !line.is_empty()).collect();
+            // The client does not read all of a long answer.
+            let _ = stream.write_all(&answer);
+            head
+        });
+        let headers = [("Api-Key".to_owned(), "a\tb".to_owned())];
+        let answer = post(&endpoint, None, &headers, body, fiber_runtime::time::now() + PATIENCE);
+        (answer, server.join().unwrap())
+    }
+
+    fn answer(text: &[u8]) -> io::Result<Answer> {
+        exchange(b"", text).0
+    }
 
     #[test]
     fn answers_are_read_to_their_end() {
-        let text = b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 429 Slow down\r\nretry-after: 7\r\nContent-Length: 3\r\n\r\nabcd";
-        for len in 0..text.len() - 1 {
-            assert_eq!(parse(&text[..len]).unwrap(), None, "{len} bytes");
-        }
-        let answer = read_answer(&mut &text[..]).unwrap();
-        assert_eq!((answer.status, &*answer.body), (429, &b"abc"[..]));
-        assert_eq!(answer.retry_after, Some(Duration::from_secs(7)));
-        let chunked = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n";
-        assert_eq!(read_answer(&mut &chunked[..]).unwrap().status, 200);
+        in_runtime(|| {
+            let text = b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 429 Slow down\r\nretry-after: 7\r\nContent-Length: 3\r\n\r\nabcd";
+            for len in 0..text.len() - 1 {
+                assert_eq!(answer(&text[..len]).ok(), None, "{len} bytes");
+            }
+            let whole = answer(text).unwrap();
+            assert_eq!((whole.status, &*whole.body), (429, &b"abc"[..]));
+            assert_eq!(whole.retry_after, Some(Duration::from_secs(7)));
+            let chunked = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n";
+            assert_eq!(answer(chunked).unwrap().status, 200);
+        });
     }
 
     #[test]
     fn what_is_no_answer_is_an_error() {
-        let endless = vec![b'a'; 2 * MAX_ANSWER];
-        let head = b"HTTP/1.1 200 OK\r\nContent-Length: 99999999\r\n\r\n";
-        let long = [&head[..], &endless].concat();
-        for text in [&b""[..], b"HTTP/1.1 200 OK\r\n", b"-ERR unknown command\r\n", &endless, &long] {
-            assert!(read_answer(&mut &text[..]).is_err());
-        }
+        in_runtime(|| {
+            let endless = vec![b'a'; 2 * MAX_ANSWER];
+            let head = b"HTTP/1.1 200 OK\r\nContent-Length: 99999999\r\n\r\n";
+            let long = [&head[..], &endless].concat();
+            for text in [&b""[..], b"HTTP/1.1 200 OK\r\n", b"-ERR unknown command\r\n", &endless, &long] {
+                assert!(answer(text).is_err());
+            }
+            let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", endless.len());
+            let error = answer(&[head.as_bytes(), &endless].concat()).unwrap_err();
+            assert!(error.to_string().starts_with("not an answer of a collector"), "{error}");
+        });
+    }
+
+    #[test]
+    fn a_request_has_its_headers_and_follows_no_redirect() {
+        in_runtime(|| {
+            let redirect = b"HTTP/1.1 302 Found\r\nLocation: /other\r\nContent-Length: 0\r\n\r\n";
+            let (answer, head) = exchange(b"", redirect);
+            assert_eq!(answer.unwrap().status, 302);
+            for line in
+                ["api-key: a\tb", "content-length: 0", "user-agent: moon-kvserver/", "host: 127.0.0.1:"]
+            {
+                assert!(head.iter().any(|sent| sent.starts_with(line)), "{line}: {head:?}");
+            }
+        });
+    }
+
+    #[test]
+    fn a_refusal_before_the_end_of_the_request_is_an_answer() {
+        in_runtime(|| {
+            let refusal = b"HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\n\r\n";
+            assert_eq!(exchange(&vec![0; 32 << 20], refusal).0.unwrap().status, 413);
+        });
     }
 }

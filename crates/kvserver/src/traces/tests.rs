@@ -175,9 +175,9 @@ impl Bench {
     }
 }
 
-const PATIENCE: Duration = Duration::from_secs(20);
+pub(super) const PATIENCE: Duration = Duration::from_secs(20);
 
-fn in_runtime(test: impl FnOnce() + Send + 'static) {
+pub(super) fn in_runtime(test: impl FnOnce() + Send + 'static) {
     let runtime = crate::runtime::start(Runtime::builder().workers(1)).unwrap();
     runtime.block_on(test);
     runtime.stop(Duration::from_secs(5));
