@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStringExt as _;
 use clap::{CommandFactory as _, Parser};
 
 use super::arguments::Command;
-use super::editor::{Editor, Input};
+use super::editor::Editor;
 use super::operations::words;
 use super::{FAILED, Failure, OK, Session, report};
 
@@ -28,7 +28,6 @@ struct Line {
 /// Executes commands until there are no more. From a terminal the status is 0, otherwise that of
 /// the last command that has failed.
 pub(super) fn run(session: &Session) -> Result<u8, Failure> {
-    let failed = |error: io::Error| Failure::Start(format!("cannot read commands: {error}"));
     if !io::stdin().is_terminal() {
         let mut status = OK;
         for line in io::stdin().lock().split(b'\n') {
@@ -41,19 +40,18 @@ pub(super) fn run(session: &Session) -> Result<u8, Failure> {
         return Ok(status);
     }
     let names = Line::command().get_subcommands().map(|command| command.get_name().to_owned()).collect();
-    let mut editor =
-        Editor::new("kvctl> ", names, std::env::home_dir().map(|home| home.join(".kvctl_history")));
-    loop {
-        match editor.read().map_err(failed)? {
-            Input::Line(line) => {
-                if execute(session, line.as_bytes()).is_none() {
-                    return Ok(OK);
-                }
-            }
-            Input::Interrupted => {}
-            Input::End => return Ok(OK),
+    let history = std::env::home_dir().map(|home| home.join(".kvctl_history"));
+    let mut editor = Editor::new(names, history).map_err(failed)?;
+    while let Some(line) = editor.read("kvctl> ").map_err(failed)? {
+        if execute(session, line.as_bytes()).is_none() {
+            break;
         }
     }
+    Ok(OK)
+}
+
+fn failed(error: impl std::fmt::Display) -> Failure {
+    Failure::Start(format!("cannot read commands: {error}"))
 }
 
 /// Executes a line, and gives its exit status. `None` if it ends the prompt.

@@ -15,6 +15,7 @@ mod login;
 mod members;
 mod monitoring;
 mod operator;
+mod prompt;
 
 use std::io::{BufRead, BufReader, Read, Write as _};
 use std::net::{TcpListener, TcpStream};
