@@ -8,12 +8,14 @@ use std::io::{self, BufReader, Seek as _};
 use std::path::Path;
 
 use bytes::Bytes;
+use fiber_runtime::FiberBuilder;
+use redis::{Value as Reply, cmd};
 
 use super::files;
 use super::load::{Expiry, Loaded, Loader, Preflight};
 use super::progress::Progress;
-use super::redis::{Connection, Place, Reply};
-use crate::clerk::BlockingClerk;
+use super::redis::{Connection, Place, STACK_BYTES, is_error, typed};
+use crate::clerk::{BlockingClerk, Clerk};
 use crate::command::Limits;
 use crate::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use crate::keyspace::Totals;
@@ -23,7 +25,7 @@ use crate::rdb::{Part, RdbError, Reader, Value};
 const READ_BYTES: usize = 1 << 20;
 
 /// Keys that a Redis server is asked for at a time.
-const PAGE: &[u8] = b"500";
+const PAGE: usize = 500;
 
 /// The limits of a cluster, if neither its nodes nor a conf file report them.
 pub(super) const WIDEST: Limits = Limits {
@@ -125,36 +127,43 @@ pub(super) fn import_server(
     skips_others: bool,
 ) -> Result<Loaded, String> {
     clerk.run(move |clerk| {
-        let mut redis = Connection::open(&place)?;
-        let info = Info(redis.ask(&[b"INFO"])?.text()?);
-        let mut preflight = Preflight::begin(clerk, assumed)?;
-        for warning in info.warnings().map_err(|problem| format!("{place} {problem}"))? {
-            preflight.warn(warning.to_owned());
-        }
-        if info.field("number_of_libraries") != Some("0") {
-            read_libraries(&mut redis, &mut preflight, skips_others)?;
-        }
-        let mut databases = info.databases();
-        databases.retain(|(database, _)| place.database.is_none_or(|only| only == *database));
-        each_key(&mut redis, &databases, [b"TYPE", b"STRLEN"], |database, key, kind, length| {
-            let kind = kind.text()?;
-            let size = match (kind.as_str(), length) {
-                ("none", _) => return Ok(()),
-                // Its type has changed since.
-                ("string", Reply::Error(error)) if error.starts_with("WRONGTYPE") => return Ok(()),
-                ("string", length) => Ok(usize::try_from(length.integer()?).unwrap_or(0)),
-                ("zset", _) => Err("sorted set"),
-                (kind, _) => Err(kind),
-            };
-            preflight.key(database, &key, size, Expiry::Never);
-            Ok(())
-        })?;
-        let mut loader = preflight.admit(clerk, skips_others)?;
-        each_key(&mut redis, &databases, [b"GET", b"PTTL"], |database, key, value, ttl| {
-            copy_key(&mut loader, database, key, value, ttl)
-        })?;
-        loader.finish()
+        let clerk = clerk.clone();
+        let copy = move || copy_server(&clerk, &place, assumed, skips_others);
+        FiberBuilder::new().stack_size(STACK_BYTES).spawn(copy).join().unwrap_or_else(|error| error.resume())
     })
+}
+
+fn copy_server(clerk: &Clerk, place: &Place, assumed: Limits, skips_others: bool) -> Result<Loaded, String> {
+    let mut redis = Connection::open(place)?;
+    let info = typed::<Vec<u8>>(redis.ask(&cmd("INFO"))?)?;
+    let info = Info(String::from_utf8_lossy(&info).into_owned());
+    let mut preflight = Preflight::begin(clerk, assumed)?;
+    for warning in info.warnings().map_err(|problem| format!("{place} {problem}"))? {
+        preflight.warn(warning.to_owned());
+    }
+    if info.field("number_of_libraries") != Some("0") {
+        read_libraries(&mut redis, &mut preflight, skips_others)?;
+    }
+    let mut databases = info.databases();
+    databases.retain(|(database, _)| place.database.is_none_or(|only| only == *database));
+    each_key(&mut redis, &databases, ["TYPE", "STRLEN"], |database, key, kind, length| {
+        let kind: String = typed(kind)?;
+        let size = match (kind.as_str(), length) {
+            ("none", _) => return Ok(()),
+            // Its type has changed since.
+            ("string", length) if is_error(&length, "WRONGTYPE") => return Ok(()),
+            ("string", length) => Ok(usize::try_from(typed::<i64>(length)?).unwrap_or(0)),
+            ("zset", _) => Err("sorted set"),
+            (kind, _) => Err(kind),
+        };
+        preflight.key(database, &key, size, Expiry::Never);
+        Ok(())
+    })?;
+    let mut loader = preflight.admit(clerk, skips_others)?;
+    each_key(&mut redis, &databases, ["GET", "PTTL"], |database, key, value, ttl| {
+        copy_key(&mut loader, database, key, value, ttl)
+    })?;
+    loader.finish()
 }
 
 fn copy_key(
@@ -165,11 +174,11 @@ fn copy_key(
     ttl: Reply,
 ) -> Result<(), String> {
     let value = match value {
-        Reply::Nothing => return Ok(()),
-        Reply::Error(error) if error.starts_with("WRONGTYPE") => Err("list, set, hash or another"),
-        value => Ok(value.bytes()?.into()),
+        Reply::Nil => return Ok(()),
+        value if is_error(&value, "WRONGTYPE") => Err("list, set, hash or another"),
+        value => Ok(typed::<Vec<u8>>(value)?.into()),
     };
-    match ttl.integer()? {
+    match typed::<i64>(ttl)? {
         -1 => loader.key(database, key, value, Expiry::Never),
         ttl @ 1.. => loader.key(database, key, value, Expiry::After(ttl as u64)),
         // The key has expired since, or was removed.
@@ -219,28 +228,29 @@ impl Info {
 fn each_key(
     redis: &mut Connection,
     databases: &[(u64, u64)],
-    commands: [&[u8]; 2],
+    commands: [&str; 2],
     mut take: impl FnMut(u64, Bytes, Reply, Reply) -> Result<(), String>,
 ) -> Result<(), String> {
     let total = databases.iter().map(|(_, keys)| keys).sum();
     let (mut seen, mut progress) = (0, Progress::new());
     for (database, _) in databases {
         redis.select(*database)?;
-        let mut cursor = b"0".to_vec();
+        let mut cursor = "0".to_owned();
         loop {
-            let page = redis.ask(&[b"SCAN", &cursor, b"COUNT", PAGE])?.array()?;
-            let Ok([next, keys]) = <[Reply; 2]>::try_from(page) else {
-                return Err("SCAN was answered without a cursor and keys".to_owned());
-            };
-            let keys: Vec<Vec<u8>> = keys.array()?.into_iter().map(Reply::bytes).collect::<Result<_, _>>()?;
-            redis.send(keys.iter().flat_map(|key| commands.map(|command| vec![command, key])))?;
+            let page = redis.ask(cmd("SCAN").arg(&cursor).arg("COUNT").arg(PAGE))?;
+            let keys: Vec<Vec<u8>>;
+            (cursor, keys) = typed(page)?;
+            let mut pipeline = redis::pipe();
+            for (key, command) in keys.iter().flat_map(|key| commands.map(|command| (key, command))) {
+                pipeline.cmd(command).arg(key);
+            }
+            redis.send(&pipeline.get_packed_pipeline())?;
             seen += keys.len() as u64;
             for key in keys {
                 take(*database, key.into(), redis.reply()?, redis.reply()?)?;
             }
             progress.keys(seen, total);
-            cursor = next.bytes()?;
-            if cursor == b"0" {
+            if cursor == "0" {
                 break;
             }
         }
@@ -254,9 +264,9 @@ fn read_libraries(
     preflight: &mut Preflight,
     skips_others: bool,
 ) -> Result<(), String> {
-    let libraries = match redis.ask(&[b"FUNCTION", b"LIST", b"WITHCODE"])? {
-        Reply::Error(error) if error.starts_with("ERR unknown command") => Vec::new(),
-        Reply::Error(error) if error.starts_with("NOPERM") => {
+    let libraries: Vec<Vec<Reply>> = match redis.ask(cmd("FUNCTION").arg("LIST").arg("WITHCODE"))? {
+        reply if is_error(&reply, "ERR unknown command") => Vec::new(),
+        reply if is_error(&reply, "NOPERM") => {
             let problem = "the user may not read the functions of the source: it needs +function|list";
             if !skips_others {
                 return Err(format!("nothing is written, because {problem}; --skip-others leaves them out"));
@@ -264,12 +274,13 @@ fn read_libraries(
             preflight.warn(format!("functions are left out, because {problem}"));
             Vec::new()
         }
-        list => list.array()?,
+        list => typed(list)?,
     };
     for library in libraries {
-        let mut fields = library.array()?.into_iter();
-        fields.find(|field| matches!(field, Reply::Bytes(name) if name == b"library_code"));
-        preflight.library(fields.next().ok_or("FUNCTION LIST was answered without code")?.bytes()?.into());
+        let mut fields = library.into_iter();
+        fields.find(|field| matches!(field, Reply::BulkString(name) if name == b"library_code"));
+        let code = fields.next().ok_or("FUNCTION LIST was answered without code")?;
+        preflight.library(typed::<Vec<u8>>(code)?.into());
     }
     Ok(())
 }

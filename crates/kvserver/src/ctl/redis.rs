@@ -1,27 +1,29 @@
 //! A client of a running Redis server, for `kvctl import`.
+//!
+//! The redis crate encodes the commands and parses the replies. They travel over a [`Stream`],
+//! because the crate's own connection has no limit for the length of a reply.
 
 use std::fmt;
-use std::io::{self, BufRead, BufReader, Read, Write as _};
+use std::io::{self, BufReader, Read, Write as _};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use fiber_rpc::tls::ClientTls;
 use fiber_runtime::time;
+use redis::{Cmd, FromRedisValue, Parser, Value, cmd};
 
 use crate::stream::Stream;
 
 /// How long the server may take to accept a connection, and for each part of a reply.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The longest string, and the most elements of an array, that a server may send.
-const MOST: i64 = 512 << 20;
+/// Bytes of a reply: a little more than the longest string of Redis. A longer reply is an error.
+const MAX_REPLY_BYTES: u64 = 513 << 20;
 
-/// The longest line.
-const MAX_LINE_BYTES: u64 = 64 << 10;
-
-/// Arrays in arrays that are followed.
-const MAX_DEPTH: usize = 8;
+/// The stack of a fiber that reads replies. The parser follows 100 nested arrays, and needs up to
+/// 25 KiB for each in a debug build. Deeper nesting is an error.
+pub(super) const STACK_BYTES: usize = 8 << 20;
 
 /// The certificates of the system's authorities on Debian and its like.
 const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
@@ -124,57 +126,33 @@ fn decoded(text: &str) -> Result<String, String> {
     String::from_utf8(bytes).map_err(|_| "the password in the URL is not UTF-8".to_owned())
 }
 
-/// A reply in RESP2.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Reply {
-    Bytes(Vec<u8>),
-    Integer(i64),
-    Error(String),
-    Array(Vec<Reply>),
-    Nothing,
+/// Converts a reply to the type that its command returns.
+///
+/// # Errors
+/// The reply is an error, or has another type.
+pub(super) fn typed<T: FromRedisValue>(reply: Value) -> Result<T, String> {
+    if let Some(error) = refusal(&reply) {
+        return Err(format!("Redis answers: {error}"));
+    }
+    // The crate's message would show the data.
+    T::from_redis_value(reply)
+        .map_err(|_| "Redis answers with a type that does not fit the command".to_owned())
 }
 
-impl Reply {
-    pub(super) fn bytes(self) -> Result<Vec<u8>, String> {
-        match self {
-            Reply::Bytes(bytes) => Ok(bytes),
-            other => Err(other.unexpected()),
-        }
-    }
-
-    pub(super) fn text(self) -> Result<String, String> {
-        self.bytes().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
-    }
-
-    pub(super) fn integer(self) -> Result<i64, String> {
-        match self {
-            Reply::Integer(number) => Ok(number),
-            other => Err(other.unexpected()),
-        }
-    }
-
-    pub(super) fn array(self) -> Result<Vec<Reply>, String> {
-        match self {
-            Reply::Array(replies) => Ok(replies),
-            other => Err(other.unexpected()),
-        }
-    }
-
-    fn unexpected(self) -> String {
-        let kind = match self {
-            Reply::Error(error) => return format!("Redis answers: {error}"),
-            Reply::Bytes(_) => "a string",
-            Reply::Integer(_) => "a number",
-            Reply::Array(_) => "an array",
-            Reply::Nothing => "nothing",
-        };
-        format!("Redis answers with {kind}, which does not fit the command")
-    }
+/// Whether a reply is an error whose text begins with `start`.
+pub(super) fn is_error(reply: &Value, start: &str) -> bool {
+    refusal(reply).is_some_and(|error| error.starts_with(start))
 }
 
-/// A connection that is used by one fiber.
+fn refusal(reply: &Value) -> Option<String> {
+    let Value::ServerError(error) = reply else { return None };
+    Some([error.code()].into_iter().chain(error.details()).collect::<Vec<_>>().join(" "))
+}
+
+/// A connection that is used by one fiber, with a stack of [`STACK_BYTES`].
 pub(super) struct Connection {
     input: BufReader<Input>,
+    parser: Parser,
     place: String,
     /// The likely cause if the connection breaks before the first reply.
     advice: &'static str,
@@ -218,12 +196,11 @@ impl Connection {
             }
             _ => "",
         };
-        let mut connection = Connection { input, place: place.to_string(), advice, database: 0 };
+        let mut connection =
+            Connection { input, parser: Parser::new(), place: place.to_string(), advice, database: 0 };
         if let Some(password) = &place.password {
-            let user = place.user.as_ref().map(|user| user.as_bytes());
-            let words: Vec<&[u8]> =
-                [&b"AUTH"[..]].into_iter().chain(user).chain([password.as_bytes()]).collect();
-            connection.ask(&words)?.text().map_err(|error| failed(&error))?;
+            let reply = connection.ask(cmd("AUTH").arg(&place.user).arg(password))?;
+            typed::<String>(reply).map_err(|error| failed(&error))?;
         }
         Ok(connection)
     }
@@ -234,7 +211,7 @@ impl Connection {
     /// The server refuses.
     pub(super) fn select(&mut self, database: u64) -> Result<(), String> {
         if self.database != database {
-            self.ask(&[b"SELECT", database.to_string().as_bytes()])?.text()?;
+            typed::<String>(self.ask(cmd("SELECT").arg(database))?)?;
             self.database = database;
         }
         Ok(())
@@ -244,91 +221,44 @@ impl Connection {
     ///
     /// # Errors
     /// There is none.
-    pub(super) fn ask(&mut self, words: &[&[u8]]) -> Result<Reply, String> {
-        self.send([words.to_vec()].into_iter())?;
+    pub(super) fn ask(&mut self, command: &Cmd) -> Result<Value, String> {
+        self.send(&command.get_packed_command())?;
         self.reply()
     }
 
-    /// Sends commands, whose replies are read one after the other.
+    /// Sends packed commands, whose replies are read one after the other.
     ///
     /// # Errors
     /// The connection is broken.
-    pub(super) fn send<'a>(&mut self, commands: impl Iterator<Item = Vec<&'a [u8]>>) -> Result<(), String> {
-        let mut bytes = Vec::new();
-        for words in commands {
-            bytes.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
-            for word in words {
-                bytes.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-                bytes.extend_from_slice(word);
-                bytes.extend_from_slice(b"\r\n");
-            }
-        }
+    pub(super) fn send(&mut self, commands: &[u8]) -> Result<(), String> {
         let mut stream = &self.input.get_ref().0;
         stream.set_write_deadline(Some(time::now() + PATIENCE));
-        stream.write_all(&bytes).and_then(|()| stream.flush()).map_err(|error| self.lost(&error))
+        stream.write_all(commands).and_then(|()| stream.flush()).map_err(|error| self.lost(&error))
     }
 
     /// The next reply.
     ///
     /// # Errors
     /// The connection is broken, or the other side speaks something else.
-    pub(super) fn reply(&mut self) -> Result<Reply, String> {
-        let reply = read_reply(&mut self.input, 0).map_err(|error| self.lost(&error))?;
+    pub(super) fn reply(&mut self) -> Result<Value, String> {
+        let reply = read_reply(&mut self.parser, (&mut self.input).take(MAX_REPLY_BYTES));
+        let reply = reply.map_err(|error| self.lost(&error))?;
         self.advice = "";
         Ok(reply)
     }
 
-    fn lost(&self, error: &io::Error) -> String {
+    fn lost(&self, error: &dyn fmt::Display) -> String {
         format!("{} does not answer as Redis does: {error}{}", self.place, self.advice)
     }
 }
 
-fn read_reply(input: &mut impl BufRead, depth: usize) -> io::Result<Reply> {
-    let line = read_line(input)?;
-    let (kind, rest) = line.split_first().ok_or_else(|| io::Error::other("an empty line"))?;
-    let text = String::from_utf8_lossy(rest);
-    let number = || text.parse::<i64>().map_err(|_| io::Error::other(format!("{text:?} is no number")));
-    let length = || match number()? {
-        length @ ..=MOST => Ok(u64::try_from(length).ok()),
-        length => Err(io::Error::other(format!("a length of {length}"))),
-    };
-    Ok(match kind {
-        b'+' => Reply::Bytes(rest.to_vec()),
-        b'-' => Reply::Error(text.into_owned()),
-        b':' => Reply::Integer(number()?),
-        b'$' => match length()? {
-            None => Reply::Nothing,
-            Some(length) => Reply::Bytes(read_string(input, length)?),
-        },
-        b'*' => match length()? {
-            None => Reply::Nothing,
-            Some(_) if depth == MAX_DEPTH => return Err(io::Error::other("too many arrays in arrays")),
-            Some(length) => {
-                Reply::Array((0..length).map(|_| read_reply(input, depth + 1)).collect::<io::Result<_>>()?)
-            }
-        },
-        _ => return Err(io::Error::other(format!("a line begins with {:?}", char::from(*kind)))),
+fn read_reply(parser: &mut Parser, mut input: io::Take<impl Read>) -> Result<Value, String> {
+    parser.parse_value(&mut input).map_err(|error| match error {
+        _ if input.limit() == 0 => "a reply is too long".to_owned(),
+        error if error.is_io_error() => error.to_string(),
+        // The parser's message has several lines, and shows bytes as numbers.
+        _ => "a reply is not valid RESP".to_owned(),
     })
-}
-
-/// A line without its end.
-fn read_line(input: &mut impl BufRead) -> io::Result<Vec<u8>> {
-    let mut line = Vec::new();
-    input.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut line)?;
-    match line.strip_suffix(b"\r\n") {
-        Some(content) => Ok(content.to_vec()),
-        None if line.is_empty() => Err(io::Error::other("the connection is closed")),
-        None => Err(io::Error::other("a line does not end")),
-    }
-}
-
-fn read_string(input: &mut impl BufRead, length: u64) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    input.by_ref().take(length + 2).read_to_end(&mut bytes)?;
-    let content = bytes.len().checked_sub(2).filter(|content| *content as u64 == length);
-    let content = content.filter(|content| &bytes[*content..] == b"\r\n");
-    bytes.truncate(content.ok_or_else(|| io::Error::other("a string is cut"))?);
-    Ok(bytes)
 }
 
 #[cfg(test)]
@@ -373,14 +303,15 @@ mod tests {
     #[test]
     fn replies_of_all_kinds_are_read() {
         let mut input = &b"+OK\r\n-ERR no\r\n:-7\r\n$3\r\na\r\n\r\n$-1\r\n*2\r\n$0\r\n\r\n*0\r\n*-1\r\n"[..];
-        let mut next = || read_reply(&mut input, 0).unwrap();
-        assert_eq!(next(), Reply::Bytes(b"OK".to_vec()));
-        assert_eq!(next(), Reply::Error("ERR no".into()));
-        assert_eq!(next(), Reply::Integer(-7));
-        assert_eq!(next(), Reply::Bytes(b"a\r\n".to_vec()));
-        assert_eq!(next(), Reply::Nothing);
-        assert_eq!(next(), Reply::Array(vec![Reply::Bytes(Vec::new()), Reply::Array(Vec::new())]));
-        assert_eq!(next(), Reply::Nothing);
+        let mut parser = Parser::new();
+        let mut next = || read_reply(&mut parser, (&mut input).take(MAX_REPLY_BYTES)).unwrap();
+        assert_eq!(typed(next()), Ok("OK".to_owned()));
+        assert_eq!(typed::<String>(next()), Err("Redis answers: ERR no".into()));
+        assert_eq!(next(), Value::Int(-7));
+        assert_eq!(next(), Value::BulkString(b"a\r\n".to_vec()));
+        assert_eq!(next(), Value::Nil);
+        assert_eq!(next(), Value::Array(vec![Value::BulkString(Vec::new()), Value::Array(Vec::new())]));
+        assert_eq!(next(), Value::Nil);
         for bad in [
             &b""[..],
             b"+OK",
@@ -390,7 +321,15 @@ mod tests {
             b"$99999999999\r\n",
             b"$1\r\nabc",
         ] {
-            assert!(read_reply(&mut &bad[..], 0).is_err(), "{bad:?}");
+            assert!(read_reply(&mut Parser::new(), bad.take(MAX_REPLY_BYTES)).is_err(), "{bad:?}");
+        }
+    }
+
+    #[test]
+    fn a_reply_without_end_is_an_error() {
+        for start in ["+", "$99999999999\r\n"] {
+            let endless = start.as_bytes().chain(io::repeat(b'a')).take(1 << 16);
+            assert_eq!(read_reply(&mut Parser::new(), endless), Err("a reply is too long".to_owned()));
         }
     }
 }

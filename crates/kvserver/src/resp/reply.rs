@@ -267,7 +267,7 @@ mod tests {
         let mut out = Output::new();
         let shape = Shape::Transaction { parts: Vec::new(), database: 3, shown: Vec::new() };
         assert_eq!(answer.encode(&mut out, Version::Two, shape), Some(3));
-        assert_eq!(out.take_errors(), ["EXECABORT".into()]);
+        assert_eq!(out.take_errors(), [Box::from("EXECABORT")]);
     }
 
     #[test]

@@ -154,6 +154,31 @@ fn an_import_does_not_take_a_part_of_the_data_for_all_of_it() {
 }
 
 #[test]
+fn an_import_from_a_server_that_is_not_redis_fails_with_one_line() {
+    let place = Place::new(1, "");
+    let _node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    place.wait_until_served();
+    for (answer, expected) in [
+        ("HTTP/1.1 400 Bad Request\r\n\r\n".to_owned(), "does not answer as Redis does"),
+        ("$5\r\nab".to_owned(), "does not answer as Redis does"),
+        ("*1\r\n".repeat(1000), "does not answer as Redis does"),
+        (":1\r\n".to_owned(), "does not fit the command"),
+        ("-NOAUTH Authentication required.\r\n".to_owned(), "Redis answers: NOAUTH Authentication required."),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("redis://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            stream.read_exact(&mut [0; b"*1\r\n$4\r\nINFO\r\n".len()]).unwrap();
+            stream.write_all(answer.as_bytes()).unwrap();
+        });
+        let output = place.kvctl(&["import", "--force", &url]);
+        assert_fails(&output, 1, expected);
+        assert_eq!(text(&output).lines().count(), 1, "{}", text(&output));
+    }
+}
+
+#[test]
 fn backups_go_through_pipes_and_functions_are_no_keys() {
     let (place, ports) = Place::with_listeners("");
     let _node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
