@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use common::{PATIENCE, on_fibers, runtime, wait_for};
+use common::{PATIENCE, on_fibers, on_fibers_with_progress, runtime, wait_for};
 use fiber_runtime::io_manager::Event;
 use fiber_runtime::sync::{Mutex, Spin, WaitGroup};
 use fiber_runtime::{IoManager, JoinError, Runtime, net, park, spawn, spawn_local, time, yield_now};
@@ -53,11 +53,14 @@ fn echo(listener: &TcpListener, connections: usize) {
 
 #[test]
 fn wake_before_park_is_not_lost() {
-    // Fibers of four workers pass a turn round; each wake races with the park of the next.
-    on_fibers(4, || {
+    // Fibers of four workers pass a turn round; each wake races with the park of the next. A lost
+    // wake stops the turn.
+    let turn = Arc::new(AtomicUsize::new(0));
+    let watched = Arc::clone(&turn);
+    let turns = move || watched.load(Ordering::Relaxed);
+    on_fibers_with_progress(4, turns, move || {
         const PLAYERS: usize = 4;
         const TURNS: usize = 20_000;
-        let turn = Arc::new(AtomicUsize::new(0));
         let seats: Arc<Spin<Vec<fiber_runtime::Fiber>>> = Arc::default();
         let players: Vec<_> = (0..PLAYERS)
             .map(|seat| {
@@ -86,9 +89,9 @@ fn wake_before_park_is_not_lost() {
         }
         players.iter().for_each(|player| player.fiber().unpark());
         for player in players {
-            let ended = player.join_timeout(PATIENCE);
-            assert!(matches!(ended, Ok(Ok(()))), "stuck at turn {}", turn.load(Ordering::Relaxed));
+            assert!(player.join().is_ok(), "failed at turn {}", turn.load(Ordering::Relaxed));
         }
+        assert_eq!(turn.load(Ordering::Relaxed), TURNS);
     });
 }
 

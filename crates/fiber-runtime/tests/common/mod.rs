@@ -33,14 +33,30 @@ pub(crate) fn runtime(workers: usize) -> Runtime {
 /// hangs fails.
 #[track_caller]
 pub(crate) fn on_fibers<T: Send + 'static>(workers: usize, body: impl FnOnce() -> T + Send + 'static) -> T {
+    on_fibers_with_progress(workers, || 0, body)
+}
+
+/// As [`on_fibers`], for a body with so many steps that a busy machine needs longer than
+/// [`PATIENCE`]. It hangs if `steps` stays the same for that long.
+#[track_caller]
+pub(crate) fn on_fibers_with_progress<T: Send + 'static>(
+    workers: usize,
+    steps: impl Fn() -> usize,
+    body: impl FnOnce() -> T + Send + 'static,
+) -> T {
     let runtime = runtime(workers);
-    match runtime.spawn(body).join_timeout(PATIENCE) {
-        Ok(Ok(result)) => {
-            let _ = runtime.stop(PATIENCE);
-            result
+    let mut running = runtime.spawn(body);
+    loop {
+        let before = steps();
+        match running.join_timeout(PATIENCE) {
+            Ok(Ok(result)) => {
+                let _ = runtime.stop(PATIENCE);
+                return result;
+            }
+            Ok(Err(failed)) => failed.resume(),
+            Err(handle) if steps() != before => running = handle,
+            Err(_) => panic!("the test hangs at step {before}: {}", runtime.stop(Duration::ZERO)),
         }
-        Ok(Err(failed)) => failed.resume(),
-        Err(_) => panic!("the test hangs: {}", runtime.stop(Duration::ZERO)),
     }
 }
 
