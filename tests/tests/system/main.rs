@@ -13,5 +13,6 @@ mod hostile;
 mod proxy;
 mod redis;
 mod redis_monitor;
+mod redis_rows;
 mod secrets;
 mod sim_kv;

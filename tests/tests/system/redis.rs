@@ -657,22 +657,6 @@ fn users_have_the_rights_that_redis_gives_them() {
         assert_eq!(found, expected, "{line}");
     }
 
-    let [ours, reference] = &mut pairs[0];
-    let names = ours.call(&["COMMAND", "LIST"]).unwrap();
-    let Reply::Array(names) = names else { panic!("{names:?}") };
-    for name in names.iter().filter_map(Reply::text) {
-        let categories = |client: &mut Client| match client.call(&["COMMAND", "INFO", &name]).unwrap() {
-            Reply::Array(rows) => match &rows[..] {
-                [Reply::Array(fields)] => Some(fields[6].clone()),
-                _ => None,
-            },
-            other => panic!("{other:?}"),
-        };
-        if let Some(expected) = categories(reference) {
-            assert_eq!(categories(ours), Some(expected), "{name}");
-        }
-    }
-
     let mut generator = Generator { rng: Rng::new(1, "rights"), times: 0 };
     for rules in RULES {
         let set: Vec<&str> = ["ACL", "SETUSER", "u", "reset"].into_iter().chain(rules.split(' ')).collect();

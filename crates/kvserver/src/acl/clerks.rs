@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Denied, Directory, User, Words};
+use super::{Denied, Directory, User};
 use crate::command::change::Scope;
 use crate::command::{Call, Compare, Program, Read, Request, Write};
 use crate::redis;
-use crate::resp::{check_reserved, table};
 
 /// A user whose password is right. The error of each check names what the user may not do.
 pub(crate) struct Rights {
@@ -126,22 +125,25 @@ impl Rights {
         if self.user.is_free() {
             return Ok(());
         }
-        let [name, arguments @ ..] = words else { return Err("a command has no name".to_owned()) };
-        if check_reserved(database, &words).is_err() {
-            // The keys of the server hold the users. Who may change these can get any right.
-            return self.check("acl setuser", []);
-        }
-        if name.eq_ignore_ascii_case(b"revision") {
-            return self.check("exists", arguments);
-        }
+        const UNKNOWN: &str = "unknown command, or wrong number of arguments";
         // The rules pass what the Redis port refuses before it asks them.
-        let spec = table::find(name).map(|(_, spec)| spec).filter(|spec| spec.fits(words.count()));
-        let spec = spec.ok_or("unknown command, or wrong number of arguments")?;
-        if spec.name == "once" {
-            if words[3].eq_ignore_ascii_case(name) {
+        let spec = redis::find(&words).ok_or(UNKNOWN)?;
+        if spec.check_reserved(database, &words).is_err() {
+            // The keys of the server hold the users. Who may change these can get any right.
+            return self.check("acl setuser", [&Bytes::new()]);
+        }
+        if spec.name == "revision" {
+            return self.check("exists", &words[1..]);
+        }
+        // Rights to members and leadership are those to subcommands without a function.
+        if !spec.has(redis::spec::MISSING) && spec.check(&words).is_err() {
+            return Err(UNKNOWN.to_owned());
+        }
+        if let Some(inner) = spec.inner(&words) {
+            if redis::find(&inner).is_some_and(|other| other.id == spec.id) {
                 return Err("ONCE cannot execute ONCE".to_owned());
             }
-            self.check_call(database, &words[3..])?;
+            self.check_call(database, &words[inner.1..])?;
         }
         self.user.check(&words).map_err(|denied| match denied {
             Denied::Command(name) => format!("this user may not run the command '{name}'"),

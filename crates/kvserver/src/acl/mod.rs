@@ -29,11 +29,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 
-pub(crate) use catalog::{Behind, described_keys, subcommands};
-pub(crate) use catalog::{
-    CATEGORIES, Words, categories, has_unknown_subcommand, is_administrative, is_dangerous, is_for_strangers,
-    names,
-};
 pub(crate) use user::{Denied, User, hash};
 
 use crate::command::codec::{DecodeError, Reader, put_bytes, put_varint};

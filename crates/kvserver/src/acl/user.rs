@@ -5,9 +5,14 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use subtle::{Choice, ConstantTimeEq as _};
 
-use super::catalog::{self, Behind, Named, READ, Rights, WRITE, Words};
+use super::catalog::{self, Named, Rights, UNKNOWN};
 use crate::command::glob;
-use crate::resp::table;
+use crate::redis::spec::{ACCESS, DELETE, INSERT, NO_AUTH, UPDATE};
+use crate::redis::{self, AsWords};
+
+/// The rights to a key.
+const READ: u8 = 1;
+const WRITE: u8 = 2;
 
 const SYNTAX: &str = "Syntax error";
 const NO_HASH: &str =
@@ -243,7 +248,7 @@ impl User {
     ///
     /// # Errors
     /// What the user may not do.
-    pub(crate) fn check(&self, words: &impl Words) -> Result<(), Denied> {
+    pub(crate) fn check(&self, words: &impl AsWords) -> Result<(), Denied> {
         if self.is_free() {
             return Ok(());
         }
@@ -386,37 +391,16 @@ impl Selector {
 
     /// Applies a rule about a command or a category, whose name is in lower case.
     fn allow(&mut self, name: &str, is_allowed: bool, origin: Origin) -> Result<(), &'static str> {
-        const UNKNOWN: &str = "Unknown command or category name in ACL";
-        if let Some(category) = name.strip_prefix('@') {
-            match Rights::of_category(category) {
-                Some(rows) => {
-                    self.first.retain(|(row, _)| !rows.has(*row));
-                    self.allowed.set_those_of(&rows, is_allowed);
-                }
-                None if origin == Origin::Log => {}
-                None => return Err(UNKNOWN),
+        match catalog::find(name) {
+            Ok(Named::Rows(rows)) => {
+                self.first.retain(|(row, _)| !rows.contains(row));
+                rows.into_iter().for_each(|row| self.allowed.set(row, is_allowed));
             }
-        } else {
-            let named = match catalog::find(name) {
-                Err(_) if origin == Origin::Log => Named::Elsewhere { has_first: false },
-                named => named?,
-            };
-            match named {
-                Named::Rows(rows) => {
-                    self.first.retain(|(row, _)| !rows.contains(row));
-                    rows.into_iter().for_each(|row| self.allowed.set(row, is_allowed));
-                }
-                Named::First(..) | Named::Elsewhere { has_first: true }
-                    if !is_allowed && origin == Origin::Client =>
-                {
-                    return Err(UNKNOWN);
-                }
-                // An older release took it for a subcommand. An error would make all users
-                // unreadable.
-                Named::First(..) if !is_allowed => {}
-                Named::First(row, argument) => self.first.push((row, argument)),
-                Named::Elsewhere { .. } => {}
-            }
+            Ok(Named::First(row, argument)) if is_allowed => self.first.push((row, argument)),
+            // Another release knows the name. An error would make all users unreadable.
+            _ if origin == Origin::Log => {}
+            Ok(Named::First(..)) => return Err(UNKNOWN),
+            Err(error) => return Err(error),
         }
         self.has_all_commands &= is_allowed;
         // A later rule about the same command, or about all of it, takes the place of this one.
@@ -429,41 +413,37 @@ impl Selector {
     }
 
     /// Checks a request. An error has the place of the word that is not allowed.
-    fn check(&self, words: &impl Words) -> Result<(), (usize, Denied)> {
-        let Some((place, spec)) = table::find(words.word(0)) else { return Ok(()) };
-        let row = catalog::row(place, words);
-        let is_named = || {
-            words.count() > 1
-                && self.first.iter().any(|(own, argument)| {
-                    *own == row && words.word(1).eq_ignore_ascii_case(argument.as_bytes())
-                })
+    fn check(&self, words: &impl AsWords) -> Result<(), (usize, Denied)> {
+        let Some(spec) = redis::find(words) else { return Ok(()) };
+        let is_named = |(row, argument): &(usize, String)| {
+            *row == spec.id && words.count() > 1 && words.word(1).eq_ignore_ascii_case(argument.as_bytes())
         };
-        if !self.has_all_commands
-            && !catalog::is_for_strangers(spec.name)
-            && !self.allowed.has(row)
-            && !is_named()
+        if !(self.has_all_commands
+            || spec.has(NO_AUTH)
+            || self.allowed.has(spec.id)
+            || self.first.iter().any(is_named))
         {
-            return Err((0, Denied::Command(catalog::name(row))));
+            return Err((0, Denied::Command(spec.name)));
         }
         // The command behind ONCE has keys of its own, which are checked with it. Another ONCE
         // there is refused later.
-        if spec.name == "once" && words.count() > 3 && !words.word(3).eq_ignore_ascii_case(b"once") {
-            self.check(&Behind(words, 3)).map_err(|(place, denied)| (place + 3, denied))?;
+        if let Some(inner) = spec.inner(words)
+            && redis::find(&inner).is_none_or(|other| other.id != spec.id)
+        {
+            self.check(&inner).map_err(|(place, denied)| (place + inner.1, denied))?;
         }
         if self.has_all_keys {
             return Ok(());
         }
-        let mut denied = None;
-        catalog::visit_keys(spec, words, |place, used| {
-            let key = words.word(place);
-            let is_allowed =
-                self.keys.iter().any(|(own, pattern)| own & used == used && glob::matches(pattern, key));
-            if !is_allowed {
-                denied = Some((place, Denied::Key(Bytes::copy_from_slice(key))));
+        for (place, uses) in spec.keys_of(words) {
+            let right = |needs: u8, right: u8| if uses & needs != 0 { right } else { 0 };
+            let (key, needed) =
+                (words.word(place), right(ACCESS, READ) | right(UPDATE | INSERT | DELETE, WRITE));
+            if !self.keys.iter().any(|(own, pattern)| own & needed == needed && glob::matches(pattern, key)) {
+                return Err((place, Denied::Key(Bytes::copy_from_slice(key))));
             }
-            is_allowed
-        });
-        denied.map_or(Ok(()), Err)
+        }
+        Ok(())
     }
 
     /// The rules that make it, in the order and form of `ACL LIST`.

@@ -36,6 +36,8 @@ pub(crate) mod cursor;
 
 pub(crate) mod glob;
 
+pub(crate) mod inline;
+
 mod binary_form;
 
 pub(crate) mod since;

@@ -7,14 +7,11 @@
 //! # A new kind of request
 //!
 //! Raise [`APPLICATION_VERSION`] by one, once for all kinds that are added between two releases.
-//! Give the new kind that number here: a command on keys in [`NEW_COMMANDS`], anything else in
+//! Give the new kind that number: a Redis command in its row, anything else in
 //! [`Write::since`], [`Read::since`] or [`Program::since`].
 //! As long as a member runs an older release, the nodes then refuse such requests with an error
 //! that names it.
 
-use bytes::Bytes;
-
-use super::program::MAX_SHORT_CALLS;
 use super::{Program, Read, Request, Write};
 
 /// The version of this program.
@@ -22,6 +19,9 @@ pub const APPLICATION_VERSION: u16 = 7;
 
 /// The version of programs that do not tell theirs.
 pub const FIRST_APPLICATION_VERSION: u16 = 1;
+
+/// The Redis whose commands and replies the server follows. Clients look for features by it.
+pub(crate) const COMPATIBLE_REDIS: &str = "7.0.15";
 
 /// The first version that keeps functions and scripts in keys which clients do not see.
 pub(crate) const RESERVED_SINCE: u16 = 3;
@@ -33,7 +33,8 @@ pub(crate) const CHOICE_SINCE: u16 = 4;
 /// everything.
 pub(crate) const USERS_SINCE: u16 = 4;
 
-/// The first version that reads transactions of more than [`MAX_SHORT_CALLS`] commands.
+/// The first version that reads transactions of more than
+/// [`MAX_SHORT_CALLS`](super::program::MAX_SHORT_CALLS) commands.
 pub(crate) const LONG_TRANSACTIONS_SINCE: u16 = 5;
 
 /// The first version that reads entries with [`Rules::Corrected`](super::program::Rules).
@@ -92,56 +93,9 @@ impl Request {
     }
 }
 
-/// Commands on keys that came after programs did, in lower case, each with its version. They count
-/// as work in an entry of the log, which must be the same on all nodes.
-pub(crate) const NEW_COMMANDS: &[(&str, u16)] = &[("lcs", 4), ("once", 4)];
-
-/// The first version of the application that understands a command, if `new` are the new ones.
-fn words_since(words: &[Bytes], new: &[(&str, u16)]) -> u16 {
-    let since = |name: &Bytes| {
-        let row = new.iter().find(|(new, _)| name.eq_ignore_ascii_case(new.as_bytes()));
-        row.map_or(Program::SINCE, |(_, since)| *since)
-    };
-    match words {
-        // `ONCE key seconds command` executes another command.
-        [once, _, _, name, ..] if once.eq_ignore_ascii_case(b"once") => since(once).max(since(name)),
-        [name, ..] => since(name),
-        [] => Program::SINCE,
-    }
-}
-
 impl Program {
     /// The first version of the application that understands programs, and entries of the log that
     /// carry a time. It stays as it is: a higher one would turn off all commands of version 2 until
     /// the end of an upgrade.
     pub const SINCE: u16 = 2;
-
-    /// The first version of the application that understands this program.
-    pub fn since(&self) -> u16 {
-        let form = match self {
-            _ if self.calls().len() > MAX_SHORT_CALLS => LONG_TRANSACTIONS_SINCE,
-            Program::Choice(_) => CHOICE_SINCE,
-            Program::Limited { .. } => USERS_SINCE,
-            Program::Single(_) | Program::Transaction { .. } => Program::SINCE,
-        };
-        self.calls().iter().map(|call| words_since(&call.words, NEW_COMMANDS)).fold(form, u16::max)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_command_needs_the_version_that_brought_it() {
-        let since = |line: &str| {
-            let words: Vec<Bytes> =
-                line.split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
-            words_since(&words, &[("once", 4), ("foo", 9)])
-        };
-        assert_eq!(since("GET foo"), Program::SINCE);
-        assert_eq!(since("Foo key"), 9);
-        assert_eq!(since("ONCE key 10 SET foo value"), 4);
-        assert_eq!(since("ONCE key 10 FOO key"), 9, "the command that ONCE executes counts");
-    }
 }

@@ -14,7 +14,7 @@ use crate::command::stop::Stop;
 use crate::command::{KvError, Program, Refusal, Reply};
 use crate::keyspace::Draft;
 use crate::redis;
-use crate::resp::monitor::Monitors;
+use crate::redis::monitor::Monitors;
 use crate::script::{Patience, Session};
 
 /// Batches whose scripts only read, at a time. Others wait.

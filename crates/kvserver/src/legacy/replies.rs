@@ -23,9 +23,6 @@ fn restore(words: &[Bytes], reply: &mut Reply) {
         Reply::Array(libraries) if is(0, b"function") && is(1, b"list") => {
             libraries.iter_mut().for_each(into_map);
         }
-        Reply::Bulk(text) if is(0, b"memory") && is(1, b"doctor") => {
-            *reply = Reply::Verbatim { format: *b"txt", text: text.clone() };
-        }
         _ => {}
     }
 }
@@ -65,7 +62,6 @@ mod tests {
             ("function stats", Reply::fields([("running_script", Reply::Null), ("engines", engines)])),
             ("LCS a b IDX", Reply::fields([("matches", Reply::Array(Vec::new()))])),
             ("LCS a b", Reply::text("x")),
-            ("MEMORY DOCTOR", Reply::Verbatim { format: *b"txt", text: "x".into() }),
             ("MGET a b", Reply::Array(vec![Reply::text("x"), Reply::Null])),
         ]
         .into_iter()

@@ -114,7 +114,7 @@ use crate::keyspace::RESERVED_DATABASE;
 use crate::machine::KvMachine;
 use crate::members::Roster;
 use crate::metrics::Registry;
-use crate::resp::monitor::Monitors;
+use crate::redis::monitor::Monitors;
 use crate::service::{ExecuteOptions, Forwarding};
 use crate::traces::Traces;
 use crate::wire::programs::ProgramAnswer;

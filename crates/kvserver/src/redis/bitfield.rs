@@ -1,7 +1,21 @@
 //! `BITFIELD`: a string as an array of integers of any width.
 
+use bytes::Bytes;
+
+use super::spec::*;
 use super::strings::{patch, window};
-use super::{Draft, Options, Reply, Result, SYNTAX, Words, number};
+use super::{AsWords, Draft, Options, Reply, Result, SYNTAX, Words, number, string};
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    family("bitmap", "bitmap", 2, [
+        write("bitfield key [GET encoding offset|OVERFLOW (WRAP|SAT|FAIL)|SET encoding offset value|INCRBY encoding offset increment]...", bitfield)
+            .key(1, RW | ACCESS | UPDATE).narrowed(bitfield_uses).flags(DENYOOM)
+            .doc("Reads and changes integers of any width in a string."),
+        read("bitfield_ro key [GET encoding offset]...", bitfield_ro).key(1, RO | ACCESS).flags(FAST)
+            .doc("Reads integers of any width in a string."),
+    ])
+}
 
 const BAD_TYPE: &str =
     "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.";
@@ -100,15 +114,13 @@ impl Field {
     }
 }
 
-pub(super) fn bitfield(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    run(draft, words, false)
+/// A `BITFIELD` that only has `GET`s needs no right to write.
+fn bitfield_uses(words: &dyn AsWords) -> Option<u8> {
+    let reads = |place| words.word(place).eq_ignore_ascii_case(b"get") && place + 2 < words.count();
+    (2..words.count()).step_by(3).all(reads).then_some(RO | ACCESS)
 }
 
-pub(super) fn bitfield_ro(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    run(draft, words, true)
-}
-
-fn run(draft: &mut Draft<'_>, words: Words<'_>, only_gets: bool) -> Result {
+fn parse(words: Words<'_>) -> Result<Vec<(Field, Action, Overflow)>> {
     let mut actions = Vec::new();
     let mut overflow = Overflow::Wrap;
     let mut options = Options::new(words, 2);
@@ -135,11 +147,39 @@ fn run(draft: &mut Draft<'_>, words: Words<'_>, only_gets: bool) -> Result {
         };
         actions.push((field, action, overflow));
     }
-    let writes = |action: &Action| !matches!(action, Action::Get);
-    let needed = actions.iter().filter(|(_, action, _)| writes(action)).map(|(field, ..)| field.end()).max();
-    if only_gets && needed.is_some() {
+    Ok(actions)
+}
+
+/// Returns the bytes that hold a field, and the field within them. `None` if the draft is stopped.
+fn load(draft: &Draft<'_>, key: &Bytes, field: Field) -> Result<Option<(Vec<u8>, Field)>> {
+    // Each field looks its key up again.
+    draft.count_work(if draft.is_old() { 0 } else { 8 * key.len() });
+    if !draft.affords(0) {
+        return Ok(None);
+    }
+    Ok(Some((
+        window(draft, key, field.offset / 8..field.end())?,
+        Field { offset: field.offset % 8, ..field },
+    )))
+}
+
+fn bitfield_ro(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let (key, actions, mut replies) = (words.get(1), parse(words)?, Vec::new());
+    if actions.iter().any(|(_, action, _)| !matches!(action, Action::Get)) {
         return Err("ERR BITFIELD_RO only supports the GET subcommand".into());
     }
+    string(draft, key)?;
+    for (field, ..) in actions {
+        let Some((bytes, field)) = load(draft, key, field)? else { break };
+        replies.push(Reply::Integer(field.get(&bytes)));
+    }
+    Ok(Reply::Array(replies))
+}
+
+fn bitfield(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let actions = parse(words)?;
+    let writes = |action: &Action| !matches!(action, Action::Get);
+    let needed = actions.iter().filter(|(_, action, _)| writes(action)).map(|(field, ..)| field.end()).max();
     let key = words.get(1);
     // The string gets its length first, even if no field is changed.
     let last = needed.map_or(0..0, |end| end - 1..end);
@@ -149,14 +189,8 @@ fn run(draft: &mut Draft<'_>, words: Words<'_>, only_gets: bool) -> Result {
     }
     let mut replies = Vec::with_capacity(actions.len());
     for (field, action, overflow) in actions {
-        // Each field looks its key up again.
-        draft.count_work(if draft.is_old() { 0 } else { 8 * key.len() });
-        if !draft.affords(0) {
-            break;
-        }
         let first = field.offset / 8;
-        let mut bytes = window(draft, key, first..field.end())?;
-        let field = Field { offset: field.offset % 8, ..field };
+        let Some((mut bytes, field)) = load(draft, key, field)? else { break };
         let before = field.get(&bytes);
         let (reply, new) = match action {
             Action::Get => (Some(before), None),

@@ -2,9 +2,25 @@
 
 use bytes::Bytes;
 
+use super::spec::*;
 use super::strings::{patch, window};
 use super::{Draft, Reply, Result, SYNTAX, Words, count, flag, number, put, remove, string};
 use crate::command::CommandError;
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    family("bitmap", "bitmap", 2, [
+        write("setbit key offset value", setbit).key(1, RW | ACCESS | UPDATE).flags(DENYOOM)
+            .doc("Sets a bit and returns the one before."),
+        read("getbit key offset", getbit).key(1, RO | ACCESS).flags(FAST).doc("Returns a bit."),
+        read("bitcount key [start end [BYTE|BIT]]", bitcount).key(1, RO | ACCESS).doc("Counts the bits that are set."),
+        read("bitpos key bit [start [end [BYTE|BIT]]]", bitpos).key(1, RO | ACCESS)
+            .doc("Returns the place of the first bit that is set, or is not."),
+        write("bitop (AND|OR|XOR|NOT) destkey key...", bitop).key(2, OW | UPDATE).keys(3, -1, 1, RO | ACCESS).flags(DENYOOM)
+            .doc("Combines strings bit by bit.")
+            .differs("Refused if the longest source times the number of sources exceeds 2 GiB."),
+    ])
+}
 
 /// Offsets beyond a string of 512 MiB are refused as in Redis, whatever the longest value is.
 const MAX_OFFSET: i64 = 512 * 1024 * 1024 * 8;
@@ -16,7 +32,7 @@ fn offset(word: &[u8]) -> Result<usize> {
     offset.and_then(|offset| usize::try_from(offset).ok()).ok_or_else(|| BAD_OFFSET.into())
 }
 
-pub(super) fn setbit(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn setbit(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let offset = offset(words.get(2))?;
     let is_set = match words.get(3).as_ref() {
         b"0" => false,
@@ -30,7 +46,7 @@ pub(super) fn setbit(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     Ok(flag(before))
 }
 
-pub(super) fn getbit(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn getbit(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let offset = offset(words.get(2))?;
     let value = string(draft, words.get(1))?.unwrap_or_default().0;
     Ok(flag(value.get(offset / 8).is_some_and(|byte| byte & (0x80 >> (offset % 8)) != 0)))
@@ -55,8 +71,7 @@ fn part(words: Words<'_>, first: usize, bytes: usize) -> Result<std::ops::Range<
     Ok(first as usize * unit..(last as usize + 1) * unit)
 }
 
-/// `BITCOUNT key [start end [BYTE | BIT]]`
-pub(super) fn bitcount(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn bitcount(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let Some((value, _)) = string(draft, words.get(1))? else { return Ok(Reply::Integer(0)) };
     let range = match words.len() {
         2 => 0..value.len() * 8,
@@ -79,8 +94,7 @@ pub(super) fn bitcount(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     Ok(count(whole - (before.count_ones() + behind.count_ones()) as usize))
 }
 
-/// `BITPOS key bit [start [end [BYTE | BIT]]]`
-pub(super) fn bitpos(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn bitpos(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let wanted = match words.integer(2)? {
         0 => false,
         1 => true,
@@ -112,8 +126,7 @@ pub(super) fn bitpos(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     Ok(if wanted || has_end { Reply::Integer(-1) } else { count(range.end) })
 }
 
-/// `BITOP AND | OR | XOR | NOT destination source...`
-pub(super) fn bitop(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn bitop(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let combine: fn(&mut [u8], &[u8]) = match words.get(1).to_ascii_lowercase().as_slice() {
         b"and" => |result, source| {
             result.iter_mut().zip(source).for_each(|(byte, other)| *byte &= other);

@@ -3,8 +3,32 @@
 //!
 //! Times are milliseconds since 1970 by the clock of the log. A relative time counts from there.
 
+use super::spec::*;
 use super::{Draft, Failure, Options, Reply, Result, Words, flag, set_deadline};
 use crate::keyspace::contents::Item;
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    let sets = |line, run| write(line, run).key(1, RW | UPDATE).flags(FAST);
+    let gets = |line, run| read(line, run).key(1, RO | ACCESS).flags(FAST);
+    family("generic", "keyspace", 2, [
+        sets("expire key seconds [NX|XX|GT|LT]", |draft, words| expire(draft, words, 1000, false)).doc("Sets the TTL of a key."),
+        sets("pexpire key milliseconds [NX|XX|GT|LT]", |draft, words| expire(draft, words, 1, false)).doc("Sets the TTL of a key."),
+        sets("expireat key unix-time-seconds [NX|XX|GT|LT]", |draft, words| expire(draft, words, 1000, true))
+            .doc("Sets when a key expires."),
+        sets("pexpireat key unix-time-milliseconds [NX|XX|GT|LT]", |draft, words| expire(draft, words, 1, true))
+            .doc("Sets when a key expires."),
+        sets("persist key", persist).doc("Removes the expiry of a key."),
+        gets("ttl key", |draft, words| ttl(draft, words, 1000))
+            .doc("Returns the TTL of a key in seconds: -1 without expiry, -2 if there is no key."),
+        gets("pttl key", |draft, words| ttl(draft, words, 1))
+            .doc("Returns the TTL of a key in milliseconds: -1 without expiry, -2 if there is no key."),
+        gets("expiretime key", |draft, words| expiretime(draft, words, 1000))
+            .doc("Returns when a key expires, in seconds since 1970."),
+        gets("pexpiretime key", |draft, words| expiretime(draft, words, 1))
+            .doc("Returns when a key expires, in milliseconds since 1970."),
+    ])
+}
 
 /// What the options of a command say about the deadline of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +87,7 @@ fn invalid(command: &str) -> Failure {
 }
 
 /// `EXPIRE key time [NX | XX | GT | LT]` and its like; `unit` is that of the time in milliseconds.
-pub(super) fn expire(draft: &mut Draft<'_>, words: Words<'_>, unit: i64, is_absolute: bool) -> Result {
+fn expire(draft: &mut Draft<'_>, words: Words<'_>, unit: i64, is_absolute: bool) -> Result {
     let (mut nx, mut xx, mut gt, mut lt) = (false, false, false, false);
     for option in words.tail(3) {
         match option.to_ascii_lowercase().as_slice() {
@@ -105,13 +129,13 @@ pub(super) fn expire(draft: &mut Draft<'_>, words: Words<'_>, unit: i64, is_abso
 }
 
 /// How long a key lasts, in units of `unit` milliseconds: -1 for ever, -2 if there is none.
-pub(super) fn ttl(draft: &mut Draft<'_>, words: Words<'_>, unit: u64) -> Result {
+fn ttl(draft: &Draft<'_>, words: Words<'_>, unit: u64) -> Result {
     let now = draft.now();
     Ok(tell(draft.get(words.get(1)), unit, |deadline| deadline.saturating_sub(now)))
 }
 
 /// The deadline of a key, in units of `unit` milliseconds: -1 for none, -2 if there is no key.
-pub(super) fn expiretime(draft: &mut Draft<'_>, words: Words<'_>, unit: u64) -> Result {
+fn expiretime(draft: &Draft<'_>, words: Words<'_>, unit: u64) -> Result {
     Ok(tell(draft.get(words.get(1)), unit, |deadline| deadline))
 }
 
@@ -123,8 +147,7 @@ fn tell(item: Option<Item>, unit: u64, time: impl Fn(u64) -> u64) -> Reply {
     })
 }
 
-/// `PERSIST key`
-pub(super) fn persist(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn persist(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     match draft.get(words.get(1)) {
         Some(item) if item.deadline != 0 => {
             set_deadline(draft, words.get(1), 0);

@@ -5,13 +5,36 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::scripts::{self, Rights, help, session};
-use super::{Draft, Reply, Result, Words, count, wrong_arguments};
+use super::scripts::{self, Rights, kill, runner, session};
+use super::spec::*;
+use super::{Draft, Reply, Result, Words, count, too_many_arguments};
 use crate::command::effect::Effect;
+use crate::command::inline::split_line;
 use crate::keyspace::RESERVED_DATABASE;
 use crate::keyspace::reserved::{self, FUNCTION, LIBRARY};
+use crate::rdb;
 use crate::script::{self, Code, Function, Invocation, Session};
-use crate::{rdb, resp};
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    family("scripting", "scripting", 2, [
+        runner("fcall function numkeys [key...] [arg...]", |draft, words| fcall(draft, words, false), false)
+            .doc("Runs a function of a library."),
+        runner("fcall_ro function numkeys [key...] [arg...]", |draft, words| fcall(draft, words, true), true)
+            .doc("Runs a function that changes nothing."),
+
+        container("function").doc("Keeps libraries of functions with the data."),
+        lua("function|load [REPLACE] code", load).flags(WRITE | DENYOOM).doc("Keeps a library of functions."),
+        lua("function|delete name", delete).flags(WRITE).doc("Removes a library."),
+        lua("function|list [LIBRARYNAME pattern] [WITHCODE]", list).doc("Lists the libraries and their functions."),
+        lua("function|flush [ASYNC|SYNC]", flush).flags(WRITE).doc("Removes all libraries."),
+        lua("function|dump", dump).doc("Returns all libraries in a form for FUNCTION RESTORE, here or in Redis."),
+        lua("function|restore payload [FLUSH|APPEND|REPLACE]", restore).flags(WRITE | DENYOOM)
+            .doc("Adds the libraries that FUNCTION DUMP has returned, here or in Redis."),
+        lua("function|stats", stats).flags(ALLOW_BUSY).doc("Counts the libraries and functions.").differs("Shows no running script."),
+        lua("function|kill", kill).flags(ALLOW_BUSY).doc("Stops the scripts that are running."),
+    ])
+}
 
 /// Rights of functions, as they are kept. Earlier releases know the first two, and take others for
 /// the second.
@@ -116,7 +139,7 @@ fn library_name(code: &[u8]) -> Result<String> {
         return Err("ERR Missing library metadata".into());
     }
     let end = code.iter().position(|byte| *byte == b'\n').ok_or("ERR Invalid library metadata")?;
-    let words = resp::split_line(&code[..end]).ok_or("ERR Invalid library metadata")?;
+    let words = split_line(&code[..end]).ok_or("ERR Invalid library metadata")?;
     let mut words = words.iter().map(String::as_str);
     let engine = words.next().and_then(|word| word.strip_prefix("#!")).unwrap_or_default();
     if !engine.eq_ignore_ascii_case("lua") {
@@ -140,8 +163,7 @@ fn library_name(code: &[u8]) -> Result<String> {
     Ok(name.to_owned())
 }
 
-/// `FCALL function numkeys [key ...] [arg ...]`
-pub(super) fn fcall(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
+fn fcall(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
     let session = session(draft)?;
     let name = String::from_utf8_lossy(words.get(1)).into_owned();
     let entry = kept(draft, &function_key(&name)).ok_or("ERR Function not found")?;
@@ -164,77 +186,29 @@ pub(super) fn fcall(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -
     scripts::run(draft, &session, &Invocation { name: &name, code, keys, arguments }, rights)
 }
 
-/// `FUNCTION subcommand`
-pub(super) fn function(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn delete(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let session = session(draft)?;
-    let subcommand = String::from_utf8_lossy(words.get(1)).to_ascii_lowercase();
-    match (subcommand.as_str(), words.len()) {
-        ("load", 3) => load(draft, &session, words.get(2), false),
-        ("load", 4) if words.is(2, "replace") => load(draft, &session, words.get(3), true),
-        ("load", 4..) => {
-            Err(format!("ERR Unknown option given: {}", String::from_utf8_lossy(words.get(2))).into())
-        }
-        ("delete", 3) => {
-            let library = Library::kept(draft, &session, words.get(2))?.ok_or(NOT_FOUND)?;
-            library.remove(draft, &session)?;
-            Ok(Reply::OK)
-        }
-        ("flush", 2) => flush(draft, &session),
-        ("flush", 3) if words.is(2, "async") || words.is(2, "sync") => flush(draft, &session),
-        ("flush", 4..) | ("restore", 5..) => {
-            let problem = "unknown subcommand or wrong number of arguments for";
-            let subcommand = String::from_utf8_lossy(words.get(1));
-            Err(format!("ERR {problem} '{subcommand}'. Try FUNCTION HELP.").into())
-        }
-        ("flush", _) => Err("ERR FUNCTION FLUSH only supports SYNC|ASYNC option".into()),
-        ("list", _) => list(draft, &session, words),
-        ("dump", 2) => {
-            let names = names(draft, LIBRARY);
-            let codes = names.iter().filter_map(|name| kept(draft, &reserved::key(LIBRARY, name)));
-            Ok(Reply::Bulk(rdb::functions::write(codes).into()))
-        }
-        ("restore", 3 | 4) => restore(draft, &session, words),
-        ("stats", 2) => {
-            let libraries = names(draft, LIBRARY).len();
-            let functions = names(draft, FUNCTION).len();
-            let lua =
-                Reply::fields([("libraries_count", count(libraries)), ("functions_count", count(functions))]);
-            Ok(Reply::fields([("running_script", Reply::Null), ("engines", Reply::fields([("LUA", lua)]))]))
-        }
-        // The node stops scripts before it executes a program; there is none left.
-        ("kill", 2) => Err("NOTBUSY No scripts in execution right now.".into()),
-        ("help", 2) => Ok(help(&[
-            "FUNCTION <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-            "LOAD [REPLACE] <FUNCTION CODE>",
-            "    Keeps a library of functions.",
-            "DELETE <LIBRARY NAME>",
-            "    Removes a library.",
-            "LIST [LIBRARYNAME PATTERN] [WITHCODE]",
-            "    Shows the libraries and their functions.",
-            "STATS",
-            "    Counts them.",
-            "KILL",
-            "    Stops the scripts that are running.",
-            "FLUSH [ASYNC|SYNC]",
-            "    Removes all libraries.",
-            "DUMP",
-            "    Returns all libraries in a form for FUNCTION RESTORE.",
-            "RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]",
-            "    Adds the libraries that FUNCTION DUMP has returned, here or in Redis.",
-            "HELP",
-            "    Prints this help.",
-        ])),
-        ("load" | "delete" | "dump" | "restore" | "stats" | "kill" | "help", _) => {
-            Err(wrong_arguments(&format!("function|{subcommand}")))
-        }
-        _ => {
-            let name = String::from_utf8_lossy(words.get(1));
-            Err(format!("ERR unknown subcommand '{name}'. Try FUNCTION HELP.").into())
-        }
-    }
+    Library::kept(draft, &session, words.get(2))?.ok_or(NOT_FOUND)?.remove(draft, &session)?;
+    Ok(Reply::OK)
 }
 
-fn load(draft: &mut Draft<'_>, session: &Session, code: &Bytes, replaces: bool) -> Result {
+fn dump(draft: &mut Draft<'_>, _: Words<'_>) -> Result {
+    let names = names(draft, LIBRARY);
+    let codes = names.iter().filter_map(|name| kept(draft, &reserved::key(LIBRARY, name)));
+    Ok(Reply::Bulk(rdb::functions::write(codes).into()))
+}
+
+fn stats(draft: &mut Draft<'_>, _: Words<'_>) -> Result {
+    let [libraries, functions] = [LIBRARY, FUNCTION].map(|kind| count(names(draft, kind).len()));
+    let lua = Reply::fields([("libraries_count", libraries), ("functions_count", functions)]);
+    Ok(Reply::fields([("running_script", Reply::Null), ("engines", Reply::fields([("LUA", lua)]))]))
+}
+
+fn load(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (session, code, replaces) = (&*session(draft)?, words.get(words.len() - 1), words.len() > 3);
+    if words.len() > 4 || (replaces && !words.is(2, "replace")) {
+        return Err(format!("ERR Unknown option given: {}", words.text(2)).into());
+    }
     let name = library_name(code)?;
     let old = Library::kept(draft, session, name.as_bytes())?;
     if old.is_some() && !replaces {
@@ -244,7 +218,17 @@ fn load(draft: &mut Draft<'_>, session: &Session, code: &Bytes, replaces: bool) 
     Ok(Reply::text(name))
 }
 
-fn flush(draft: &mut Draft<'_>, session: &Session) -> Result {
+fn flush(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    match words.len() {
+        4.. => Err(too_many_arguments(&words.0)),
+        3 if !words.is(2, "async") && !words.is(2, "sync") => {
+            Err("ERR FUNCTION FLUSH only supports SYNC|ASYNC option".into())
+        }
+        _ => remove_all(draft, &*session(draft)?),
+    }
+}
+
+fn remove_all(draft: &mut Draft<'_>, session: &Session) -> Result {
     for kind in [FUNCTION, LIBRARY] {
         for name in names(draft, kind) {
             keep(draft, session, reserved::key(kind, &name), None)?;
@@ -253,8 +237,8 @@ fn flush(draft: &mut Draft<'_>, session: &Session) -> Result {
     Ok(Reply::OK)
 }
 
-/// `FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]`
-fn list(draft: &mut Draft<'_>, session: &Session, words: Words<'_>) -> Result {
+fn list(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let session = &*session(draft)?;
     let (mut pattern, mut has_code, mut place) = (None, false, 2);
     while place < words.len() {
         if !has_code && words.is(place, "withcode") {
@@ -293,8 +277,11 @@ fn list(draft: &mut Draft<'_>, session: &Session, words: Words<'_>) -> Result {
     Ok(Reply::Array(libraries))
 }
 
-/// `FUNCTION RESTORE payload [FLUSH|APPEND|REPLACE]`
-fn restore(draft: &mut Draft<'_>, session: &Session, words: Words<'_>) -> Result {
+fn restore(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let session = &*session(draft)?;
+    if words.len() > 4 {
+        return Err(too_many_arguments(&words.0));
+    }
     let policy = if words.len() > 3 {
         String::from_utf8_lossy(words.get(3)).to_ascii_lowercase()
     } else {
@@ -327,7 +314,7 @@ fn restore(draft: &mut Draft<'_>, session: &Session, words: Words<'_>) -> Result
         }
     }
     if policy == "flush" {
-        flush(draft, session)?;
+        remove_all(draft, session)?;
     }
     for library in libraries {
         let old = Library::kept(draft, session, library.name.as_bytes())?;

@@ -4,9 +4,9 @@ use std::hash::{BuildHasher as _, RandomState};
 
 use bytes::Bytes;
 
+use super::spec::*;
 use super::{
-    Draft, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, flag, number, remove, string,
-    wrong_arguments,
+    Draft, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, flag, number, ok, remove, string,
 };
 use crate::command::effect::Effect;
 use crate::command::position::{POSITION_BITS, hash};
@@ -16,6 +16,51 @@ use crate::command::{cursor, glob};
 use crate::keyspace::contents::Item;
 use crate::keyspace::is_hidden;
 
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    let generic = family("generic", "keyspace", 2, [
+        write("del key...", del).keys(1, -1, 1, RM | DELETE).doc("Removes keys and counts those that were there."),
+        write("unlink key...", del).keys(1, -1, 1, RM | DELETE).flags(FAST).doc("Removes keys and counts those that were there."),
+        read("exists key...", exists).keys(1, -1, 1, RO).flags(FAST).doc("Counts the keys that exist."),
+        read("touch key...", exists).keys(1, -1, 1, RO).flags(FAST).doc("Counts the keys that exist."),
+        read("type key", type_of).key(1, RO).flags(FAST).doc("Returns the type of a key's value: string or none."),
+        write("rename key newkey", rename).key(1, RW | ACCESS | DELETE).key(2, OW | UPDATE).doc("Renames a key."),
+        write("renamenx key newkey", renamenx).key(1, RW | ACCESS | DELETE).key(2, OW | INSERT).flags(FAST)
+            .doc("Renames a key if the new name is free."),
+        write("copy source destination [DB destination-db] [REPLACE]", copy)
+            .key(1, RO | ACCESS).key(2, OW | UPDATE).flags(DENYOOM | OTHER_DATABASE).doc("Copies a key."),
+        write("move key db", move_to).key(1, RW | ACCESS | UPDATE).flags(FAST | OTHER_DATABASE)
+            .doc("Moves a key to another database."),
+        read("randomkey", randomkey).doc("Returns any key.").differs("Prefers some keys to others."),
+        read("keys pattern", keys).categories("dangerous").doc("Returns the keys that match a pattern.")
+            .differs("The reply has at most 64 MiB. A pattern that takes too long is refused."),
+        read("scan cursor [MATCH pattern] [COUNT count] [TYPE type]", scan).doc("Iterates over the keys page by page.")
+            .differs("A cursor works at every node, and after a restart. Other numbers than cursors are refused."),
+
+        container("object").doc("Describes how a value is stored."),
+        read("object|encoding key", encoding).key(2, RO).doc("Returns the encoding that Redis would use.")
+            .differs("It is that of a value that was set as a whole."),
+        read("object|freq key", |draft, words| object(draft, words, Err(NO_FREQUENCY.into()))).key(2, RO)
+            .doc("Fails: accesses are not counted."),
+        read("object|idletime key", |draft, words| object(draft, words, Ok(0))).key(2, RO).doc("Returns 0."),
+        read("object|refcount key", |draft, words| object(draft, words, Ok(1))).key(2, RO).doc("Returns 1."),
+        plain("object|help", |_| lines(OBJECT_HELP)).flags(ALWAYS).doc("Lists the subcommands."),
+    ]);
+    let databases = family("server", "keyspace", 2, [
+        read("dbsize", dbsize).flags(FAST).doc("Counts the keys."),
+        write("flushdb [ASYNC|SYNC]", flushdb).categories("dangerous").doc("Removes all keys of the database."),
+        write("flushall [ASYNC|SYNC]", flushall).categories("dangerous").doc("Removes all keys of all databases."),
+    ]);
+    let memory = family("server", "", 2, [
+        container("memory").doc("Reports the use of memory."),
+        read("memory|usage key [SAMPLES count]", memory_usage).key(2, RO).doc("Returns about how many bytes a key takes."),
+        plain("memory|doctor", |_| Ok(Reply::Verbatim { format: *b"txt", text: DIAGNOSIS.into() })).doc("Refers to INFO memory."),
+        plain("memory|purge", ok).doc("Accepted: it has nothing to do."),
+        plain("memory|help", |_| lines(MEMORY_HELP)).flags(ALWAYS).doc("Lists the subcommands."),
+    ]);
+    [generic, databases, memory].concat()
+}
+
 const SAME_OBJECT: &str = "ERR source and destination objects are the same";
 const NO_SUCH_DATABASE: &str = "ERR DB index is out of range";
 const NO_SUCH_KEY: &str = "ERR no such key";
@@ -23,10 +68,42 @@ const NO_SUCH_KEY: &str = "ERR no such key";
 /// Longest string that Redis keeps in the same piece of memory as its header.
 const EMBEDDED_BYTES: usize = 44;
 
+/// About how many bytes a key takes beside its name and its value.
+const KEY_OVERHEAD: usize = 32;
+
+const NO_FREQUENCY: &str = "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
+const DIAGNOSIS: &str = "INFO memory has the figures of this node.";
+
+/// These two replies are fixed: old entries count their bytes, and sessions keep them.
+const OBJECT_HELP: &[&str] = &[
+    "OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+    "ENCODING <key>",
+    "    Return the kind of internal representation used in order to store the value",
+    "    associated with a <key>.",
+    "FREQ <key>",
+    "    Return the access frequency index of the <key>. The returned integer is",
+    "    proportional to the logarithm of the recent access frequency of the key.",
+    "IDLETIME <key>",
+    "    Return the idle time of the <key>, that is the approximated number of",
+    "    seconds elapsed since the last access to the key.",
+    "REFCOUNT <key>",
+    "    Return the number of references of the value associated with the specified",
+    "    <key>.",
+    "HELP",
+    "    Print this help.",
+];
+const MEMORY_HELP: &[&str] = &[
+    "MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+    "DOCTOR",
+    "PURGE",
+    "USAGE key [SAMPLES count]",
+    "HELP",
+];
+
 /// A step of matching a pattern counts as work like so many bytes that are copied.
 const STEP_WORK: usize = 8;
 
-pub(super) fn del(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn del(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let was_there = |key: &&Bytes| {
         draft.pass_key();
         remove(draft, key)
@@ -34,7 +111,7 @@ pub(super) fn del(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     Ok(count(words.tail(1).iter().filter(was_there).count()))
 }
 
-pub(super) fn exists(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn exists(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let exists = |key: &&Bytes| {
         draft.pass_key();
         draft.get(key).is_some()
@@ -42,12 +119,12 @@ pub(super) fn exists(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     Ok(count(words.tail(1).iter().filter(exists).count()))
 }
 
-pub(super) fn type_of(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn type_of(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let name = if draft.get(words.get(1)).is_some() { "string" } else { "none" };
     Ok(Reply::Status(name.into()))
 }
 
-pub(super) fn keys(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn keys(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let pattern = words.get(1);
     let prefix = Bytes::from(glob::literal_prefix(pattern));
     let found = draft.keys(&prefix, |key| matches(draft, pattern, key) && !is_hidden(draft.database(), key));
@@ -63,8 +140,7 @@ pub(super) fn matches(draft: &Draft<'_>, pattern: &[u8], key: &[u8]) -> bool {
     })
 }
 
-/// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
-pub(super) fn scan(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn scan(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let position = std::str::from_utf8(words.get(1)).ok().and_then(|text| text.parse().ok());
     let position = position.and_then(cursor::position).ok_or("ERR invalid cursor")?;
     let (mut limit, mut pattern, mut is_wanted) = (10, None, true);
@@ -91,8 +167,8 @@ pub(super) fn scan(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     ]))
 }
 
-/// `RANDOMKEY`: a key of the page at a random position. In an old entry the time chooses it.
-pub(super) fn randomkey(draft: &mut Draft<'_>, _: Words<'_>) -> Result {
+/// Returns a key of the page at a random position. In an old entry the time chooses it.
+fn randomkey(draft: &Draft<'_>, _: Words<'_>) -> Result {
     let random =
         if draft.is_old() { hash(&draft.now().to_be_bytes()) } else { RandomState::new().hash_one(()) };
     let place = random >> (64 - POSITION_BITS);
@@ -113,7 +189,7 @@ pub(super) fn randomkey(draft: &mut Draft<'_>, _: Words<'_>) -> Result {
         .map_or(Reply::Null, |chosen| Reply::Bulk(keys.swap_remove(chosen))))
 }
 
-pub(super) fn rename(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn rename(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     draft.get(words.get(1)).ok_or(NO_SUCH_KEY)?;
     if words.get(1) != words.get(2) {
         copy_to(draft, words.get(1), draft.database(), words.get(2))?;
@@ -122,7 +198,7 @@ pub(super) fn rename(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     Ok(Reply::OK)
 }
 
-pub(super) fn renamenx(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn renamenx(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     draft.get(words.get(1)).ok_or(NO_SUCH_KEY)?;
     if draft.get(words.get(2)).is_some() {
         return Ok(flag(false));
@@ -146,8 +222,7 @@ fn copy_to(draft: &mut Draft<'_>, from: &Bytes, database: u8, key: &Bytes) -> Re
     Ok(())
 }
 
-/// `COPY source destination [DB database] [REPLACE]`
-pub(super) fn copy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn copy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let (source, destination) = (words.get(1), words.get(2));
     let (mut database, mut replaces) = (draft.database(), false);
     let mut options = Options::new(words, 3);
@@ -170,7 +245,7 @@ pub(super) fn copy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     Ok(flag(true))
 }
 
-pub(super) fn move_to(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn move_to(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let (key, database) = (words.get(1), database_of(words, 2)?);
     if database == draft.database() {
         return Err(SAME_OBJECT.into());
@@ -189,108 +264,45 @@ fn database_of(words: Words<'_>, place: usize) -> Result<u8> {
     database.ok_or_else(|| NO_SUCH_DATABASE.into())
 }
 
-/// `OBJECT ENCODING | FREQ | IDLETIME | REFCOUNT key`: what Redis would say of a string that was
-/// set as a whole.
-pub(super) fn object(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let subcommand = String::from_utf8_lossy(words.get(1)).to_ascii_lowercase();
-    match (subcommand.as_str(), words.len()) {
-        ("help", 2) => {
-            let lines = [
-                "OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-                "ENCODING <key>",
-                "    Return the kind of internal representation used in order to store the value",
-                "    associated with a <key>.",
-                "FREQ <key>",
-                "    Return the access frequency index of the <key>. The returned integer is",
-                "    proportional to the logarithm of the recent access frequency of the key.",
-                "IDLETIME <key>",
-                "    Return the idle time of the <key>, that is the approximated number of",
-                "    seconds elapsed since the last access to the key.",
-                "REFCOUNT <key>",
-                "    Return the number of references of the value associated with the specified",
-                "    <key>.",
-                "HELP",
-                "    Print this help.",
-            ];
-            return Ok(Reply::Array(lines.map(|line| Reply::Status(line.into())).to_vec()));
-        }
-        ("encoding" | "freq" | "idletime" | "refcount", 3) => {}
-        ("help" | "encoding" | "freq" | "idletime" | "refcount", _) => {
-            return Err(wrong_arguments(&format!("object|{subcommand}")));
-        }
-        _ => {
-            let subcommand = String::from_utf8_lossy(words.get(1));
-            return Err(format!("ERR unknown subcommand '{subcommand}'. Try OBJECT HELP.").into());
-        }
-    }
-    let Some((value, _)) = string(draft, words.get(2))? else { return Ok(Reply::Null) };
-    Ok(match subcommand.as_str() {
-        "encoding" => {
-            let is_integer = number::parse_integer(&value).is_some();
-            let encoding = match value.len() {
-                _ if is_integer => "int",
-                ..=EMBEDDED_BYTES => "embstr",
-                _ => "raw",
-            };
-            Reply::Bulk(Bytes::from_static(encoding.as_bytes()))
-        }
-        "refcount" => Reply::Integer(1),
-        "idletime" => Reply::Integer(0),
-        _ => {
-            return Err("ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.".into());
-        }
-    })
+/// Returns what Redis would say of a string that was set as a whole.
+fn encoding(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    Ok(string(draft, words.get(2))?.map_or(Reply::Null, |(value, _)| {
+        Reply::text(match value.len() {
+            _ if number::parse_integer(&value).is_some() => "int",
+            ..=EMBEDDED_BYTES => "embstr",
+            _ => "raw",
+        })
+    }))
 }
 
-/// About how many bytes a key takes beside its name and its value.
-const KEY_OVERHEAD: usize = 32;
-
-/// `MEMORY USAGE key [SAMPLES count] | DOCTOR | PURGE | HELP`
-pub(super) fn memory(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let subcommand = String::from_utf8_lossy(words.get(1)).to_ascii_lowercase();
-    match (subcommand.as_str(), words.len()) {
-        ("usage", 3 | 5) => {
-            if words.len() == 5 && !(words.is(3, "samples") && words.integer(4)? >= 0) {
-                return Err(SYNTAX);
-            }
-            let item = draft.get(words.get(2));
-            let bytes = |item: Item| count(words.get(2).len() + item.value.len() + KEY_OVERHEAD);
-            Ok(item.map_or(Reply::Null, bytes))
-        }
-        ("doctor", 2) => {
-            Ok(Reply::Verbatim { format: *b"txt", text: "INFO memory has the figures of this node.".into() })
-        }
-        ("purge", 2) => Ok(Reply::OK),
-        ("help", 2) => {
-            let lines = [
-                "MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-                "DOCTOR",
-                "PURGE",
-                "USAGE key [SAMPLES count]",
-                "HELP",
-            ];
-            Ok(Reply::Array(lines.map(|line| Reply::Status(line.into())).to_vec()))
-        }
-        ("usage", 4) | ("usage", 6..) => Err(SYNTAX),
-        ("usage" | "doctor" | "purge" | "help", _) => Err(wrong_arguments(&format!("memory|{subcommand}"))),
-        _ => {
-            let subcommand = String::from_utf8_lossy(words.get(1));
-            Err(format!("ERR unknown subcommand '{subcommand}'. Try MEMORY HELP.").into())
-        }
-    }
+/// Answers a question of `OBJECT` that has the same answer for all keys.
+fn object(draft: &Draft<'_>, words: Words<'_>, answer: Result<i64>) -> Result {
+    draft.get(words.get(2)).map_or(Ok(Reply::Null), |_| answer.map(Reply::Integer))
 }
 
-pub(super) fn dbsize(draft: &mut Draft<'_>, _: Words<'_>) -> Result {
+fn memory_usage(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    if words.len() > 3 && !(words.len() == 5 && words.is(3, "samples") && words.integer(4)? >= 0) {
+        return Err(SYNTAX);
+    }
+    let bytes = |item: Item| count(words.get(2).len() + item.value.len() + KEY_OVERHEAD);
+    Ok(draft.get(words.get(2)).map_or(Reply::Null, bytes))
+}
+
+fn lines(lines: &[&'static str]) -> Result {
+    Ok(Reply::Array(lines.iter().map(|line| Reply::Status((*line).into())).collect()))
+}
+
+fn dbsize(draft: &Draft<'_>, _: Words<'_>) -> Result {
     Ok(Reply::Integer(i64::try_from(draft.len()).unwrap_or(i64::MAX)))
 }
 
-pub(super) fn flushdb(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn flushdb(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     check_flush(words)?;
     draft.apply(Effect::Flush { database: draft.database() });
     Ok(Reply::OK)
 }
 
-pub(super) fn flushall(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn flushall(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     check_flush(words)?;
     (0..DATABASES).for_each(|database| draft.apply(Effect::Flush { database }));
     Ok(Reply::OK)
@@ -303,20 +315,4 @@ fn check_flush(words: Words<'_>) -> Result<()> {
         2 if words.is(1, "async") || words.is(1, "sync") => Ok(()),
         _ => Err(SYNTAX),
     }
-}
-
-/// `REVISION key`: the entry of the log that has set it last, 0 if it does not exist. Only for
-/// transactions of clerks.
-pub(super) fn revision(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    Ok(Reply::Integer(draft.set_at(words.get(1)) as i64))
-}
-
-/// The revisions of keys, which a transaction compares later.
-pub(super) fn watch(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let revisions = words.tail(1).iter().map(|key| {
-        // EXEC could not name a longer one.
-        draft.check(key, 0)?;
-        Ok(Reply::Integer(draft.revision(draft.database(), key) as i64))
-    });
-    Ok(Reply::Array(revisions.collect::<Result<_>>()?))
 }

@@ -2,7 +2,17 @@
 
 use bytes::Bytes;
 
+use super::spec::*;
 use super::{Draft, Options, Reply, Result, SYNTAX, Words, count, string};
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    family("string", "string", 2, [
+        read("lcs key1 key2 [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]", lcs).keys(1, 2, 1, RO | ACCESS).since(4)
+            .doc("Finds the longest common subsequence of two values.")
+            .differs("The lengths of both values may make up 16 million when multiplied."),
+    ])
+}
 
 /// Most cells of the table that is filled: 64 MiB. Redis takes as much memory as
 /// `proto-max-bulk-len` allows.
@@ -24,8 +34,7 @@ impl Match {
     }
 }
 
-/// `LCS key1 key2 [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]`
-pub(super) fn lcs(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn lcs(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let (mut only_length, mut wants_matches, mut with_length, mut shortest) = (false, false, false, 0);
     let mut options = Options::new(words, 3);
     while let Some(option) = options.next() {

@@ -1,40 +1,60 @@
-//! The commands of Redis on keys.
+//! The commands of Redis. Each is one [row](spec) and one function, in the file of its family.
 //!
-//! A command is a function of a [`Draft`] and its words. It looks at its arguments first and
-//! applies its effects last, so that one that fails has changed nothing. Only the leader executes
-//! it. Replies and errors are Redis' own.
+//! ```text
+//!   words ──► catalog::find ──► Spec ──► arity, rights, version ──► function(Draft, Words) ──► Reply
+//! ```
+//!
+//! A function looks at its arguments first and applies its effects last, so that one that fails has
+//! changed nothing. Only the leader executes it. Replies and errors are Redis' own.
 //!
 //! All nodes still execute the commands in entries of older releases. For those, see
 //! [`Draft::is_old`], a correction must keep the former behaviour.
 
+pub(crate) mod spec;
+
+mod catalog;
+mod key_specs;
+#[cfg(test)]
+mod manual;
+pub(crate) mod monitor;
+mod programs;
+mod syntax;
+
 mod bitfield;
 mod bits;
+mod connection;
 mod evaluated;
 mod expiry;
 mod float;
 mod functions;
+mod introspection;
 mod keys;
 mod lcs;
+mod missing;
 mod number;
 mod once;
-mod programs;
 mod scripts;
+mod server;
 mod strings;
+mod transactions;
 
 use std::borrow::Cow;
-use std::sync::LazyLock;
 
 use bytes::Bytes;
-use rustc_hash::FxHashMap;
 
 use crate::command::CommandError;
 use crate::command::effect::Effect;
-use crate::command::program::{Call, Program, Reply};
+use crate::command::program::Reply;
+use crate::command::since::EFFECTS_SINCE;
 use crate::keyspace::contents::Item;
 use crate::keyspace::{Draft, is_hidden};
+pub(crate) use catalog::{MAX_ROWS, command, commands, find, rows};
+pub(crate) use connection::{Client, Local};
 pub(crate) use evaluated::keep_scripts;
 pub(crate) use number::parse_integer;
-pub(crate) use programs::{choose, run};
+pub(crate) use programs::{Needs, choose, name_of, name_of_program, needs, only_reads, run, runs_scripts};
+pub(crate) use server::{Acl, Cluster, Config, Slowlog};
+pub(crate) use spec::{Run, Spec};
 pub(crate) use strings::range;
 
 const SYNTAX: Failure = Failure(Cow::Borrowed("ERR syntax error"));
@@ -42,7 +62,7 @@ const NOT_AN_INTEGER: Failure = Failure(Cow::Borrowed("ERR value is not an integ
 
 /// Why a command has changed nothing: the error line, with its code.
 #[derive(Debug)]
-pub(crate) struct Failure(Cow<'static, str>);
+pub(crate) struct Failure(pub(crate) Cow<'static, str>);
 
 impl From<CommandError> for Failure {
     fn from(error: CommandError) -> Failure {
@@ -64,218 +84,46 @@ impl From<String> for Failure {
 
 type Result<T = Reply> = std::result::Result<T, Failure>;
 
-/// One command.
-struct Spec {
-    /// Lower case.
-    name: &'static str,
-    /// Words of a request, the name included; negative: at least so many.
-    arity: i32,
-    kind: Kind,
-    run: fn(&mut Draft<'_>, Words<'_>) -> Result,
+/// Executes one command. Stops the draft if the command passes a limit.
+pub(crate) fn execute(draft: &mut Draft<'_>, words: &[Bytes]) -> Reply {
+    // An old entry means what it meant to the release that wrote it.
+    let is_new = |spec: &Spec| draft.is_old() && spec.since >= EFFECTS_SINCE;
+    match find(&words).filter(|spec| !spec.has(spec::LOCAL) && !is_new(spec.command())) {
+        Some(spec) if draft.is_old() && (is_new(spec) || spec.lacks_subcommand(&words)) => {
+            spec.unknown_subcommand(&words, usize::MAX).into()
+        }
+        Some(spec) => spec.check(&words).map_or_else(Reply::from, |()| spec.execute(draft, words)),
+        None => {
+            let name = String::from_utf8_lossy(words.first().map_or(b"", |name| name));
+            Reply::Error(format!("ERR unknown command '{name}'").into())
+        }
+    }
 }
 
 impl Spec {
-    /// Whether a request of `words` words fits.
-    fn fits(&self, words: usize) -> bool {
-        let words = i32::try_from(words).unwrap_or(i32::MAX);
-        if self.arity > 0 { words == self.arity } else { words >= -self.arity }
+    /// Executes a [checked](Spec::check) request that needs no connection.
+    fn execute(&self, draft: &mut Draft<'_>, words: &[Bytes]) -> Reply {
+        if !draft.affords(0) {
+            return Reply::Null;
+        }
+        let effect_bytes = draft.effect_bytes();
+        let result = match self.run {
+            Run::Read(run) => run(draft, Words(words)),
+            Run::Write(run) => run(draft, Words(words)),
+            Run::Plain(run) => run(Words(words)),
+            Run::Watch => transactions::watch(draft, Words(words)),
+            Run::Local(_) | Run::Exec | Run::Nothing => unreachable!("{} has no function", self.name),
+        };
+        // Users and settings can be changed as long as the node can write.
+        if self.has(spec::DENYOOM)
+            && draft.effect_bytes() > effect_bytes
+            && !is_hidden(draft.database(), &words[1])
+        {
+            draft.check_memory();
+        }
+        draft.take_turn(words.len() * crate::keyspace::draft::KEY_WORK);
+        result.unwrap_or_else(Reply::from)
     }
-}
-
-macro_rules! table {
-    ($($name:literal $arity:literal $kind:ident $run:expr;)*) => {
-        &[$(Spec { name: $name, arity: $arity, kind: Kind::$kind, run: $run }),*]
-    };
-}
-
-/// What a command may do.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    Reads,
-    /// It changes keys and needs next to no memory. As in Redis, it works beyond `max_memory`.
-    Changes,
-    /// It may add data.
-    Grows,
-    /// It runs a script that only reads.
-    ReadingScript,
-    /// It runs a script.
-    Script,
-    /// It loads, lists or removes scripts.
-    Manages,
-}
-
-static TABLE: &[Spec] = table! {
-    "get"          2 Reads         strings::get;
-    "set"         -3 Grows         strings::set;
-    "setnx"        3 Grows         strings::setnx;
-    "setex"        4 Grows         strings::setex;
-    "psetex"       4 Grows         strings::psetex;
-    "getset"       3 Grows         strings::getset;
-    "getdel"       2 Changes       strings::getdel;
-    "getex"       -2 Changes       strings::getex;
-    "append"       3 Grows         strings::append;
-    "strlen"       2 Reads         strings::strlen;
-    "getrange"     4 Reads         strings::getrange;
-    "substr"       4 Reads         strings::getrange;
-    "lcs"         -3 Reads         lcs::lcs;
-    "setrange"     4 Grows         strings::setrange;
-    "mget"        -2 Reads         strings::mget;
-    "mset"        -3 Grows         strings::mset;
-    "msetnx"      -3 Grows         strings::msetnx;
-    "incr"         2 Grows         |draft, words| strings::add(draft, words, 1);
-    "decr"         2 Grows         |draft, words| strings::add(draft, words, -1);
-    "incrby"       3 Grows         strings::incrby;
-    "decrby"       3 Grows         strings::decrby;
-    "incrbyfloat"  3 Grows         strings::incrbyfloat;
-    "cas"          4 Grows         strings::cas;
-    "delifeq"      3 Changes       strings::delifeq;
-    "delex"       -2 Changes       strings::delex;
-    "setbit"       4 Grows         bits::setbit;
-    "getbit"       3 Reads         bits::getbit;
-    "bitcount"    -2 Reads         bits::bitcount;
-    "bitpos"      -3 Reads         bits::bitpos;
-    "bitop"       -4 Grows         bits::bitop;
-    "bitfield"    -2 Grows         bitfield::bitfield;
-    "bitfield_ro" -2 Reads         bitfield::bitfield_ro;
-    "expire"      -3 Changes       |draft, words| expiry::expire(draft, words, 1000, false);
-    "pexpire"     -3 Changes       |draft, words| expiry::expire(draft, words, 1, false);
-    "expireat"    -3 Changes       |draft, words| expiry::expire(draft, words, 1000, true);
-    "pexpireat"   -3 Changes       |draft, words| expiry::expire(draft, words, 1, true);
-    "ttl"          2 Reads         |draft, words| expiry::ttl(draft, words, 1000);
-    "pttl"         2 Reads         |draft, words| expiry::ttl(draft, words, 1);
-    "expiretime"   2 Reads         |draft, words| expiry::expiretime(draft, words, 1000);
-    "pexpiretime"  2 Reads         |draft, words| expiry::expiretime(draft, words, 1);
-    "persist"      2 Changes       expiry::persist;
-    "del"         -2 Changes       keys::del;
-    "unlink"      -2 Changes       keys::del;
-    "exists"      -2 Reads         keys::exists;
-    "touch"       -2 Reads         keys::exists;
-    "type"         2 Reads         keys::type_of;
-    "keys"         2 Reads         keys::keys;
-    "scan"        -2 Reads         keys::scan;
-    "randomkey"    1 Reads         keys::randomkey;
-    "rename"       3 Changes       keys::rename;
-    "renamenx"     3 Changes       keys::renamenx;
-    "copy"        -3 Grows         keys::copy;
-    "move"         3 Changes       keys::move_to;
-    "object"      -2 Reads         keys::object;
-    "memory"      -2 Reads         keys::memory;
-    "dbsize"       1 Reads         keys::dbsize;
-    "flushdb"     -1 Changes       keys::flushdb;
-    "flushall"    -1 Changes       keys::flushall;
-    "watch"       -2 Reads         keys::watch;
-    "revision"     2 Reads         keys::revision;
-    "once"        -4 Grows         once::once;
-    "eval"        -3 Script        |draft, words| scripts::eval(draft, words, false);
-    "eval_ro"     -3 ReadingScript |draft, words| scripts::eval(draft, words, true);
-    "evalsha"     -3 Script        |draft, words| scripts::evalsha(draft, words, false);
-    "evalsha_ro"  -3 ReadingScript |draft, words| scripts::evalsha(draft, words, true);
-    "script"      -2 Manages       scripts::script;
-    "fcall"       -3 Script        |draft, words| functions::fcall(draft, words, false);
-    "fcall_ro"    -3 ReadingScript |draft, words| functions::fcall(draft, words, true);
-    "function"    -2 Manages       functions::function;
-};
-
-fn find(name: &[u8]) -> Option<&'static Spec> {
-    /// The name in lower case as one number, after a byte 1.
-    fn number(name: &[u8]) -> Option<u128> {
-        (name.len() < 16).then(|| {
-            name.iter().fold(1, |number, letter| number << 8 | u128::from(letter.to_ascii_lowercase()))
-        })
-    }
-    static INDEX: LazyLock<FxHashMap<u128, &Spec>> = LazyLock::new(|| {
-        TABLE
-            .iter()
-            .map(|spec| (number(spec.name.as_bytes()).expect("names have at most 15 letters"), spec))
-            .collect()
-    });
-    INDEX.get(&number(name)?).copied()
-}
-
-/// Whether there is such a command, and how many words it takes: negative for at least so many.
-#[cfg(test)]
-pub(crate) fn arity(name: &str) -> Option<i32> {
-    find(name.as_bytes()).map(|spec| spec.arity)
-}
-
-fn kind(words: &[Bytes]) -> Kind {
-    words.first().and_then(|name| find(name)).map_or(Kind::Reads, |spec| spec.kind)
-}
-
-/// Whether a command may change something. `words` begin with its name.
-pub(crate) fn writes_words(words: &[Bytes]) -> bool {
-    kind(words).writes()
-}
-
-/// Whether a command runs scripts or manages them.
-fn is_script(words: &[Bytes]) -> bool {
-    kind(words).needs_lua()
-}
-
-impl Kind {
-    fn writes(self) -> bool {
-        !matches!(self, Kind::Reads | Kind::ReadingScript)
-    }
-
-    fn needs_lua(self) -> bool {
-        matches!(self, Kind::ReadingScript | Kind::Script | Kind::Manages)
-    }
-}
-
-/// What commands need, whatever the state.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Needs {
-    /// One of them may change something.
-    pub(crate) writes: bool,
-    /// One of them runs scripts or manages them.
-    pub(crate) lua: bool,
-}
-
-impl Needs {
-    /// What both need together.
-    pub(crate) fn with(self, other: Needs) -> Needs {
-        Needs { writes: self.writes || other.writes, lua: self.lua || other.lua }
-    }
-}
-
-pub(crate) fn needs(calls: &[Call]) -> Needs {
-    let of = |kind: Kind| Needs { writes: kind.writes(), lua: kind.needs_lua() };
-    calls.iter().map(|call| of(kind(&call.words))).fold(Needs::default(), Needs::with)
-}
-
-/// Whether a program runs scripts, whose commands are not known before.
-pub(crate) fn runs_scripts(program: &Program) -> bool {
-    program.calls().iter().any(|call| matches!(kind(&call.words), Kind::Script | Kind::ReadingScript))
-}
-
-/// Whether a program changes nothing, whatever the state.
-pub(crate) fn only_reads(program: &Program) -> bool {
-    !needs(program.calls()).writes
-}
-
-/// Executes one command. Stops the draft if the command passes a limit.
-pub(crate) fn execute(draft: &mut Draft<'_>, words: &[Bytes]) -> Reply {
-    let name = words.first().map_or(&b""[..], |name| name);
-    let Some(spec) = find(name) else {
-        return Reply::Error(format!("ERR unknown command '{}'", String::from_utf8_lossy(name)).into());
-    };
-    if !spec.fits(words.len()) {
-        return wrong_arguments(spec.name).into();
-    }
-    if !draft.affords(0) {
-        return Reply::Null;
-    }
-    let effect_bytes = draft.effect_bytes();
-    let reply = (spec.run)(draft, Words(words)).unwrap_or_else(Reply::from);
-    // Users and settings can be changed as long as the node can write.
-    if spec.kind == Kind::Grows
-        && draft.effect_bytes() > effect_bytes
-        && !is_hidden(draft.database(), &words[1])
-    {
-        draft.check_memory();
-    }
-    draft.take_turn(words.len() * crate::keyspace::draft::KEY_WORK);
-    reply
 }
 
 impl From<Failure> for Reply {
@@ -284,13 +132,50 @@ impl From<Failure> for Reply {
     }
 }
 
-fn wrong_arguments(name: &str) -> Failure {
+pub(crate) fn wrong_arguments(name: &str) -> Failure {
     format!("ERR wrong number of arguments for '{name}' command").into()
 }
 
-/// The words of a command. The arity was checked before.
+/// The error for more words than a subcommand with optional arguments takes.
+pub(crate) fn too_many_arguments(words: &impl AsWords) -> Failure {
+    let [command, subcommand] = [0, 1].map(|place| String::from_utf8_lossy(words.word(place)));
+    let command = command.to_ascii_uppercase();
+    format!("ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try {command} HELP.")
+        .into()
+}
+
+/// The words of a request, wherever they are stored.
+pub(crate) trait AsWords {
+    fn count(&self) -> usize;
+    fn word(&self, index: usize) -> &[u8];
+}
+
+impl AsWords for &[Bytes] {
+    fn count(&self) -> usize {
+        self.len()
+    }
+
+    fn word(&self, index: usize) -> &[u8] {
+        &self[index]
+    }
+}
+
+/// The words of a request from a place on.
+pub(crate) struct Behind<'a>(&'a dyn AsWords, pub(crate) usize);
+
+impl AsWords for Behind<'_> {
+    fn count(&self) -> usize {
+        self.0.count() - self.1
+    }
+
+    fn word(&self, index: usize) -> &[u8] {
+        self.0.word(self.1 + index)
+    }
+}
+
+/// The words of a command, as its function gets them. The arity was checked before.
 #[derive(Clone, Copy)]
-struct Words<'a>(&'a [Bytes]);
+pub(crate) struct Words<'a>(pub(crate) &'a [Bytes]);
 
 impl<'a> Words<'a> {
     fn len(self) -> usize {
@@ -303,6 +188,11 @@ impl<'a> Words<'a> {
 
     fn integer(self, index: usize) -> Result<i64> {
         parse_integer(&self.0[index]).ok_or(NOT_AN_INTEGER)
+    }
+
+    /// A word for an error message.
+    fn text(self, index: usize) -> Cow<'a, str> {
+        String::from_utf8_lossy(&self.0[index])
     }
 
     fn is(self, index: usize, text: &str) -> bool {
@@ -389,17 +279,7 @@ fn count(number: usize) -> Reply {
     Reply::Integer(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::command::since::NEW_COMMANDS;
-
-    #[test]
-    fn every_new_command_has_a_version() {
-        for (name, _) in NEW_COMMANDS {
-            assert!(TABLE.iter().any(|spec| spec.name == *name), "{name}");
-        }
-        let first = TABLE.len() - NEW_COMMANDS.len();
-        assert_eq!(first, 67, "put the name of the new command into NEW_COMMANDS of src/command/since.rs");
-    }
+/// The function of a command that asks for what is always so.
+fn ok(_: Words<'_>) -> Result {
+    Ok(Reply::OK)
 }

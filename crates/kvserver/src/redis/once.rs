@@ -2,10 +2,21 @@
 
 use bytes::Bytes;
 
-use super::{Draft, Failure, Reply, Result, Words, execute, is_script, string, writes_words};
+use super::spec::*;
+use super::{Draft, Failure, Reply, Result, Words, execute, find, string};
 use crate::command::effect::Effect;
 use crate::command::program::{decode_replies_with, encode_replies_with};
 use crate::command::reply::Types;
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    family("transactions", "transaction", 4, [
+        write("once key seconds command [arg...]", once).key(1, RW | ACCESS | UPDATE).executes(3)
+            .flags(DENYOOM | NOSCRIPT | OTHER_DATABASE)
+            .doc("Executes a command if the key does not exist, and keeps the reply in the key. Otherwise returns that reply.")
+            .differs("Not in Redis. A reply of more than 1 MiB is not kept: a repetition gets an error that says so."),
+    ])
+}
 
 /// Begins the value of a key that holds a reply.
 const MARK: &[u8] = b"\xffonce\x01";
@@ -16,13 +27,12 @@ const MAX_REPLY_BYTES: usize = 1 << 20;
 /// Longest time that a reply is kept: a year.
 const MAX_SECONDS: i64 = 366 * 24 * 3600;
 
-/// `ONCE key seconds command [arg ...]`
-pub(super) fn once(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn once(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let (key, seconds, command) = (words.get(1), words.integer(2)?, words.tail(3));
     if !(1..=MAX_SECONDS).contains(&seconds) {
         return Err("ERR invalid expire time in 'once' command".into());
     }
-    if !writes_words(command) || is_script(command) || command[0].eq_ignore_ascii_case(b"once") {
+    if !find(&command).is_some_and(|spec| spec.writes() && !spec.has(NOSCRIPT)) {
         return Err("ERR ONCE takes one command that changes keys, and no script".into());
     }
     if command.contains(key) {
@@ -30,7 +40,7 @@ pub(super) fn once(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     }
     let types = if draft.is_old() { Types::Flat } else { Types::All };
     if let Some((kept, _)) = string(draft, key)? {
-        return read(&kept, types)
+        return unmarked(&kept, types)
             .ok_or_else(|| Failure::from("ERR the key holds something else than a reply of ONCE"));
     }
     draft.check(key, 0)?;
@@ -61,7 +71,7 @@ fn marked(reply: &Reply) -> Bytes {
     [MARK, &encode_replies_with(std::slice::from_ref(reply), Types::All)].concat().into()
 }
 
-fn read(kept: &Bytes, types: Types) -> Option<Reply> {
+fn unmarked(kept: &Bytes, types: Types) -> Option<Reply> {
     let replies = kept.starts_with(MARK).then(|| kept.slice(MARK.len()..))?;
     let reply = decode_replies_with(Bytes::copy_from_slice(&replies), types).ok()?.pop()?;
     is_sendable(&reply).then_some(reply)

@@ -2,15 +2,86 @@
 
 use bytes::Bytes;
 
-use super::{execute, is_script, needs, parse_integer, writes_words};
+use super::spec::{LUA, Spec};
+use super::{AsWords, command, execute, find, parse_integer};
 use crate::command::choice::{Choice, Compare, MAX_CHOICE_REPLY_BYTES, Test};
-use crate::command::program::{Call, Program, Reply, Watched};
+use crate::command::program::{Call, MAX_SHORT_CALLS, Program, Reply, Watched};
+use crate::command::since::{CHOICE_SINCE, LONG_TRANSACTIONS_SINCE, USERS_SINCE};
 use crate::command::stop::Stop;
 use crate::keyspace::Draft;
 use crate::keyspace::draft::{CHANGE_WORK, KEY_WORK, MAX_REPLY_BYTES, MAX_WORK};
 
 /// Most bytes of a word or a problem in the error of a transaction.
 const MAX_PROBLEM_BYTES: usize = 512;
+
+/// What commands need, whatever the state.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Needs {
+    /// One of them may change something.
+    pub(crate) writes: bool,
+    /// One of them runs scripts or manages them.
+    pub(crate) lua: bool,
+}
+
+impl Needs {
+    /// What one command needs.
+    pub(crate) fn of(words: &[Bytes]) -> Needs {
+        find(&words).map_or(Needs::default(), |spec| Needs { writes: spec.writes(), lua: spec.has(LUA) })
+    }
+
+    /// What both need together.
+    pub(crate) fn with(self, other: Needs) -> Needs {
+        Needs { writes: self.writes || other.writes, lua: self.lua || other.lua }
+    }
+}
+
+pub(crate) fn needs(calls: &[Call]) -> Needs {
+    calls.iter().map(|call| Needs::of(&call.words)).fold(Needs::default(), Needs::with)
+}
+
+/// Whether a program runs scripts, whose commands are not known before.
+pub(crate) fn runs_scripts(program: &Program) -> bool {
+    let runs = |spec: &Spec| spec.has(LUA) && !spec.key_specs.is_empty();
+    program.calls().iter().filter_map(|call| find(&&call.words[..])).any(runs)
+}
+
+/// Whether a program changes nothing, whatever the state.
+pub(crate) fn only_reads(program: &Program) -> bool {
+    !needs(program.calls()).writes
+}
+
+impl Program {
+    /// The first version of the application that understands this program.
+    pub fn since(&self) -> u16 {
+        let form = match self {
+            _ if self.calls().len() > MAX_SHORT_CALLS => LONG_TRANSACTIONS_SINCE,
+            Program::Choice(_) => CHOICE_SINCE,
+            Program::Limited { .. } => USERS_SINCE,
+            Program::Single(_) | Program::Transaction { .. } => Program::SINCE,
+        };
+        self.calls().iter().map(|call| since(&&call.words[..])).fold(form, u16::max)
+    }
+}
+
+fn since(words: &impl AsWords) -> u16 {
+    let Some(spec) = find(words) else { return Program::SINCE };
+    let inner = spec.inner(words).and_then(|inner| find(&inner));
+    spec.since.max(inner.map_or(0, |inner| inner.since))
+}
+
+/// Returns the name of a command for traces. It never contains a word of the client.
+pub(crate) fn name_of(word: Option<&[u8]>) -> &'static str {
+    word.and_then(command).map_or("unknown", |spec| spec.name)
+}
+
+/// The same for a program.
+pub(crate) fn name_of_program(program: &Program) -> &'static str {
+    match program {
+        Program::Single(call) => name_of(call.words.first().map(|word| &word[..])),
+        Program::Transaction { .. } | Program::Choice(_) => "transaction",
+        Program::Limited { program, .. } => name_of_program(program),
+    }
+}
 
 /// Executes a program. If the draft is [stopped](Draft::stopped) afterwards, the reply has no
 /// meaning.
@@ -27,9 +98,9 @@ pub(crate) fn run(draft: &mut Draft<'_>, program: &Program) -> Reply {
 fn call(draft: &mut Draft<'_>, Call { database, words }: &Call) -> Reply {
     let reply = draft.within(*database, |draft| execute(draft, words));
     let (bytes, limit) = (reply.bytes(), draft.bounds().reply_bytes);
-    if bytes > MAX_REPLY_BYTES && is_script(words) {
+    if bytes > MAX_REPLY_BYTES && Needs::of(words).lua {
         draft.stop(Stop::Replies);
-    } else if bytes > limit && reply.is_aggregate() && !writes_words(words) {
+    } else if bytes > limit && reply.is_aggregate() && !Needs::of(words).writes {
         return Reply::Error(match draft.is_old() {
             true => "ERR the reply is too large: ask for less at a time".into(),
             false => format!("ERR the reply of {bytes} bytes exceeds max_client_backlog_bytes ({limit}): ask for less at a time").into(),

@@ -6,20 +6,50 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::functions::{keep, kept, names};
-use super::{Draft, NOT_AN_INTEGER, Reply, Result, Words, evaluated, execute, find, flag, wrong_arguments};
+use super::monitor::Monitors;
+use super::spec::*;
+use super::{Draft, Local, NOT_AN_INTEGER, Reply, Result, Words, evaluated, find, flag};
 use crate::acl::{Denied, User};
 use crate::command::stop::{OUT_OF_MEMORY, Stop};
 use crate::config::Password;
 use crate::keyspace::USERS;
 use crate::keyspace::reserved::{self, EVALUATED, SCRIPT};
-use crate::resp;
-use crate::resp::monitor::Monitors;
 use crate::script::{self, Code, Commands, Invocation, Session};
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    family("scripting", "scripting", 2, [
+        runner("eval script numkeys [key...] [arg...]", |draft, words| eval(draft, words, false), false)
+            .doc("Runs a script in Lua.").differs("See [scripts](#scripts)."),
+        runner("evalsha sha1 numkeys [key...] [arg...]", |draft, words| evalsha(draft, words, false), false)
+            .doc("Runs a script that the server knows."),
+        runner("eval_ro script numkeys [key...] [arg...]", |draft, words| eval(draft, words, true), true)
+            .doc("Runs a script that changes nothing."),
+        runner("evalsha_ro sha1 numkeys [key...] [arg...]", |draft, words| evalsha(draft, words, true), true)
+            .doc("Runs a script that the server knows and that changes nothing."),
+
+        container("script").doc("Keeps scripts for EVALSHA, and stops them."),
+        lua("script|load script", load).flags(STALE).doc("Keeps a script for EVALSHA."),
+        lua("script|exists sha1...", exists).doc("Reports which scripts EVALSHA finds."),
+        lua("script|flush [ASYNC|SYNC]", flush).doc("Removes all scripts."),
+        lua("script|kill", kill).flags(ALLOW_BUSY).doc("Stops the scripts that are running."),
+        lua("script|debug (YES|SYNC|NO)", debug).doc("Accepts only NO.").differs("Scripts cannot be debugged."),
+    ])
+}
+
+/// The row of a command that runs a script or a function. Its third word is the number of keys.
+pub(super) fn runner(
+    line: &'static str,
+    run: fn(&mut Draft<'_>, Words<'_>) -> Result,
+    only_reads: bool,
+) -> Spec {
+    let (uses, flags) = if only_reads { (RO | ACCESS, READONLY) } else { (RW | ACCESS | UPDATE, 0) };
+    lua(line, run).counted_keys(2, uses).flags(STALE | SKIP_MONITOR | NO_MANDATORY_KEYS | flags)
+}
 
 const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
-/// `EVAL script numkeys [key ...] [arg ...]`
-pub(super) fn eval(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
+fn eval(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
     let session = session(draft)?;
     let (keys, arguments) = arguments(words)?;
     let text = words.get(1);
@@ -37,8 +67,7 @@ pub(super) fn eval(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) ->
     )
 }
 
-/// `EVALSHA sha1 numkeys [key ...] [arg ...]`
-pub(super) fn evalsha(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
+fn evalsha(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
     let session = session(draft)?;
     if words.get(1).len() != 40 {
         return Err(NO_SCRIPT.into());
@@ -58,65 +87,35 @@ pub(super) fn evalsha(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool)
     )
 }
 
-/// `SCRIPT subcommand`
-pub(super) fn script(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn load(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (session, text) = (session(draft)?, words.get(2));
+    let digest = script::digest(text);
+    header(text)?;
+    script::check(&digest, text)?;
+    let key = reserved::key(SCRIPT, digest.as_bytes());
+    if session.keeps && kept(draft, &key).is_none() {
+        keep(draft, &session, key, Some(text.clone()))?;
+    }
+    Ok(Reply::Bulk(digest.into()))
+}
+
+fn exists(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let session = session(draft)?;
-    let subcommand = String::from_utf8_lossy(words.get(1)).to_ascii_lowercase();
-    match (subcommand.as_str(), words.len()) {
-        ("load", 3) => {
-            let text = words.get(2);
-            let digest = script::digest(text);
-            header(text)?;
-            script::check(&digest, text)?;
-            let key = reserved::key(SCRIPT, digest.as_bytes());
-            if session.keeps && kept(draft, &key).is_none() {
-                keep(draft, &session, key, Some(text.clone()))?;
-            }
-            Ok(Reply::Bulk(digest.into()))
-        }
-        ("exists", 3..) => {
-            let is_there = |digest: &Bytes| {
-                known(draft, &session, &String::from_utf8_lossy(digest).to_ascii_lowercase()).is_some()
-            };
-            Ok(Reply::Array(words.tail(2).iter().map(|digest| flag(is_there(digest))).collect()))
-        }
-        ("flush", 2) => flush(draft, &session),
-        ("flush", 3) if words.is(2, "async") || words.is(2, "sync") => flush(draft, &session),
-        ("flush", _) => Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into()),
-        ("debug", 3) if words.is(2, "no") => Ok(Reply::OK),
-        ("debug", 3) if words.is(2, "yes") || words.is(2, "sync") => {
-            Err("ERR scripts cannot be debugged here".into())
-        }
-        ("debug", 3) => Err("ERR Use SCRIPT DEBUG YES/SYNC/NO".into()),
-        // The node stops scripts before it executes a program; there is none left.
-        ("kill", 2) => Err("NOTBUSY No scripts in execution right now.".into()),
-        ("help", 2) => Ok(help(&[
-            "SCRIPT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-            "DEBUG (YES|SYNC|NO)",
-            "    Scripts cannot be debugged here.",
-            "EXISTS <sha1> [<sha1> ...]",
-            "    Tells which scripts EVALSHA finds.",
-            "FLUSH [ASYNC|SYNC]",
-            "    Forgets all scripts.",
-            "KILL",
-            "    Stops the scripts that are running.",
-            "LOAD <script>",
-            "    Keeps a script for EVALSHA.",
-            "HELP",
-            "    Prints this help.",
-        ])),
-        ("load" | "exists" | "debug" | "kill" | "help", _) => {
-            Err(wrong_arguments(&format!("script|{subcommand}")))
-        }
-        _ => {
-            let name = String::from_utf8_lossy(words.get(1));
-            Err(format!("ERR unknown subcommand '{name}'. Try SCRIPT HELP.").into())
-        }
+    let is_there = |place| known(draft, &session, &words.text(place).to_ascii_lowercase()).is_some();
+    Ok(Reply::Array((2..words.len()).map(|place| flag(is_there(place))).collect()))
+}
+
+fn debug(_: &mut Draft<'_>, words: Words<'_>) -> Result {
+    match words.text(2).to_ascii_lowercase().as_str() {
+        "no" => Ok(Reply::OK),
+        "yes" | "sync" => Err("ERR scripts cannot be debugged here".into()),
+        _ => Err("ERR Use SCRIPT DEBUG YES/SYNC/NO".into()),
     }
 }
 
-pub(super) fn help(lines: &[&'static str]) -> Reply {
-    Reply::Array(lines.iter().map(|line| Reply::Status((*line).into())).collect())
+/// The node stops scripts before it executes a program, so there is none left.
+pub(super) fn kill(_: &mut Draft<'_>, _: Words<'_>) -> Result {
+    Err("NOTBUSY No scripts in execution right now.".into())
 }
 
 /// The text of a script that `EVAL` or `SCRIPT LOAD` has brought.
@@ -133,7 +132,11 @@ fn known(draft: &Draft<'_>, session: &Session, digest: &str) -> Option<Bytes> {
     Some(text)
 }
 
-fn flush(draft: &mut Draft<'_>, session: &Session) -> Result {
+fn flush(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let session = &*session(draft)?;
+    if words.len() > 3 || (words.len() == 3 && !words.is(2, "async") && !words.is(2, "sync")) {
+        return Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into());
+    }
     for kind in [SCRIPT, EVALUATED] {
         for name in names(draft, kind) {
             keep(draft, session, reserved::key(kind, &name), None)?;
@@ -267,49 +270,39 @@ impl Commands for Calls<'_, '_> {
 
 impl Calls<'_, '_> {
     fn execute(&mut self, words: &[Bytes]) -> std::result::Result<Reply, String> {
-        let name = words[0].to_ascii_lowercase();
-        let count = words.len();
-        self.permit(&words)?;
-        let wrong_number = || Err("ERR Wrong number of args calling Redis command from script".to_owned());
         // Clients do not have `REVISION`, so no rule of a user is about it.
-        let Some(spec) = find(&name).filter(|spec| !matches!(spec.name, "watch" | "revision")) else {
-            return match (name.as_slice(), count) {
-                (b"time", 1) => {
-                    let now = self.draft.now();
-                    let parts = [now / 1000, now % 1000 * 1000];
-                    Ok(Reply::Array(parts.iter().map(|part| Reply::Bulk(part.to_string().into())).collect()))
-                }
-                (b"ping", 1) => Ok(Reply::Status("PONG".into())),
-                (b"ping" | b"echo", 2) => Ok(Reply::Bulk(words[1].clone())),
-                (b"select", 2) => self.select(&words[1]),
-                (b"time" | b"ping" | b"echo" | b"select", _) => wrong_number(),
-                _ if resp::is_command(&name) => {
-                    Err("ERR This Redis command is not allowed from script".to_owned())
-                }
-                // Redis does not name it. It tells users which feature their script needs.
-                _ => {
-                    let shown = String::from_utf8_lossy(&words[0][..words[0].len().min(64)]);
-                    Err(format!("ERR Unknown Redis command called from script: '{shown}'"))
-                }
-            };
+        let spec = find(&words).filter(|spec| !spec.has(INTERNAL) && !spec.lacks_subcommand(&words));
+        let Some(spec) = spec else {
+            // Redis does not name it. The name shows users which feature their script needs.
+            let shown = String::from_utf8_lossy(&words[0][..words[0].len().min(64)]);
+            return Err(format!("ERR Unknown Redis command called from script: '{shown}'"));
         };
-        if !spec.fits(count) {
-            return wrong_number();
+        if !spec.fits(words.len()) {
+            return Err("ERR Wrong number of args calling Redis command from script".to_owned());
         }
-        // Scripts do not nest. A script that must take effect once checks a key of its own.
-        if spec.kind.needs_lua() || spec.name == "once" {
+        let is_reachable = !matches!(spec.run, Run::Local(it) if !matches!(it, Local::Time | Local::Select));
+        if spec.has(NOSCRIPT) || !is_reachable {
             return Err("ERR This Redis command is not allowed from script".to_owned());
         }
-        if self.only_reads && spec.kind.writes() {
+        self.permit(spec, &words)?;
+        if self.only_reads && spec.writes() {
             return Err("ERR Write commands are not allowed from read-only scripts.".to_owned());
         }
-        let database = self.database;
-        Ok(self.draft.within(database, |draft| execute(draft, words)))
+        match spec.run {
+            Run::Local(Local::Time) => {
+                let now = self.draft.now();
+                Ok(Reply::Array(
+                    [now / 1000, now % 1000 * 1000].map(|part| Reply::text(part.to_string())).into(),
+                ))
+            }
+            Run::Local(Local::Select) => self.select(&words[1]),
+            _ => Ok(self.draft.within(self.database, |draft| spec.execute(draft, words))),
+        }
     }
 
     /// Checks whether a script may execute a command. The errors are those of Redis.
-    fn permit(&self, words: &&[Bytes]) -> std::result::Result<(), String> {
-        resp::check_reserved(self.database, words)?;
+    fn permit(&self, spec: &Spec, words: &&[Bytes]) -> std::result::Result<(), String> {
+        spec.check_reserved(self.database, words)?;
         match self.user.as_ref().map_or(Ok(()), |user| user.check(words)) {
             Ok(()) => Ok(()),
             Err(Denied::Command(_)) => {

@@ -3,12 +3,59 @@
 use bytes::Bytes;
 
 use super::expiry::Deadline;
+use super::spec::*;
 use super::{
-    Draft, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, flag, number, optional, put, remove,
-    set_deadline, string, wrong_arguments,
+    AsWords, Draft, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, flag, number, optional,
+    put, remove, set_deadline, string, wrong_arguments,
 };
 use crate::command::CommandError;
 use crate::command::effect::Effect;
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    const CHANGES: u8 = RW | ACCESS | UPDATE;
+    family("string", "string", 2, [
+        read("get key", get).key(1, RO | ACCESS).flags(FAST | LOOKUP).doc("Returns the value of a key."),
+        write("set key value [NX|XX|IFEQ expected|IFNE other] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]", set)
+            .key(1, CHANGES).narrowed(set_uses).flags(DENYOOM)
+            .doc("Sets the value of a key, on conditions if wanted.").differs("`IFEQ` as in Valkey 8.1, `IFNE` as in Redis 8.4."),
+        write("setnx key value", setnx).key(1, OW | INSERT).flags(DENYOOM | FAST)
+            .doc("Sets the value of a key that does not exist."),
+        write("setex key seconds value", |draft, words| set_until(draft, words, 1000, "setex"))
+            .key(1, OW | UPDATE).flags(DENYOOM).doc("Sets the value of a key, and its TTL."),
+        write("psetex key milliseconds value", |draft, words| set_until(draft, words, 1, "psetex"))
+            .key(1, OW | UPDATE).flags(DENYOOM).doc("Sets the value of a key, and its TTL."),
+        write("getset key value", getset).key(1, CHANGES).flags(DENYOOM | FAST)
+            .doc("Sets the value of a key and returns the one before."),
+        write("getdel key", getdel).key(1, RW | ACCESS | DELETE).flags(FAST).doc("Removes a key and returns its value."),
+        write("getex key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST]", getex)
+            .key(1, CHANGES).flags(FAST).doc("Returns the value of a key and sets when it expires."),
+        write("append key value", append).key(1, RW | INSERT).flags(DENYOOM | FAST).doc("Appends to the value of a key."),
+        read("strlen key", strlen).key(1, RO).flags(FAST).doc("Returns the length of a key's value."),
+        read("getrange key start end", getrange).key(1, RO | ACCESS).doc("Returns a part of a key's value."),
+        read("substr key start end", getrange).key(1, RO | ACCESS).doc("Returns a part of a key's value."),
+        write("setrange key offset value", setrange).key(1, RW | UPDATE).flags(DENYOOM).doc("Replaces a part of a key's value."),
+        read("mget key...", mget).keys(1, -1, 1, RO | ACCESS).flags(FAST | LOOKUP)
+            .doc("Returns the values of several keys, all of one moment."),
+        write("mset (key value)...", mset).keys(1, -1, 2, OW | UPDATE).flags(DENYOOM).doc("Sets several keys at once."),
+        write("msetnx (key value)...", msetnx).keys(1, -1, 2, OW | INSERT).flags(DENYOOM)
+            .doc("Sets several keys at once if none of them exists."),
+        write("incr key", |draft, words| add(draft, words, 1)).key(1, CHANGES).flags(DENYOOM | FAST)
+            .doc("Adds one to the integer in a key."),
+        write("decr key", |draft, words| add(draft, words, -1)).key(1, CHANGES).flags(DENYOOM | FAST)
+            .doc("Subtracts one from the integer in a key."),
+        write("incrby key increment", incrby).key(1, CHANGES).flags(DENYOOM | FAST).doc("Adds to the integer in a key."),
+        write("decrby key decrement", decrby).key(1, CHANGES).flags(DENYOOM | FAST).doc("Subtracts from the integer in a key."),
+        write("incrbyfloat key increment", incrbyfloat).key(1, CHANGES).flags(DENYOOM | FAST).doc("Adds to the number in a key."),
+        write("cas key expected value", cas).key(1, CHANGES).flags(DENYOOM)
+            .doc("Sets the value of a key if it has the expected one.").differs("Not in Redis."),
+        write("delifeq key expected", delifeq).key(1, RW | ACCESS | DELETE)
+            .doc("Removes a key if it has the expected value.").differs("As in Valkey 9."),
+        write("delex key [IFEQ expected|IFNE other]", delex)
+            .key(1, RW | ACCESS | DELETE).narrowed(|words| (words.count() <= 2).then_some(RM | DELETE))
+            .doc("Removes a key, on a condition if wanted.").differs("As in Redis 8.4."),
+    ])
+}
 
 /// What must hold for a key before it is set or removed.
 enum Condition {
@@ -33,13 +80,19 @@ impl Condition {
     }
 }
 
-pub(super) fn get(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn get(draft: &Draft<'_>, words: Words<'_>) -> Result {
     Ok(optional(string(draft, words.get(1))?.map(|(value, _)| value)))
 }
 
-/// `SET key value [NX | XX | IFEQ value | IFNE value] [GET] [EX seconds | PX ... | EXAT ... | PXAT
-/// ... | KEEPTTL]`
-pub(super) fn set(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+/// A `SET` whose reply shows nothing of the value needs no right to read.
+fn set_uses(words: &dyn AsWords) -> Option<u8> {
+    let reads = |place| {
+        ["get", "ifeq", "ifne"].iter().any(|it| words.word(place).eq_ignore_ascii_case(it.as_bytes()))
+    };
+    (!(3..words.count()).any(reads)).then_some(OW | UPDATE)
+}
+
+fn set(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let key = words.get(1);
     let mut condition = Condition::Always;
     let mut deadline = Deadline::Unsaid;
@@ -77,20 +130,12 @@ pub(super) fn set(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     })
 }
 
-pub(super) fn setnx(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn setnx(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let is_set = draft.get(words.get(1)).is_none();
     if is_set {
         put(draft, words.get(1), words.get(2), 0)?;
     }
     Ok(flag(is_set))
-}
-
-pub(super) fn setex(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    set_until(draft, words, 1000, "setex")
-}
-
-pub(super) fn psetex(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    set_until(draft, words, 1, "psetex")
 }
 
 fn set_until(draft: &mut Draft<'_>, words: Words<'_>, unit: i64, command: &str) -> Result {
@@ -100,20 +145,19 @@ fn set_until(draft: &mut Draft<'_>, words: Words<'_>, unit: i64, command: &str) 
     Ok(Reply::OK)
 }
 
-pub(super) fn getset(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn getset(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let before = string(draft, words.get(1))?;
     put(draft, words.get(1), words.get(2), 0)?;
     Ok(optional(before.map(|(value, _)| value)))
 }
 
-pub(super) fn getdel(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn getdel(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let before = string(draft, words.get(1))?;
     remove(draft, words.get(1));
     Ok(optional(before.map(|(value, _)| value)))
 }
 
-/// `GETEX key [EX seconds | PX ... | EXAT ... | PXAT ... | PERSIST]`
-pub(super) fn getex(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn getex(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let mut deadline = Deadline::Unsaid;
     let mut options = Options::new(words, 2);
     while let Some(option) = options.next() {
@@ -130,7 +174,7 @@ pub(super) fn getex(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     Ok(Reply::Bulk(value))
 }
 
-pub(super) fn append(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn append(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let (key, bytes) = (words.get(1), words.get(2).clone());
     let offset = length(draft, key)?;
     let length = offset + bytes.len();
@@ -140,7 +184,7 @@ pub(super) fn append(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     Ok(count(length))
 }
 
-pub(super) fn strlen(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn strlen(draft: &Draft<'_>, words: Words<'_>) -> Result {
     Ok(count(length(draft, words.get(1))?))
 }
 
@@ -148,7 +192,7 @@ fn length(draft: &Draft<'_>, key: &Bytes) -> Result<usize> {
     Ok(string(draft, key)?.map_or(0, |(value, _)| value.len()))
 }
 
-pub(super) fn getrange(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn getrange(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let (start, end) = (words.integer(2)?, words.integer(3)?);
     let value = string(draft, words.get(1))?.unwrap_or_default().0;
     let part = value.slice(range(value.len(), start, end));
@@ -167,7 +211,7 @@ pub(crate) fn range(length: usize, start: i64, end: i64) -> std::ops::Range<usiz
     first as usize..last as usize + 1
 }
 
-pub(super) fn setrange(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn setrange(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let offset = usize::try_from(words.integer(2)?).map_err(|_| "ERR offset is out of range")?;
     let (length, part) = (length(draft, words.get(1))?, words.get(3));
     if part.is_empty() {
@@ -201,7 +245,7 @@ pub(super) fn window(draft: &Draft<'_>, key: &Bytes, part: std::ops::Range<usize
     Ok(part.map(|place| value.get(place).copied().unwrap_or(0)).collect())
 }
 
-pub(super) fn mget(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn mget(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let value = |key| {
         draft.pass_key();
         optional(string(draft, key).ok().flatten().map(|(value, _)| value))
@@ -209,7 +253,7 @@ pub(super) fn mget(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     Ok(Reply::Array(words.tail(1).iter().map(value).collect()))
 }
 
-pub(super) fn mset(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn mset(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     if words.len().is_multiple_of(2) {
         return Err(wrong_arguments("mset"));
     }
@@ -217,7 +261,7 @@ pub(super) fn mset(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     Ok(Reply::OK)
 }
 
-pub(super) fn msetnx(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn msetnx(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     if words.len().is_multiple_of(2) {
         return Err(wrong_arguments("msetnx"));
     }
@@ -240,16 +284,16 @@ fn put_pairs(draft: &mut Draft<'_>, words: Words<'_>) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn incrby(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn incrby(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     add(draft, words, words.integer(2)?)
 }
 
-pub(super) fn decrby(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn decrby(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let delta = words.integer(2)?.checked_neg().ok_or("ERR decrement would overflow")?;
     add(draft, words, delta)
 }
 
-pub(super) fn add(draft: &mut Draft<'_>, words: Words<'_>, delta: i64) -> Result {
+fn add(draft: &mut Draft<'_>, words: Words<'_>, delta: i64) -> Result {
     let (value, deadline) = string(draft, words.get(1))?.unwrap_or((Bytes::from_static(b"0"), 0));
     let current = number::parse_integer(&value).ok_or(NOT_AN_INTEGER)?;
     let sum = current.checked_add(delta).ok_or(CommandError::Overflow)?;
@@ -257,15 +301,14 @@ pub(super) fn add(draft: &mut Draft<'_>, words: Words<'_>, delta: i64) -> Result
     Ok(Reply::Integer(sum))
 }
 
-pub(super) fn incrbyfloat(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn incrbyfloat(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let (value, deadline) = string(draft, words.get(1))?.unwrap_or((Bytes::from_static(b"0"), 0));
     let sum = Bytes::from(number::add(&value, words.get(2))?);
     put(draft, words.get(1), &sum, deadline)?;
     Ok(Reply::Bulk(sum))
 }
 
-/// `CAS key expected value`
-pub(super) fn cas(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn cas(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let is_set =
         Condition::Equal(2).holds(words, string(draft, words.get(1))?.as_ref().map(|(value, _)| value));
     if is_set {
@@ -274,13 +317,11 @@ pub(super) fn cas(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     Ok(flag(is_set))
 }
 
-/// `DELIFEQ key value`, as in Valkey.
-pub(super) fn delifeq(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn delifeq(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     remove_if(draft, words, &Condition::Equal(2))
 }
 
-/// `DELEX key [IFEQ value | IFNE value]`, as in Redis.
-pub(super) fn delex(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn delex(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let condition = match words.len() {
         2 => Condition::Always,
         4 if words.is(2, "ifeq") => Condition::Equal(3),

@@ -16,12 +16,10 @@ use fiber_runtime::time;
 use super::decode::Limits;
 use super::denials::Denials;
 use super::server::Door;
-use crate::acl::{Cache, DEFAULT, Denied, Directory, User, Words, record};
-pub(super) use crate::acl::{is_dangerous, is_for_strangers};
+use crate::acl::{Cache, DEFAULT, Denied, Directory, User, record};
 use crate::command::{KvError, Program, ReadMode, Reply};
 use crate::config::Password;
-use crate::keyspace::{RESERVED, RESERVED_DATABASE};
-use crate::redis;
+use crate::redis::{self, AsWords};
 
 /// What the client of another machine is told in protected mode. Redis' error begins in the same
 /// way.
@@ -190,7 +188,7 @@ impl Login {
     }
 
     /// Checks a request, see [`User::check`].
-    pub(super) fn check(&self, words: &impl Words) -> Result<(), Denied> {
+    pub(super) fn check(&self, words: &impl AsWords) -> Result<(), Denied> {
         self.user.check(words)
     }
 
@@ -202,17 +200,6 @@ impl Login {
         }
         Program::Limited { user: self.name.clone(), program: Box::new(program) }
     }
-}
-
-/// Refuses the keys in which the server keeps functions and users. Only commands for the last
-/// database reach them, and those that name another database.
-pub(crate) fn check_reserved(database: u8, words: &impl Words) -> Result<(), &'static str> {
-    let is_command = |name: &str| words.word(0).eq_ignore_ascii_case(name.as_bytes());
-    let reaches = database == RESERVED_DATABASE || ["move", "copy", "once"].into_iter().any(is_command);
-    if reaches && (1..words.count()).any(|place| words.word(place).starts_with(RESERVED)) {
-        return Err("NOPERM this key belongs to the server");
-    }
-    Ok(())
 }
 
 /// The reply to a request that the user may not make, in the words of Redis.

@@ -28,8 +28,6 @@ use super::server::Door;
 use crate::front::Connection;
 use crate::stream::Stream;
 
-pub(super) use permit::check_count;
-
 /// Bytes of the first read, and of reads from a client that sends little.
 const MIN_READ: usize = 4 * 1024;
 

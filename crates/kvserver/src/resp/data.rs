@@ -7,7 +7,6 @@ use bytes::Bytes;
 
 use super::decode::Arguments;
 use super::reply::Shape;
-use super::table::Planned;
 use crate::command::read::MAX_SCAN_KEYS;
 use crate::command::{Condition, Read, Write};
 use crate::command::{cursor, glob};
@@ -16,8 +15,45 @@ use crate::redis::parse_integer;
 const SYNTAX: &str = "ERR syntax error";
 const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of range";
 
-type Reading = Planned<Read>;
-type Writing = Planned<Write>;
+type Reading = Result<(Read, Shape), String>;
+type Writing = Result<(Write, Shape), String>;
+
+/// How a command of the first release becomes a request.
+pub(super) enum Form {
+    Read(fn(Arguments<'_>) -> Reading),
+    Write(fn(Arguments<'_>) -> Writing),
+    Scan(fn(Arguments<'_>) -> Result<Scan, String>),
+}
+
+/// Returns the form of a command, if the first release has it.
+pub(super) fn form(name: &str) -> Option<Form> {
+    Some(match name {
+        "get" => Form::Read(get),
+        "strlen" => Form::Read(strlen),
+        "getrange" | "substr" => Form::Read(getrange),
+        "mget" => Form::Read(mget),
+        "exists" | "touch" => Form::Read(exists),
+        "type" => Form::Read(kind),
+        "ttl" | "pttl" => Form::Read(ttl),
+        "keys" => Form::Read(keys),
+        "dbsize" => Form::Read(dbsize),
+        "scan" => Form::Scan(scan),
+        "set" => Form::Write(set),
+        "setnx" => Form::Write(setnx),
+        "getset" => Form::Write(getset),
+        "getdel" => Form::Write(getdel),
+        "append" => Form::Write(append),
+        "mset" => Form::Write(mset),
+        "msetnx" => Form::Write(msetnx),
+        "incr" => Form::Write(incr),
+        "decr" => Form::Write(decr),
+        "incrby" => Form::Write(incrby),
+        "decrby" => Form::Write(decrby),
+        "cas" => Form::Write(cas),
+        "del" | "unlink" => Form::Write(del),
+        _ => return None,
+    })
+}
 
 pub(super) fn get(words: Arguments<'_>) -> Reading {
     Ok((Read::Get { key: words.bytes(1) }, Shape::Value))

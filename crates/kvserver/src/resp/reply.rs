@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use super::data::Scan;
 use super::encode::{Output, Version};
-use super::monitor::Line;
 use crate::command::{KeyPage, KvError, Outcome, ReadOutcome, Refusal, Reply, Response};
 use crate::command::{cursor, glob};
+use crate::redis::monitor::Line;
 use crate::redis::range;
 
 /// What a command makes of the node's answer.

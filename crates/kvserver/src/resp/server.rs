@@ -14,14 +14,13 @@ use super::access::Access;
 use super::connection;
 use super::decode::Limits;
 use super::local::Client;
-use super::monitor::Monitors;
 use super::slow::SlowLog;
-use super::table::TABLE;
 use super::totals::{Errors, Totals};
 use crate::command::{Backend, KvError};
 use crate::config::Password;
 use crate::front::{Front, Full, Terms};
 use crate::metrics::{Counter, Gauge, Histogram, Registry};
+use crate::redis::{self, monitor::Monitors};
 use crate::traces::Traces;
 
 /// Settings of the Redis door.
@@ -134,9 +133,9 @@ impl Door {
 
 /// What the door counts.
 pub(super) struct Metrics {
-    /// By place in the command table.
+    /// By the `id` of the command.
     pub(super) requests: Vec<Arc<Counter>>,
-    /// Nanoseconds that the node took for them, by place in the command table.
+    /// Nanoseconds that the node took for them, by the `id` of the command.
     pub(super) times: Vec<Arc<Counter>>,
     pub(super) unknown: Arc<Counter>,
     pub(super) protocol_errors: Arc<Counter>,
@@ -186,8 +185,8 @@ impl Metrics {
         Metrics {
             hits: lookups("hit"),
             misses: lookups("miss"),
-            requests: TABLE.iter().map(|spec| requests(spec.name)).collect(),
-            times: TABLE.iter().map(|spec| times(spec.name)).collect(),
+            requests: redis::commands().map(|spec| requests(spec.name)).collect(),
+            times: redis::commands().map(|spec| times(spec.name)).collect(),
             unknown: requests("unknown"),
             protocol_errors: registry.counter(
                 "kv_protocol_errors_total",

@@ -11,9 +11,9 @@ use super::server::Door;
 /// The counts at one moment, or the difference between two.
 #[derive(Debug, Default)]
 pub(super) struct Totals {
-    /// By place in the command table.
+    /// By the `id` of the command.
     pub(super) calls: Vec<u64>,
-    /// Time of the node for them, by place in the command table.
+    /// Time of the node for them, by the `id` of the command.
     pub(super) nanoseconds: Vec<u64>,
     pub(super) connections: u64,
     pub(super) refused: u64,

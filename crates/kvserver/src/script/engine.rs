@@ -17,7 +17,6 @@ use super::numbers::{self, Random};
 use super::values::{from_reply, into_reply, number, one_line};
 use super::{Code, Commands, Invocation, Patience, Session, digest};
 use crate::command::Reply;
-use crate::resp;
 
 /// Memory of one virtual machine. A script that needs more gets an error.
 const MEMORY_BYTES: usize = 256 << 20;
@@ -440,7 +439,7 @@ fn redis(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
         ("REPL_ALL", 3),
     ];
     numbers.into_iter().try_for_each(|(name, number)| constants.set(name, number))?;
-    let version = resp::COMPATIBLE_REDIS;
+    let version = crate::command::since::COMPATIBLE_REDIS;
     constants.set("REDIS_VERSION", version)?;
     let number = version.split('.').fold(0, |number, part| number << 8 | part.parse::<i64>().unwrap_or(0));
     constants.set("REDIS_VERSION_NUM", number)?;
@@ -521,7 +520,7 @@ fn set_repl(_: &Lua, arguments: &[Value]) -> Result<Value, String> {
 
 fn acl_check_cmd(lua: &Lua, arguments: &[Value]) -> Result<Value, String> {
     let name = arguments.first().ok_or("Please specify at least one argument for this redis lib call")?;
-    if !resp::is_command(&text(lua, name)) {
+    if crate::redis::command(&text(lua, name)).is_none() {
         return Err("Invalid command passed to redis.acl_check_cmd()".to_owned());
     }
     let words: Vec<Bytes> = arguments.iter().map(|word| text(lua, word).into()).collect();

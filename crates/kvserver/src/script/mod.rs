@@ -32,7 +32,7 @@ use sha1::{Digest as _, Sha1};
 use crate::acl::{Cache, User};
 use crate::command::program::Reply;
 use crate::command::stop::Stop;
-use crate::resp::monitor::Monitors;
+use crate::redis::monitor::Monitors;
 use engine::Engine;
 
 /// What a script asks of the store.

@@ -26,7 +26,6 @@ use crate::keyspace::USERS;
 use crate::logging::Throttle;
 use crate::metrics::{Counter, Registry};
 use crate::redis;
-use crate::resp::check_reserved;
 use crate::wire::{is_refusal, login};
 
 /// What a user needs for a method.
@@ -163,8 +162,8 @@ pub(super) fn audit_users(cx: &CallContext, calls: &[Call]) {
     let writes_users = |call: &Call| {
         let words = &call.words[..];
         words.iter().any(|word| word == USERS)
-            && redis::writes_words(words)
-            && check_reserved(call.database, &words).is_err()
+            && redis::find(&words)
+                .is_some_and(|spec| spec.writes() && spec.check_reserved(call.database, &words).is_err())
     };
     if calls.iter().any(writes_users) {
         match identity(cx) {

@@ -8,7 +8,7 @@ use super::proto::{self, ExecuteRequest, ExecuteResponse};
 use super::server::{KvService, options};
 use crate::command::program::{decode_programs, encode_answers};
 use crate::command::reply::Types;
-use crate::traces::names;
+use crate::redis;
 use crate::wire::programs::TYPED;
 
 /// Bytes of replies in one message.
@@ -29,7 +29,7 @@ impl proto::KvProgram for KvService {
         }
         programs.iter().for_each(|program| gate::audit_users(cx, program.calls()));
         let options = options(&*self.node, cx, &request);
-        let answers = self.traced(&request, programs.iter().map(names::of_program), || {
+        let answers = self.traced(&request, programs.iter().map(redis::name_of_program), || {
             self.node.execute_programs(&programs, options)
         });
         let types = if cx.metadata().get(TYPED).is_some() { Types::All } else { Types::Flat };

@@ -3,16 +3,7 @@
 
 use fiber_rpc::trace::OpenSpan;
 
-use crate::command::{Program, Read, Request, Write};
-use crate::resp;
-
-/// The name for a command that does not exist.
-const UNKNOWN: &str = "unknown";
-
-/// The name of a command from its first word.
-pub(crate) fn of_word(word: &[u8]) -> &'static str {
-    resp::command_name(word).unwrap_or(UNKNOWN)
-}
+use crate::command::{Read, Request, Write};
 
 /// The name of a request.
 pub(crate) fn of_request(request: &Request) -> &'static str {
@@ -37,19 +28,10 @@ pub(crate) fn of_request(request: &Request) -> &'static str {
     }
 }
 
-/// The name of a program.
-pub(crate) fn of_program(program: &Program) -> &'static str {
-    match program {
-        Program::Single(call) => call.words.first().map_or(UNKNOWN, |word| of_word(word)),
-        Program::Transaction { .. } | Program::Choice(_) => "transaction",
-        Program::Limited { program, .. } => of_program(program),
-    }
-}
-
 /// Describes commands that are executed together, by the conventions for Redis clients.
 pub(crate) fn describe(span: &mut OpenSpan, names: impl IntoIterator<Item = &'static str>, database: u8) {
     let mut names = names.into_iter();
-    let first = names.next().unwrap_or(UNKNOWN);
+    let first = names.next().unwrap_or("unknown");
     let (mut count, mut is_same) = (1, true);
     for name in names {
         is_same &= name == first;

@@ -11,13 +11,14 @@ use super::permit::find;
 use super::{Gone, Serving};
 use crate::command::{Command, KvError, Program, ReadMode, Reply, Request};
 use crate::front::Connection;
-use crate::resp::data::Scan;
+use crate::redis::monitor::Line;
+use crate::redis::spec::{LOOKUP, NOT_QUEUED};
+use crate::redis::{self, Run, Spec};
+use crate::resp::data::{self, Form, Scan};
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::encode::{Output, Version};
 use crate::resp::local::{self, Context, Replies, Taken};
-use crate::resp::monitor::Line;
 use crate::resp::reply::{self, Answer, Shape};
-use crate::resp::table::{self, Run, Spec};
 use crate::traces::{Traces, names};
 
 /// Replies are sent when so many bytes of them wait, though the batch goes on.
@@ -37,10 +38,7 @@ enum Step {
         version: Version,
         /// Place of the request in the batch.
         request: usize,
-        /// Place of its command in the table.
-        place: usize,
-        /// Whether it counts as a lookup of keys, see [`Answer::lookups`].
-        is_lookup: bool,
+        spec: &'static Spec,
     },
 }
 
@@ -94,7 +92,7 @@ impl Serving<'_> {
     /// As [`Serving::execute`], in a span if the requests are among those that are traced.
     pub(super) fn execute_traced(&mut self, batch: &Batch, traces: &Traces) -> Result<(), Gone> {
         let Some(mut span) = traces.begin() else { return self.execute(batch) };
-        let name = |words: Arguments<'_>| words.tail(0).next().map_or("unknown", names::of_word);
+        let name = |words: Arguments<'_>| redis::name_of(words.tail(0).next());
         names::describe(&mut span, batch.iter().map(name), self.session.database);
         span.set("client.address", self.connection.peer.ip().to_string());
         span.set("client.port", i64::from(self.connection.peer.port()));
@@ -228,8 +226,8 @@ impl Serving<'_> {
         let answer = self.door.backend.scan(scan.position, scan.limit, deadline, self.session.read_mode);
         let took = time::now().saturating_duration_since(start);
         self.door.metrics.duration.observe_many(took, 1);
-        if let Some((place, _)) = table::find(words.get(0)) {
-            self.door.metrics.times[place].add(took.as_nanos() as u64);
+        if let Some(spec) = redis::find(&words) {
+            self.door.metrics.times[spec.command_id].add(took.as_nanos() as u64);
         }
         if let Err(error) = &answer {
             self.door.metrics.note_error(error);
@@ -253,15 +251,14 @@ impl Serving<'_> {
             Some(error) => Err(format!("ERR {error}")),
             None => find(self.door, words),
         };
-        let found = found.and_then(|(place, spec)| self.permit(spec, words).map(|()| (place, spec)));
-        let (place, spec) = match found {
-            Ok(found) => found,
+        let spec = match found.and_then(|spec| self.permit(spec, words).map(|()| spec)) {
+            Ok(spec) => spec,
             Err(error) => {
                 self.refuse(words, error, planned);
                 return Next::Request;
             }
         };
-        let is_queued = self.session.queues(spec.name);
+        let is_queued = self.session.is_in_transaction() && !spec.has(NOT_QUEUED);
         let is_program = !is_queued && self.is_program(spec);
         let is_request = !is_program && matches!(spec.run, Run::Read(_) | Run::Write(_));
         if (is_program && !planned.requests.is_empty())
@@ -269,13 +266,13 @@ impl Serving<'_> {
         {
             return Next::SameRequest;
         }
-        self.door.metrics.requests[place].increment();
+        self.door.metrics.requests[spec.command_id].increment();
         self.connection.data.note_command(spec.name, &self.session);
         if is_queued {
             self.queue(spec, words, planned);
             return Next::Request;
         }
-        let next = self.plan_found(words, request, (place, spec), is_program, planned);
+        let next = self.plan_found(words, request, spec, is_program, planned);
         // `Next::Reply` is a transaction, which is shown with its reply.
         if self.door.monitors.are_there() && !matches!(next, Next::Reply) {
             self.show(Line::new(self.session.database, &self.connection.peer, &words));
@@ -321,20 +318,17 @@ impl Serving<'_> {
         });
     }
 
-    /// As [`Serving::plan`], for a request that is executed now. `found` is the row of its command,
-    /// with its place in the table.
+    /// As [`Serving::plan`], for a request that is executed now.
     fn plan_found(
         &mut self,
         words: Arguments<'_>,
         request: usize,
-        found: (usize, &Spec),
+        spec: &'static Spec,
         is_program: bool,
         planned: &mut Planned,
     ) -> Next {
-        let (place, spec) = found;
-        let is_lookup = matches!(spec.name, "get" | "mget");
         let (version, database) = (self.session.version, self.session.database);
-        let step = |shape| Step::Node { shape, version, request, place, is_lookup };
+        let step = |shape| Step::Node { shape, version, request, spec };
         if is_program && !matches!(spec.run, Run::Exec) {
             let program = Program::Single(local::call(database, words));
             planned.programs.push(self.session.login.limit(program));
@@ -342,22 +336,24 @@ impl Serving<'_> {
             return Next::Request;
         }
         let node = match spec.run {
-            Run::Local(run) => {
+            Run::Local(_) | Run::Plain(_) => {
                 let (door, connection, session) = (self.door, self.connection, &mut self.session);
                 planned.reply(&mut self.output, |out| {
-                    run(&mut Context { door, connection, session, out }, words);
+                    local::execute(&mut Context { door, connection, session, out }, spec, words);
                 });
                 return Next::Request;
             }
-            Run::Read(plan) => plan(words).map(|(read, shape)| (Request::Read(read), shape)),
-            Run::Scan(plan) => match plan(words) {
-                Ok(scan) => return Next::Scan(scan),
-                Err(error) => Err(error),
+            Run::Read(_) | Run::Write(_) => match data::form(spec.name).expect("others are programs") {
+                Form::Read(plan) => plan(words).map(|(read, shape)| (Request::Read(read), shape)),
+                Form::Write(plan) => {
+                    plan(words).map(|(write, shape)| (Request::Write(Command::from(write)), shape))
+                }
+                Form::Scan(plan) => match plan(words) {
+                    Ok(scan) => return Next::Scan(scan),
+                    Err(error) => Err(error),
+                },
             },
-            Run::Write(plan) => {
-                plan(words).map(|(write, shape)| (Request::Write(Command::from(write)), shape))
-            }
-            Run::Program => unreachable!("{} is a program", spec.name),
+            Run::Nothing => unreachable!("{} was refused", spec.name),
             Run::Watch if self.session.is_in_transaction() => {
                 Err("ERR WATCH inside MULTI is not allowed".to_owned())
             }
@@ -406,15 +402,14 @@ impl Serving<'_> {
     /// Whether a request is executed as a [`Program`].
     fn is_program(&self, spec: &Spec) -> bool {
         match spec.run {
-            Run::Program => true,
             // A transaction that was not begun has nothing to execute.
             Run::Exec => self.session.is_in_transaction(),
-            Run::Read(_) | Run::Write(_) | Run::Scan(_) => {
+            Run::Read(_) | Run::Write(_) => {
                 // Only programs reach other databases. If a member does not know programs, the node
                 // refuses them.
-                self.takes_programs || self.session.database != 0
+                self.takes_programs || self.session.database != 0 || data::form(spec.name).is_none()
             }
-            Run::Local(_) | Run::Watch => false,
+            Run::Local(_) | Run::Plain(_) | Run::Watch | Run::Nothing => false,
         }
     }
 
@@ -432,14 +427,14 @@ impl Serving<'_> {
         while let Some(step) = steps.next_if(|step| matches!(step, Step::Local(_)) || answers.len() > 0) {
             match step {
                 Step::Local(reply) => self.output.append(reply),
-                Step::Node { mut shape, version, request, place, is_lookup } => {
+                Step::Node { mut shape, version, request, spec } => {
                     let answer = answers.next().expect("the step was taken because there is an answer");
-                    self.door.metrics.times[place].add(took.as_nanos() as u64);
+                    self.door.metrics.times[spec.command_id].add(took.as_nanos() as u64);
                     if std::mem::take(&mut is_slow) {
                         let Connection { peer, data, .. } = self.connection;
                         self.door.slow.note(batch.request(request), took, *peer, data.name());
                     }
-                    if is_lookup {
+                    if spec.has(LOOKUP) {
                         let (found, asked) = answer.lookups();
                         self.door.metrics.hits.add(found);
                         self.door.metrics.misses.add(asked - found);

@@ -1,14 +1,11 @@
 //! Whether a client may make a request: the command, its words, and the rights of the user.
 
 use super::{Gone, Serving};
-use crate::acl::Words;
-use crate::resp::access;
+use crate::redis::spec::{DIAGNOSTIC, INTERNAL, NO_AUTH, READONLY, SKIP_MONITOR, WRITE};
+use crate::redis::{self, Run, Spec};
 use crate::resp::decode::Arguments;
-use crate::resp::local;
-use crate::resp::reply;
 use crate::resp::server::Door;
-use crate::resp::subcommand;
-use crate::resp::table::{self, Run, Spec};
+use crate::resp::{access, local, reply};
 
 impl Serving<'_> {
     /// Takes over what has changed about the users.
@@ -21,13 +18,13 @@ impl Serving<'_> {
 
     /// Checks whether the client may make a request.
     pub(super) fn permit(&mut self, spec: &'static Spec, words: Arguments<'_>) -> Result<(), String> {
-        if access::is_for_strangers(spec.name) {
+        if spec.has(NO_AUTH) {
             return Ok(());
         }
         if self.is_stranger() {
             return Err(access::NO_AUTH.to_owned());
         }
-        if !self.has_newest_users && self.needs_newest_users(spec, words) {
+        if !self.has_newest_users && self.needs_newest_users(spec) {
             // This node does not have all changes of the users yet.
             match self.door.newest_users(self.door.config.request_timeout) {
                 Ok(users) if self.session.login.follow(&users, true) && !self.is_stranger() => {
@@ -39,27 +36,18 @@ impl Serving<'_> {
                 }
             }
         }
-        access::check_reserved(self.session.database, &words)?;
-        if self.session.is_in_transaction() {
-            subcommand::check(spec, &words)?;
-        }
-        if self.session.is_in_transaction() && spec.flags.contains(&"no_multi") {
-            return Err("ERR Command not allowed inside a transaction".to_owned());
-        }
-        if self.session.is_in_transaction() && local::changes_users(words) {
-            return Err(local::NOT_IN_TRANSACTION.to_owned());
-        }
-        if self.session.is_in_transaction() && local::changes_replies(words) {
-            return Err(local::NO_REPLY_IN_TRANSACTION.to_owned());
+        spec.check_reserved(self.session.database, &words)?;
+        if self.session.is_in_transaction()
+            && let Some(error) = spec.refusal_in_multi()
+        {
+            return Err(error.to_owned());
         }
         self.session.login.check(&words).map_err(|denied| {
             let context = if self.session.is_in_transaction() { "multi" } else { "toplevel" };
             local::note_refusal(self.door, self.connection, context, &self.session.login, &denied);
             access::refusal(&denied)
         })?;
-        let reaches_keys =
-            || ["readonly", "write", "skip_monitor"].iter().any(|flag| spec.flags.contains(flag));
-        if self.session.is_monitor && reaches_keys() {
+        if self.session.is_monitor && spec.has(READONLY | WRITE | SKIP_MONITOR) {
             return Err("ERR Replica can't interact with the keyspace".to_owned());
         }
         Ok(())
@@ -68,36 +56,27 @@ impl Serving<'_> {
     /// Whether a request must be judged by the users of the cluster, and not by those of a node
     /// that is behind. What the connection answers itself works without them, unless it shows or
     /// changes what belongs to others.
-    fn needs_newest_users(&self, spec: &Spec, words: Arguments<'_>) -> bool {
+    fn needs_newest_users(&self, spec: &Spec) -> bool {
         match spec.run {
-            // They tell why a node is behind.
-            Run::Local(_) if matches!(spec.name, "info" | "role") => false,
-            Run::Local(_) => access::is_dangerous(&words) && !self.door.knew_users(),
+            Run::Local(_) | Run::Plain(_) => {
+                !spec.has(DIAGNOSTIC) && spec.is_in("dangerous") && !self.door.knew_users()
+            }
             _ => true,
         }
     }
 }
 
 /// The row of a command, or the error for one that is not there or has too few or too many words.
-pub(super) fn find(door: &Door, words: Arguments<'_>) -> Result<(usize, &'static Spec), String> {
-    let Some((place, spec)) = table::find(words.get(0)) else {
+pub(super) fn find(door: &Door, words: Arguments<'_>) -> Result<&'static Spec, String> {
+    let Some(spec) = redis::find(&words).filter(|spec| !spec.has(INTERNAL)) else {
         door.metrics.unknown.increment();
         return Err(unknown_command(words));
     };
-    if let Err(error) = check_count(spec, &words) {
-        door.metrics.requests[place].increment();
-        return Err(error);
+    if let Err(failure) = spec.check(&words) {
+        door.metrics.requests[spec.command_id].increment();
+        return Err(failure.0.into_owned());
     }
-    Ok((place, spec))
-}
-
-/// Checks the number of words of a request, and its subcommand.
-pub(in crate::resp) fn check_count(spec: &'static Spec, words: &impl Words) -> Result<(), String> {
-    if !spec.fits(words.count()) {
-        return Err(format!("ERR wrong number of arguments for '{}' command", spec.name));
-    }
-    // Other commands check their subcommands themselves, and explain those that are not supported.
-    if matches!(spec.name, "script" | "function") { subcommand::check(spec, words) } else { Ok(()) }
+    Ok(spec)
 }
 
 /// Redis' words for a command that is not there. Clients look for "unknown command" to learn what a

@@ -3,78 +3,34 @@
 use std::io::Read as _;
 
 use super::client::describe;
-use super::{Client, Context, lower, moved, unknown_subcommand, wrong_arguments};
-use crate::acl::{self, CATEGORIES, Denied, User};
+use super::{Client, Context, lower, moved};
+use crate::acl::{Denied, User};
 use crate::command::KvError;
 use crate::front::Connection;
+use crate::redis::spec::{INTERNAL, MISSING};
+use crate::redis::{self, Acl, too_many_arguments};
 use crate::resp::access::Login;
-use crate::resp::connection::check_count;
+use crate::resp::data;
 use crate::resp::decode::Arguments;
 use crate::resp::denials::Entry;
 use crate::resp::encode::Output;
 use crate::resp::reply::error_text;
 use crate::resp::server::Door;
-use crate::resp::{data, table};
 
 /// Most bits of a password that `ACL GENPASS` makes.
 const MAX_BITS: i64 = 4096;
 
-/// The reply to a change of the users between `MULTI` and `EXEC`. It could not be undone if a
-/// watched key has changed.
-pub(in crate::resp) const NOT_IN_TRANSACTION: &str =
-    "ERR ACL SETUSER and ACL DELUSER are not allowed in transactions";
-
-/// Whether a request changes the users.
-pub(in crate::resp) fn changes_users(words: Arguments<'_>) -> bool {
-    words.get(0).eq_ignore_ascii_case(b"acl")
-        && words.len() > 1
-        && matches!(&lower(words, 1)[..], "setuser" | "deluser")
-}
-
-/// `ACL subcommand ...`
-pub(in crate::resp) fn acl(context: &mut Context<'_>, words: Arguments<'_>) {
-    let subcommand = lower(words, 1);
-    context.connection.data.note_subcommand(&subcommand);
-    match (subcommand.as_str(), words.len()) {
-        ("whoami", 2) => context.out.bulk(&context.session.login.name),
-        ("users" | "list", 2) => list(context, words, subcommand == "list"),
-        ("getuser", 3) => get_user(context, words),
-        ("setuser", 3..) => set_user(context, words),
-        ("deluser", 3..) => delete_users(context, words),
-        ("cat", 2) => {
-            context.out.array(CATEGORIES.len());
-            CATEGORIES.iter().for_each(|category| context.out.bulk(category.as_bytes()));
-        }
-        ("cat", 3) => match acl::names(&lower(words, 2)) {
-            Some(names) => {
-                let names: Vec<&str> = names.collect();
-                context.out.array(names.len());
-                names.iter().for_each(|name| context.out.bulk(name.as_bytes()));
-            }
-            None => {
-                let category = String::from_utf8_lossy(words.get(2)).into_owned();
-                context.out.error(&format!("ERR Unknown category '{category}'"));
-            }
-        },
-        ("genpass", 2 | 3) => generate(context, words),
-        ("dryrun", 4..) => dry_run(context, words),
-        ("log", 2 | 3) => log(context, words),
-        // Users are kept like data.
-        ("save", 2) => context.out.ok(),
-        ("load", 2) => context.out.error(
-            "ERR there is no ACL file: the users are kept with the data on all nodes. Change them with ACL SETUSER",
-        ),
-        ("cat" | "genpass" | "log", _) => {
-            let subcommand = String::from_utf8_lossy(words.get(1)).into_owned();
-            context.out.error(&format!(
-                "ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try ACL HELP."
-            ));
-        }
-        (
-            "whoami" | "users" | "list" | "getuser" | "setuser" | "deluser" | "dryrun" | "save" | "load",
-            _,
-        ) => wrong_arguments(context, "acl", &subcommand),
-        _ => unknown_subcommand(context, words),
+pub(super) fn acl(context: &mut Context<'_>, subcommand: Acl, words: Arguments<'_>) {
+    match subcommand {
+        Acl::WhoAmI => context.out.bulk(&context.session.login.name),
+        Acl::Users | Acl::List => list(context, words, subcommand == Acl::List),
+        Acl::GetUser => get_user(context, words),
+        Acl::SetUser => set_user(context, words),
+        Acl::DelUser => delete_users(context, words),
+        Acl::DryRun => dry_run(context, words),
+        Acl::GenPass | Acl::Log if words.len() > 3 => context.fail(too_many_arguments(&words)),
+        Acl::GenPass => generate(context, words),
+        Acl::Log => log(context, words),
     }
 }
 
@@ -205,10 +161,14 @@ fn dry_run(context: &mut Context<'_>, words: Arguments<'_>) {
         return context.out.error(&format!("ERR User '{}' not found", shown(2)));
     };
     let request: Vec<bytes::Bytes> = (3..words.len()).map(|place| words.bytes(place)).collect();
-    let count = table::find(&request[0]).map(|(_, spec)| check_count(spec, &&request[..]));
-    match count {
-        Some(Ok(())) => {}
-        Some(Err(error)) if !error.starts_with("ERR unknown subcommand") => return context.out.error(&error),
+    // Rules about a subcommand that is missing here still decide what `kvctl` may do.
+    match redis::find(&&request[..]).filter(|spec| !spec.has(INTERNAL)) {
+        Some(spec) if spec.has(MISSING) => {}
+        Some(spec) if !spec.lacks_subcommand(&&request[..]) => {
+            if let Err(failure) = spec.check(&&request[..]) {
+                return context.fail(failure);
+            }
+        }
         _ => return context.out.error(&format!("ERR Command '{}' not found", shown(3))),
     }
     match User::check(user, &&request[..]) {

@@ -1,17 +1,17 @@
-//! Commands about the connection itself: HELLO, PING, CLIENT and their like.
+//! Commands about the connection itself: HELLO, AUTH, CLIENT and their like.
 
 use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::{
-    COMPATIBLE_REDIS, Client, Context, Replies, Session, Shown, lower, unknown_subcommand, wrong_arguments,
-};
+use super::{Client, Context, Replies, Session, Shown, lower};
 use crate::acl::DEFAULT;
 use crate::command::ReadMode;
 use crate::command::program::DATABASES;
+use crate::command::since::COMPATIBLE_REDIS;
 use crate::front::Connection;
+use crate::redis::Client as Subcommand;
 use crate::resp::access::Login;
 use crate::resp::decode::Arguments;
 use crate::resp::encode::Version;
@@ -24,20 +24,8 @@ const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user i
 const HELLO_FIRST: &str = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time";
 const BAD_NAME: &str = "ERR Client names cannot contain spaces, newlines or special characters.";
 
-pub(in crate::resp) fn ping(context: &mut Context<'_>, words: Arguments<'_>) {
-    match words.len() {
-        1 => context.out.raw(b"+PONG\r\n"),
-        2 => context.out.value(&words.bytes(1)),
-        _ => context.out.error("ERR wrong number of arguments for 'ping' command"),
-    }
-}
-
-pub(in crate::resp) fn echo(context: &mut Context<'_>, words: Arguments<'_>) {
-    context.out.value(&words.bytes(1));
-}
-
 /// `AUTH password` and `AUTH user password`.
-pub(in crate::resp) fn auth(context: &mut Context<'_>, words: Arguments<'_>) {
+pub(super) fn auth(context: &mut Context<'_>, words: Arguments<'_>) {
     let (name, password): (&[u8], _) = match words.len() {
         2 if context.door.users().default_user().takes_any_password() => {
             return context.out.error(NO_PASSWORD);
@@ -67,13 +55,13 @@ fn log_in(context: &mut Context<'_>, name: &[u8], password: &[u8]) -> bool {
     }
 }
 
-pub(in crate::resp) fn quit(context: &mut Context<'_>, _: Arguments<'_>) {
+pub(super) fn quit(context: &mut Context<'_>) {
     context.door.monitors.remove(context.connection.id);
     context.session.quit = true;
     context.out.ok();
 }
 
-pub(in crate::resp) fn reset(context: &mut Context<'_>, _: Arguments<'_>) {
+pub(super) fn reset(context: &mut Context<'_>) {
     context.door.monitors.remove(context.connection.id);
     *context.session = Session::new(Login::new(context.door));
     context.connection.data.note_login(&context.session.login);
@@ -86,7 +74,7 @@ pub(in crate::resp) fn reset(context: &mut Context<'_>, _: Arguments<'_>) {
 }
 
 /// `MONITOR`. The connection does the rest after the reply.
-pub(in crate::resp) fn monitor(context: &mut Context<'_>, _: Arguments<'_>) {
+pub(super) fn monitor(context: &mut Context<'_>) {
     // As in Redis, there is no reply to a second one.
     if !context.session.is_monitor {
         context.session.is_monitor = true;
@@ -95,7 +83,7 @@ pub(in crate::resp) fn monitor(context: &mut Context<'_>, _: Arguments<'_>) {
     }
 }
 
-pub(in crate::resp) fn select(context: &mut Context<'_>, words: Arguments<'_>) {
+pub(super) fn select(context: &mut Context<'_>, words: Arguments<'_>) {
     let databases = if context.door.backend.takes_programs() { DATABASES } else { 1 };
     match super::super::data::integer(words.get(1)).map(u8::try_from) {
         Ok(Ok(database)) if database < databases => {
@@ -109,7 +97,7 @@ pub(in crate::resp) fn select(context: &mut Context<'_>, words: Arguments<'_>) {
 
 /// `HELLO [version [AUTH user password] [SETNAME name]]`. The options take effect one after the
 /// other, as in Redis: a name stays although a later option fails.
-pub(in crate::resp) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
+pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
     let mut version = context.session.version;
     if words.len() > 1 {
         version = match words.get(1) {
@@ -163,37 +151,21 @@ pub(in crate::resp) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
     out.array(0);
 }
 
-/// The reply to `CLIENT REPLY` between `MULTI` and `EXEC`, whose reply would lack elements.
-pub(in crate::resp) const NO_REPLY_IN_TRANSACTION: &str = "ERR CLIENT REPLY is not allowed in transactions";
-
-/// Whether a request says what becomes of replies.
-pub(in crate::resp) fn changes_replies(words: Arguments<'_>) -> bool {
-    words.get(0).eq_ignore_ascii_case(b"client") && words.len() > 1 && lower(words, 1) == "reply"
-}
-
-/// `CLIENT subcommand ...`
-pub(in crate::resp) fn client(context: &mut Context<'_>, words: Arguments<'_>) {
-    let subcommand = lower(words, 1);
+pub(super) fn client(context: &mut Context<'_>, subcommand: Subcommand, words: Arguments<'_>) {
     let connection = context.connection;
-    connection.data.note_subcommand(&subcommand);
-    match (subcommand.as_str(), words.len()) {
-        ("id", 2) => context.out.count(connection.id),
-        ("getname", 2) => match connection.data.shown.lock(|shown| shown.name.clone()) {
+    match subcommand {
+        Subcommand::Id => context.out.count(connection.id),
+        Subcommand::GetName => match connection.data.shown.lock(|shown| shown.name.clone()) {
             name if name.is_empty() => context.out.null(context.session.version),
             name => context.out.bulk(&name),
         },
-        ("setname", 3) if set_name(connection, words.get(2)) => context.out.ok(),
-        ("setname", 3) => context.out.error(BAD_NAME),
-        ("setinfo", 4) => set_info(context, words),
-        ("info", 2) => context.out.verbatim(&describe(connection), context.session.version),
-        ("list", _) => list(context, words),
-        ("kill", 3..) => kill(context, words),
-        ("unblock", 3 | 4) => context.out.integer(0),
-        ("no-evict" | "no-touch", 3) => match lower(words, 2).as_str() {
-            "on" | "off" => context.out.ok(),
-            _ => context.out.error("ERR syntax error"),
-        },
-        ("read-mode", 3) => {
+        Subcommand::SetName if set_name(connection, words.get(2)) => context.out.ok(),
+        Subcommand::SetName => context.out.error(BAD_NAME),
+        Subcommand::SetInfo => set_info(context, words),
+        Subcommand::Info => context.out.verbatim(&describe(connection), context.session.version),
+        Subcommand::List => list(context, words),
+        Subcommand::Kill => kill(context, words),
+        Subcommand::ReadMode => {
             context.session.read_mode = match lower(words, 2).as_str() {
                 "default" => ReadMode::Configured,
                 "quorum" => ReadMode::Quorum,
@@ -202,7 +174,7 @@ pub(in crate::resp) fn client(context: &mut Context<'_>, words: Arguments<'_>) {
             };
             context.out.ok();
         }
-        ("reply", 3) => match (lower(words, 2).as_str(), context.session.replies) {
+        Subcommand::Reply => match (lower(words, 2).as_str(), context.session.replies) {
             ("on", Replies::Sent) => context.out.ok(),
             // The connection says OK when the replies before this one are gone.
             ("on", _) => context.session.replies = Replies::Sent,
@@ -211,18 +183,7 @@ pub(in crate::resp) fn client(context: &mut Context<'_>, words: Arguments<'_>) {
             ("skip", _) => context.session.replies = Replies::DroppedAfterThis,
             _ => context.out.error("ERR syntax error"),
         },
-        ("tracking", _) => context.out.error("ERR client-side caching is not supported"),
-        ("trackinginfo", 2) => tracking_info(context),
-        ("getredir", 2) => context.out.integer(-1),
-        ("unpause", 2) => context.out.ok(),
-        (
-            "id" | "getname" | "setname" | "setinfo" | "info" | "kill" | "unblock" | "no-evict" | "no-touch"
-            | "read-mode" | "reply",
-            _,
-        ) => {
-            wrong_arguments(context, "client", &subcommand);
-        }
-        _ => unknown_subcommand(context, words),
+        Subcommand::TrackingInfo => tracking_info(context),
     }
 }
 
@@ -397,13 +358,9 @@ fn text(words: Arguments<'_>, place: usize) -> String {
 /// One line of `CLIENT LIST`, with the fields of Redis 7.0. What the server does not keep a count
 /// of is 0.
 pub(super) fn describe(connection: &Connection<Client>) -> String {
-    let Shown { name, library, library_version, command, subcommand, resp3, database, is_monitor, queued } =
+    let Shown { name, library, library_version, command, resp3, database, is_monitor, queued } =
         connection.data.shown.lock(|shown| shown.clone());
-    let command = match (command, subcommand.as_str()) {
-        ("", _) => "NULL".to_owned(),
-        (command, "") => command.to_owned(),
-        (command, subcommand) => format!("{command}|{subcommand}"),
-    };
+    let command = if command.is_empty() { "NULL" } else { command };
     let flags = match (is_monitor, queued) {
         (true, Some(_)) => "Ox",
         (true, None) => "O",

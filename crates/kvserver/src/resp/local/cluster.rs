@@ -4,20 +4,20 @@
 use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr};
 
-use super::{Client, Context, lower, unknown_subcommand, wrong_arguments};
+use super::{Client, Context};
 use crate::command::{Health, KvError, Member, NodeStatus, Refusal, Role};
 use crate::front::Connection;
+use crate::redis::{self, Cluster};
 use crate::resp::decode::Arguments;
 use crate::resp::reply::error_text;
 use crate::resp::server::Door;
-use crate::resp::table;
 
 /// Slots of a Redis Cluster.
 const SLOTS: u16 = 16_384;
 
 /// `WAIT replicas timeout`: an acknowledged write is on a majority, so there is nothing to wait
 /// for. Of that majority, no more nodes count than are up.
-pub(in crate::resp) fn wait(context: &mut Context<'_>, words: Arguments<'_>) {
+pub(super) fn wait(context: &mut Context<'_>, words: Arguments<'_>) {
     let integer = super::super::data::integer;
     let timeout = integer(words.get(2));
     match (integer(words.get(1)), timeout) {
@@ -33,24 +33,14 @@ pub(in crate::resp) fn wait(context: &mut Context<'_>, words: Arguments<'_>) {
     }
 }
 
-/// `CLUSTER subcommand ...`
-pub(in crate::resp) fn cluster(context: &mut Context<'_>, words: Arguments<'_>) {
-    let subcommand = lower(words, 1);
-    context.connection.data.note_subcommand(&subcommand);
-    match (subcommand.as_str(), words.len()) {
-        ("info", 2) => info(context),
-        ("myid", 2) => {
-            let id = node_name(context.door.backend.status().id);
-            context.out.bulk(id.as_bytes());
-        }
-        ("nodes", 2) => nodes(context),
-        ("slots", 2) => slots(context),
-        ("shards", 2) => shards(context),
-        ("keyslot", 3) => context.out.integer(i64::from(key_slot(words.get(2)))),
-        ("info" | "myid" | "nodes" | "slots" | "shards" | "keyslot", _) => {
-            wrong_arguments(context, "cluster", &subcommand);
-        }
-        _ => unknown_subcommand(context, words),
+pub(super) fn cluster(context: &mut Context<'_>, subcommand: Cluster, words: Arguments<'_>) {
+    match subcommand {
+        Cluster::Info => info(context),
+        Cluster::MyId => context.out.bulk(node_name(context.door.backend.status().id).as_bytes()),
+        Cluster::Nodes => nodes(context),
+        Cluster::Slots => slots(context),
+        Cluster::Shards => shards(context),
+        Cluster::KeySlot => context.out.integer(i64::from(key_slot(words.get(2)))),
     }
 }
 
@@ -152,7 +142,7 @@ fn shards(context: &mut Context<'_>) {
 
 /// `ROLE`: a node that takes commands is a master to its clients, and the other members that are up
 /// are its replicas. A node that is cut off answers as a replica that has lost its master.
-pub(in crate::resp) fn role(context: &mut Context<'_>, _: Arguments<'_>) {
+pub(super) fn role(context: &mut Context<'_>) {
     let (status, health) = (context.door.backend.status(), context.door.backend.health());
     let mut replicas = Endpoint::list(context.connection, &status);
     replicas.retain(|node| node.id != status.id && !health.is_down(node.id));
@@ -207,9 +197,8 @@ pub(in crate::resp) fn moved(
     let nodes = Endpoint::list(connection, &status);
     let Endpoint { host, port, .. } =
         nodes.iter().find(|node| node.id == leader.0 && node.id != status.id)?;
-    let first_key = table::find(words.get(0)).map_or(0, |(_, spec)| spec.keys.0);
-    let slot =
-        usize::try_from(first_key).ok().filter(|&key| key > 0).map_or(0, |key| key_slot(words.get(key)));
+    let first_key = redis::find(&words).and_then(|spec| spec.keys_of(&words).next());
+    let slot = first_key.map_or(0, |(place, _)| key_slot(words.get(place)));
     Some(format!("MOVED {slot} {host}:{port}"))
 }
 

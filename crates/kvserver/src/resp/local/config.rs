@@ -5,9 +5,10 @@
 
 use fiber_runtime::time;
 
-use super::{Context, lower, unknown_subcommand, wrong_arguments};
+use super::{Context, lower};
 use crate::command::glob;
 use crate::command::program::DATABASES;
+use crate::redis::{Config, wrong_arguments};
 use crate::resp::data::integer;
 use crate::resp::decode::Arguments;
 use crate::resp::server::Door;
@@ -34,23 +35,18 @@ impl Door {
     }
 }
 
-/// `CONFIG subcommand ...`
-pub(in crate::resp) fn config(context: &mut Context<'_>, words: Arguments<'_>) {
-    let subcommand = lower(words, 1);
-    context.connection.data.note_subcommand(&subcommand);
-    match (subcommand.as_str(), words.len()) {
-        ("get", 3..) => get(context, words),
-        ("set", 4..) if words.len().is_multiple_of(2) => match set(context, words) {
+pub(super) fn config(context: &mut Context<'_>, subcommand: Config, words: Arguments<'_>) {
+    match subcommand {
+        Config::Get => get(context, words),
+        Config::Set if !words.len().is_multiple_of(2) => context.fail(wrong_arguments("config|set")),
+        Config::Set => match set(context, words) {
             Ok(()) => context.out.ok(),
             Err(error) => context.out.error(&error),
         },
-        ("rewrite", 2) => context.out.error("ERR settings are changed in the node's conf file"),
-        ("resetstat", 2) => {
+        Config::ResetStat => {
             context.door.reset_totals();
             context.out.ok();
         }
-        ("get" | "set" | "rewrite" | "resetstat", _) => wrong_arguments(context, "config", &subcommand),
-        _ => unknown_subcommand(context, words),
     }
 }
 

@@ -5,14 +5,15 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::{COMPATIBLE_REDIS, Context, lower};
+use super::{Context, lower};
+use crate::command::since::COMPATIBLE_REDIS;
 use crate::command::{DatabaseCounts, Role};
 use crate::metrics::process;
+use crate::redis;
 use crate::resp::decode::Arguments;
-use crate::resp::table::TABLE;
 use crate::script::digest;
 
-pub(in crate::resp) fn time(context: &mut Context<'_>, _: Arguments<'_>) {
+pub(super) fn time(context: &mut Context<'_>) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     context.out.array(2);
     context.out.bulk(now.as_secs().to_string().as_bytes());
@@ -20,7 +21,7 @@ pub(in crate::resp) fn time(context: &mut Context<'_>, _: Arguments<'_>) {
 }
 
 /// `INFO [section ...]`
-pub(in crate::resp) fn info(context: &mut Context<'_>, words: Arguments<'_>) {
+pub(super) fn info(context: &mut Context<'_>, words: Arguments<'_>) {
     let wanted: Vec<String> = (1..words.len()).map(|index| lower(words, index)).collect();
     let is_wanted = |names: &[&str]| wanted.iter().any(|wanted| names.contains(&wanted.as_str()));
     let every = is_wanted(&["all", "everything"]);
@@ -195,7 +196,7 @@ fn cpu_section(_: &Context<'_>, put: Put<'_>) {
 /// How often each command was called, and how long the node took for it.
 fn commands_section(context: &Context<'_>, put: Put<'_>) {
     let totals = context.door.totals();
-    for ((spec, calls), nanoseconds) in TABLE.iter().zip(totals.calls).zip(totals.nanoseconds) {
+    for ((spec, calls), nanoseconds) in redis::commands().zip(totals.calls).zip(totals.nanoseconds) {
         let microseconds = nanoseconds / 1000;
         if calls > 0 {
             let each = microseconds as f64 / calls as f64;

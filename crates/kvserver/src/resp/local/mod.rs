@@ -7,8 +7,6 @@ mod acl;
 
 mod cluster;
 
-mod commands;
-
 mod config;
 
 mod client;
@@ -29,23 +27,13 @@ use super::access::Login;
 use super::decode::Arguments;
 use super::encode::{Output, Version};
 use super::server::Door;
-use super::{subcommand, syntax, table};
 use crate::command::ReadMode;
 use crate::front::Connection;
+use crate::redis::{Failure, Local, Run, Spec, Words};
 
-pub(super) use acl::{NOT_IN_TRANSACTION, acl, changes_users, note_refusal};
-pub(super) use client::{
-    NO_REPLY_IN_TRANSACTION, auth, changes_replies, client, echo, hello, monitor, ping, quit, reset, select,
-};
-pub(super) use cluster::{cluster, moved, role, wait};
-pub(super) use commands::command;
-pub(super) use config::config;
-pub(super) use information::{info, time};
-pub(super) use tools::{bgsave, lastsave, latency, module, shutdown, slowlog};
-pub(super) use transaction::{Taken, call, discard, multi, unwatch};
-
-/// The Redis whose commands and words this door follows, told where clients look for features.
-pub(crate) const COMPATIBLE_REDIS: &str = "7.0.15";
+pub(super) use acl::note_refusal;
+pub(super) use cluster::moved;
+pub(super) use transaction::{Taken, call};
 
 /// What other connections may see of one (`CLIENT LIST`).
 #[derive(Default)]
@@ -62,8 +50,6 @@ struct Shown {
     library: Bytes,
     library_version: Bytes,
     command: &'static str,
-    /// Of a command such as `CLIENT`, in lower case; empty for others.
-    subcommand: String,
     resp3: bool,
     database: u8,
     /// The client is shown the commands of others.
@@ -77,7 +63,6 @@ impl Client {
     pub(super) fn note_command(&self, command: &'static str, session: &Session) {
         self.shown.lock(|shown| {
             shown.command = command;
-            shown.subcommand.clear();
             shown.database = session.database;
             shown.queued = session.queued();
         });
@@ -108,14 +93,6 @@ impl Client {
     /// The name that the client has given itself.
     pub(super) fn name(&self) -> Bytes {
         self.shown.lock(|shown| shown.name.clone())
-    }
-
-    /// Notes the subcommand of the command that was noted last. Other words than names are not
-    /// shown.
-    fn note_subcommand(&self, subcommand: &str) {
-        if subcommand.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-') {
-            self.shown.lock(|shown| subcommand.clone_into(&mut shown.subcommand));
-        }
     }
 }
 
@@ -194,36 +171,51 @@ pub(super) struct Context<'a> {
     pub(super) out: &'a mut Output,
 }
 
-/// For commands that ask for what is always so.
-pub(super) fn accept(context: &mut Context<'_>, _: Arguments<'_>) {
-    context.out.ok();
+impl Context<'_> {
+    fn fail(&mut self, failure: Failure) {
+        self.out.error(&failure.0);
+    }
+}
+
+/// Answers a checked request whose row is local or plain.
+pub(super) fn execute(context: &mut Context<'_>, spec: &Spec, words: Arguments<'_>) {
+    let local = match spec.run {
+        Run::Local(local) => local,
+        Run::Plain(run) => {
+            let reply = run(Words(&call(0, words).words)).unwrap_or_else(Into::into);
+            return context.out.reply(&reply, context.session.version);
+        }
+        _ => unreachable!("{} is not for the connection", spec.name),
+    };
+    match local {
+        Local::Auth => client::auth(context, words),
+        Local::Hello => client::hello(context, words),
+        Local::Quit => client::quit(context),
+        Local::Reset => client::reset(context),
+        Local::Select => client::select(context, words),
+        Local::Monitor => client::monitor(context),
+        Local::Http => not_http(context),
+        Local::Multi => transaction::multi(context),
+        Local::Discard => transaction::discard(context),
+        Local::Unwatch => transaction::unwatch(context),
+        Local::Info => information::info(context, words),
+        Local::Time => information::time(context),
+        Local::Lastsave => tools::lastsave(context),
+        Local::Role => cluster::role(context),
+        Local::Wait => cluster::wait(context, words),
+        Local::Client(subcommand) => client::client(context, subcommand, words),
+        Local::Acl(subcommand) => acl::acl(context, subcommand, words),
+        Local::Cluster(subcommand) => cluster::cluster(context, subcommand, words),
+        Local::Config(subcommand) => config::config(context, subcommand, words),
+        Local::Slowlog(subcommand) => tools::slowlog(context, subcommand, words),
+    }
 }
 
 /// Somebody's browser was made to post to this port, with commands in the body. Redis ends such
 /// connections, too.
-pub(super) fn not_http(context: &mut Context<'_>, _: Arguments<'_>) {
+fn not_http(context: &mut Context<'_>) {
     tracing::warn!(peer = %context.connection.peer, "HTTP request at the Redis port, connection closed");
     context.session.quit = true;
-}
-
-/// The answer to a subcommand that is not there, in Redis' words. `HELP` lists those that are.
-fn unknown_subcommand(context: &mut Context<'_>, words: Arguments<'_>) {
-    let container = String::from_utf8_lossy(words.get(0)).to_ascii_uppercase();
-    if words.len() == 2
-        && lower(words, 1) == "help"
-        && let Some((_, spec)) = table::find(words.get(0))
-    {
-        let subcommands = syntax::choices(spec.syntax);
-        context.out.array(1 + subcommands.len());
-        context.out.simple(&format!("{container} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"));
-        return subcommands.iter().for_each(|subcommand| context.out.simple(subcommand));
-    }
-    context.out.error(&subcommand::unknown(&container, words.get(1)));
-}
-
-/// The answer to a subcommand with too few or too many words.
-fn wrong_arguments(context: &mut Context<'_>, container: &str, subcommand: &str) {
-    context.out.error(&format!("ERR wrong number of arguments for '{container}|{subcommand}' command"));
 }
 
 /// Word `index` in lower case, for comparing; what is no text compares with nothing.

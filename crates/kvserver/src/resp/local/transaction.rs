@@ -15,13 +15,12 @@ use crate::acl::Denied;
 use crate::command::program::MAX_CALLS;
 use crate::command::{Call, Program, Watched};
 use crate::front::Connection;
-use crate::resp::access::check_reserved;
+use crate::redis::monitor::Line;
+use crate::redis::{self, Local, Run};
 use crate::resp::decode::{Arguments, Kept};
 use crate::resp::encode::Output;
-use crate::resp::monitor::Line;
 use crate::resp::reply::Part;
 use crate::resp::server::Door;
-use crate::resp::table::{self, Run};
 
 /// The code tells client libraries that the transaction had no effect.
 const DISCARDED: &str = "EXECABORT Transaction discarded because of previous errors.";
@@ -89,7 +88,7 @@ fn weight(key: &[u8]) -> usize {
     key.len() + 64
 }
 
-pub(in crate::resp) fn multi(context: &mut Context<'_>, _: Arguments<'_>) {
+pub(super) fn multi(context: &mut Context<'_>) {
     if context.session.transaction.is_some() {
         return context.out.error("ERR MULTI calls can not be nested");
     }
@@ -97,7 +96,7 @@ pub(in crate::resp) fn multi(context: &mut Context<'_>, _: Arguments<'_>) {
     context.out.ok();
 }
 
-pub(in crate::resp) fn discard(context: &mut Context<'_>, _: Arguments<'_>) {
+pub(super) fn discard(context: &mut Context<'_>) {
     if context.session.transaction.take().is_none() {
         return context.out.error("ERR DISCARD without MULTI");
     }
@@ -105,7 +104,7 @@ pub(in crate::resp) fn discard(context: &mut Context<'_>, _: Arguments<'_>) {
     context.out.ok();
 }
 
-pub(in crate::resp) fn unwatch(context: &mut Context<'_>, _: Arguments<'_>) {
+pub(super) fn unwatch(context: &mut Context<'_>) {
     context.session.watched = Watching::default();
     context.out.ok();
 }
@@ -118,15 +117,6 @@ impl Session {
     /// How many commands wait for EXEC; `None` outside of a transaction.
     pub(super) fn queued(&self) -> Option<usize> {
         self.transaction.as_ref().map(|transaction| transaction.queued.len())
-    }
-
-    /// Whether a command waits for EXEC. `command` is its name in lower case.
-    pub(in crate::resp) fn queues(&self, command: &str) -> bool {
-        self.is_in_transaction()
-            && !matches!(
-                command,
-                "exec" | "discard" | "multi" | "watch" | "quit" | "reset" | "post" | "host:"
-            )
     }
 
     /// Keeps a command for EXEC. All of them together take at most `limit` bytes.
@@ -180,9 +170,11 @@ impl Session {
         let mut parts = Vec::with_capacity(transaction.queued.len());
         for kept in &transaction.queued {
             let words = kept.words();
-            let (_, spec) = table::find(words.get(0)).expect("it was found before it was queued");
-            let refusal = match (self.login.check(&words), check_reserved(self.database, &words)) {
-                (Ok(()), Ok(())) if spec.name == "monitor" => Some(NO_MONITOR.to_owned()),
+            let spec = redis::find(&words).expect("it was found before it was queued");
+            let refusal = match (self.login.check(&words), spec.check_reserved(self.database, &words)) {
+                (Ok(()), Ok(())) if matches!(spec.run, Run::Local(Local::Monitor)) => {
+                    Some(NO_MONITOR.to_owned())
+                }
                 (Ok(()), Ok(())) => None,
                 (Ok(()), Err(error)) => Some(error.to_owned()),
                 (Err(denied), _) => {
@@ -196,9 +188,9 @@ impl Session {
                 parts.push(Part::Here(out));
                 continue;
             }
-            if let Run::Local(run) = spec.run {
+            if let Run::Local(_) | Run::Plain(_) = spec.run {
                 let mut out = Output::new();
-                run(&mut Context { door, connection, session: self, out: &mut out }, words);
+                super::execute(&mut Context { door, connection, session: self, out: &mut out }, spec, words);
                 parts.push(Part::Here(out));
             } else {
                 calls.push(call(self.database, words));

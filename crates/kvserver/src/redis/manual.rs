@@ -1,17 +1,17 @@
-//! `docs/redis-commands.md`, made from the command table.
+//! `docs/redis-commands.md`, made from the rows of the commands.
 
 use std::fmt::Write as _;
 
-use super::table::{Spec, TABLE};
+use super::{Spec, commands};
 
 /// What stands before the tables.
 const INTRODUCTION: &str = "\
 # Commands of Redis clients
 
-<!-- Made from crates/kvserver/src/resp. Run: MOON_WRITE_DOCS=1 cargo test -p kvserver --lib manual -->
+<!-- Made from crates/kvserver/src/redis. Run: MOON_WRITE_DOCS=1 cargo test -p kvserver --lib manual -->
 
 Every node takes every command. Replies and errors are those of Redis 7.0, in RESP2 and RESP3, except where the last column or the
-list at the end says something else. `redis-cli` shows the arguments as hints.
+list at the end says something else. `redis-cli` shows the arguments as hints. A command with subcommands also has `HELP`.
 ";
 
 /// What holds for many commands.
@@ -70,63 +70,10 @@ A command that a member does not know is refused until that member is upgraded, 
 includes transactions, scripts, and `EX` and its like.
 ";
 
-/// How a command differs from that of Redis 7.0.
-const DIFFERENCES: &[(&str, &str)] = &[
-    (
-        "acl",
-        "Users are kept with the data on all nodes: see [Users](security.md#users). `SAVE` has nothing to do, and `LOAD` is refused. `LOG` does not list refusals inside scripts. `SETUSER` and `DELUSER` are refused in transactions.",
-    ),
-    (
-        "auth",
-        "The password of the user `default` is a key of the conf file until `ACL SETUSER` gives it another one.",
-    ),
-    ("bitop", "Refused if the longest source times the number of sources exceeds 2 GiB."),
-    ("cas", "Not in Redis."),
-    (
-        "client",
-        "`TRACKING` is refused. `TRACKINGINFO` gives -1 in RESP2, as the first release did. `READ-MODE` is not in Redis: see [Faster reads with leases](operating.md#faster-reads-with-leases).",
-    ),
-    (
-        "cluster",
-        "One shard holds all slots. The leader is its master. See [health](operating.md#health-of-the-members).",
-    ),
-    (
-        "config",
-        "Shows the few settings that tools ask for. `SET` changes `maxmemory`, `slowlog-log-slower-than` and `slowlog-max-len` on all nodes, and they are kept with the data; the others are in the conf file.",
-    ),
-    ("delex", "As in Redis 8.4."),
-    ("delifeq", "As in Valkey 9."),
-    ("eval", "See [scripts](#scripts)."),
-    (
-        "exec",
-        "A transaction is discarded and changes nothing if it would pass `max_memory`, if its replies exceed 64 MiB, if it copies more than 2 GiB, or if it changes more than twice `max_command_bytes`.",
-    ),
-    ("function", "`DUMP` and `RESTORE` exchange functions with Redis. `STATS` shows no running script."),
-    ("info", "Has the fields that tools use, and a section `raft`."),
-    ("keys", "The reply has at most 64 MiB. A pattern that takes too long is refused."),
-    ("lcs", "The lengths of both values may make up 16 million when multiplied."),
-    (
-        "monitor",
-        "Shows a command when the node takes it, before its reply. The leader shows what scripts do.",
-    ),
-    ("object", "`IDLETIME` is 0, and `ENCODING` is that of a value that was set as a whole."),
-    (
-        "once",
-        "Not in Redis. A reply of more than 1 MiB is not kept: a repetition gets an error that says so.",
-    ),
-    ("randomkey", "Prefers some keys to others."),
-    ("save", "`SAVE` and `BGSAVE` write no file. `kvctl backup` does."),
-    ("scan", "A cursor works at every node, and after a restart. Other numbers than cursors are refused."),
-    ("script", "Scripts cannot be debugged."),
-    ("set", "`IFEQ` as in Valkey 8.1, `IFNE` as in Redis 8.4."),
-    ("wait", "Returns at once: an acknowledged write is on a majority. Members that are down do not count."),
-    ("watch", "A key that does not exist may count as changed when other keys are removed."),
-];
-
 /// The text of the page.
-pub(super) fn manual() -> String {
+fn manual() -> String {
     let mut groups: Vec<&str> = Vec::new();
-    for spec in TABLE {
+    for spec in commands() {
         if !groups.contains(&spec.group) {
             groups.push(spec.group);
         }
@@ -136,8 +83,11 @@ pub(super) fn manual() -> String {
         let title = group[..1].to_ascii_uppercase() + &group[1..];
         write!(text, "\n## {title}\n\n| command | does | differs from Redis |\n|---|---|---|\n")
             .expect(WRITES);
-        let specs = TABLE.iter().filter(|spec| spec.group == group && !matches!(spec.name, "post" | "host:"));
-        specs.for_each(|spec| row(&mut text, spec));
+        let specs = commands().filter(|spec| spec.group == group);
+        let specs = specs.flat_map(|spec| [spec].into_iter().chain(spec.subcommands()));
+        specs
+            .filter(|spec| spec.is_listed() && !spec.name.ends_with("|help"))
+            .for_each(|spec| row(&mut text, spec));
     }
     text + CLOSING
 }
@@ -145,10 +95,8 @@ pub(super) fn manual() -> String {
 const WRITES: &str = "writing to a String does not fail";
 
 fn row(text: &mut String, spec: &Spec) {
-    let name = spec.name.to_ascii_uppercase();
-    let usage = format!("{name} {}", spec.syntax).trim_end().replace('|', "\\|");
-    let difference = DIFFERENCES.iter().find(|(name, _)| *name == spec.name).map_or("", |(_, text)| text);
-    writeln!(text, "| `{usage}` | {} | {difference} |", spec.summary).expect(WRITES);
+    let usage = spec.usage().replace('|', "\\|");
+    writeln!(text, "| `{usage}` | {} | {} |", spec.summary, spec.difference).expect(WRITES);
 }
 
 #[cfg(test)]
@@ -163,12 +111,5 @@ mod tests {
         }
         let written = std::fs::read_to_string(path).unwrap_or_default();
         assert!(written == manual(), "run: MOON_WRITE_DOCS=1 cargo test -p kvserver --lib manual");
-    }
-
-    #[test]
-    fn differences_are_those_of_commands() {
-        for (name, _) in DIFFERENCES {
-            assert!(TABLE.iter().any(|spec| spec.name == *name), "{name}");
-        }
     }
 }

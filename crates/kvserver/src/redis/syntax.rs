@@ -8,11 +8,11 @@
 //!
 //! `redis-cli` completes commands and shows hints from that tree.
 
-use super::encode::{Output, Version};
+use crate::command::Reply;
 
 /// One argument, or several that belong together.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Argument {
+pub(super) struct Argument {
     /// Empty for a word to type that has no value.
     name: String,
     /// The word to type, in front of the value if there is one.
@@ -34,45 +34,29 @@ enum Kind {
 /// Reads the arguments of a line such as `key [key...]`.
 ///
 /// # Panics
-/// If a bracket is not closed. Lines are constants of the command table, and a test reads all of
-/// them.
-pub(crate) fn parse(line: &'static str) -> Vec<Argument> {
+/// If a bracket is not closed. Lines are constants, and the catalog reads all of them.
+pub(super) fn parse(line: &'static str) -> Vec<Argument> {
     let mut parser = Parser { rest: line };
     let arguments = parser.choice();
     assert!(parser.rest.is_empty(), "{:?} is left over in {line:?}", parser.rest);
     arguments
 }
 
-/// The parts of a line such as `GET name|SET name (A|B)` that exclude each other.
-pub(crate) fn choices(line: &'static str) -> Vec<&'static str> {
-    let mut depth = 0;
-    let is_border = |letter: char| {
-        match letter {
-            '(' | '[' => depth += 1,
-            ')' | ']' => depth -= 1,
-            _ => {}
-        }
-        letter == '|' && depth == 0
-    };
-    line.split(is_border).collect()
-}
-
-/// How many words a part such as `GET pattern...` takes; negative for at least so many.
-pub(crate) fn arity(part: &str) -> i32 {
-    let (mut needed, mut optional, mut is_other) = (String::new(), 0, false);
-    for letter in part.chars() {
-        match letter {
-            '[' => optional += 1,
-            ']' => optional -= 1,
-            '(' => needed.push(' '),
-            ')' => is_other = false,
-            '|' if optional == 0 => is_other = true,
-            letter if optional == 0 && !is_other => needed.push(letter),
-            _ => {}
-        }
-    }
-    let words = needed.split_whitespace().count() as i32;
-    if part.contains('[') || part.contains("...") { -words } else { words }
+/// Returns how many words arguments take at least, and whether they can take more.
+pub(super) fn count_words(arguments: &[Argument]) -> (i32, bool) {
+    let each = arguments.iter().map(|argument| {
+        let (least, more) = match &argument.kind {
+            Kind::Token => (1, false),
+            Kind::Value => (1 + i32::from(argument.token.is_some()), false),
+            Kind::Block(parts) => count_words(parts),
+            Kind::OneOf(parts) => {
+                let each = parts.iter().map(|part| count_words(std::slice::from_ref(part)));
+                each.reduce(|a, b| (a.0.min(b.0), a.1 || a != b)).unwrap_or_default()
+            }
+        };
+        (if argument.optional { 0 } else { least }, more || argument.optional || argument.multiple)
+    });
+    each.fold((0, false), |(least, more), next| (least + next.0, more | next.1))
 }
 
 struct Parser {
@@ -177,85 +161,29 @@ impl Argument {
         }
     }
 
-    /// Appends the argument as `COMMAND DOCS` tells it: a map, with maps inside for the parts of a
-    /// group.
-    fn encode(&self, out: &mut Output, version: Version) {
-        let flags: Vec<&str> = [(self.optional, "optional"), (self.multiple, "multiple")]
-            .into_iter()
-            .filter_map(|(is_set, flag)| is_set.then_some(flag))
-            .collect();
-        let parts = match &self.kind {
-            Kind::OneOf(parts) | Kind::Block(parts) => Some(parts),
-            Kind::Token | Kind::Value => None,
-        };
-        let is_key = self.type_name() == "key";
-        let optional_fields = [is_key, self.token.is_some(), !flags.is_empty(), parts.is_some()];
-        out.map(2 + optional_fields.iter().filter(|is_there| **is_there).count(), version);
-        out.bulk(b"name");
-        out.bulk(self.name().as_bytes());
-        out.bulk(b"type");
-        out.bulk(self.type_name().as_bytes());
-        if is_key {
-            out.bulk(b"key_spec_index");
-            out.integer(0);
+    fn describe(&self) -> Reply {
+        let flags = [(self.optional, "optional"), (self.multiple, "multiple")];
+        let flags =
+            flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| Reply::Status(flag.into()));
+        let mut fields = vec![("name", Reply::text(self.name())), ("type", Reply::text(self.type_name()))];
+        fields.extend((self.type_name() == "key").then_some(("key_spec_index", Reply::Integer(0))));
+        fields.extend(self.token.map(|token| ("token", Reply::text(token))));
+        fields.extend((self.optional || self.multiple).then(|| ("flags", Reply::Set(flags.collect()))));
+        if let Kind::OneOf(parts) | Kind::Block(parts) = &self.kind {
+            fields.push(("arguments", describe(parts)));
         }
-        if let Some(token) = self.token {
-            out.bulk(b"token");
-            out.bulk(token.as_bytes());
-        }
-        if !flags.is_empty() {
-            out.bulk(b"flags");
-            out.set(flags.len(), version);
-            flags.iter().for_each(|flag| out.simple(flag));
-        }
-        if let Some(parts) = parts {
-            out.bulk(b"arguments");
-            encode(parts, out, version);
-        }
+        Reply::fields(fields)
     }
 }
 
-/// Appends arguments as `COMMAND DOCS` tells them.
-pub(crate) fn encode(arguments: &[Argument], out: &mut Output, version: Version) {
-    out.array(arguments.len());
-    arguments.iter().for_each(|argument| argument.encode(out, version));
+/// Returns arguments as `COMMAND DOCS` shows them: maps, with maps inside for the parts of a group.
+pub(super) fn describe(arguments: &[Argument]) -> Reply {
+    Reply::Array(arguments.iter().map(Argument::describe).collect())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::table::TABLE;
     use super::*;
-
-    /// How many words arguments take at least, and whether they can take more.
-    fn words(arguments: &[Argument]) -> (i32, bool) {
-        let each = arguments.iter().map(|argument| {
-            let (least, more) = match &argument.kind {
-                Kind::Token => (1, false),
-                Kind::Value => (1 + i32::from(argument.token.is_some()), false),
-                Kind::Block(parts) => words(parts),
-                Kind::OneOf(parts) => {
-                    let each: Vec<_> = parts.iter().map(|part| words(std::slice::from_ref(part))).collect();
-                    let least = each.iter().map(|(least, _)| *least).min().unwrap();
-                    (least, each.iter().any(|part| *part != (least, false)))
-                }
-            };
-            (if argument.optional { 0 } else { least }, more || argument.optional || argument.multiple)
-        });
-        each.fold((0, false), |(least, more), next| (least + next.0, more | next.1))
-    }
-
-    #[test]
-    fn the_arguments_of_every_command_fit_its_arity() {
-        for spec in TABLE {
-            let (least, more) = match spec.name {
-                // It tells which subcommand is wanted before it counts words.
-                "config" => (1, true),
-                _ => words(&parse(spec.syntax)),
-            };
-            assert_eq!(spec.arity.abs(), 1 + least, "{} {}", spec.name, spec.syntax);
-            assert!(spec.arity < 0 || !more, "{} {}", spec.name, spec.syntax);
-        }
-    }
 
     #[test]
     fn a_line_becomes_the_tree_of_command_docs() {

@@ -1,0 +1,147 @@
+//! The commands about the node, its users and its cluster. `resp/local/` executes most of them.
+
+use super::spec::*;
+use super::{Local, Reply, Result, SYNTAX, Words, ok, too_many_arguments};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[rustfmt::skip]
+pub(crate) enum Acl { DelUser, DryRun, GenPass, GetUser, List, Log, SetUser, Users, WhoAmI }
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[rustfmt::skip]
+pub(crate) enum Cluster { Info, KeySlot, MyId, Nodes, Shards, Slots }
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[rustfmt::skip]
+pub(crate) enum Config { Get, Set, ResetStat }
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[rustfmt::skip]
+pub(crate) enum Slowlog { Get, Len, Reset }
+
+/// A change of the users could not be undone if a watched key has changed.
+const NO_USERS_IN_MULTI: &str = "ERR ACL SETUSER and ACL DELUSER are not allowed in transactions";
+const NO_ACL_FILE: &str =
+    "ERR there is no ACL file: the users are kept with the data on all nodes. Change them with ACL SETUSER";
+const NO_SHUTDOWN: &str =
+    "ERR SHUTDOWN is not supported: stop the node with its service manager or with SIGTERM";
+const NO_EVENTS: &str =
+    "Events are not sampled here. SLOWLOG GET shows slow commands, /metrics shows latencies.\n";
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    const OWN: u32 = NOSCRIPT | ALWAYS;
+    const MANAGES: u32 = ADMIN | NOSCRIPT | ALWAYS;
+    const FILES: u32 = ADMIN | NOSCRIPT | NO_ASYNC_LOADING;
+    let empty = |_: Words<'_>| Ok(Reply::Array(Vec::new()));
+    let no_modules = |line| plain(line, |_| Err("ERR modules are not supported".into())).flags(FILES | UNLISTED);
+    let server = family("server", "", 2, [
+        local("info [section...]", Local::Info).flags(ALWAYS | DIAGNOSTIC).categories("dangerous")
+            .doc("Reports the state of the node and its cluster.").differs("Has the fields that tools use, and a section `raft`."),
+        local("role", Local::Role).flags(OWN | FAST | DIAGNOSTIC).categories("admin dangerous")
+            .doc("Returns whether this node takes writes, and the other members that are up."),
+        local("time", Local::Time).flags(ALWAYS | FAST).doc("Returns this node's clock."),
+        local("monitor", Local::Monitor).flags(MANAGES)
+            .doc("Shows the commands of all Redis clients of this node, until RESET or QUIT.")
+            .differs("Shows a command when the node takes it, before its reply. The leader shows what scripts do."),
+        plain("save", ok).flags(FILES | NO_MULTI)
+            .doc("Accepted: every acknowledged write is on disk.").differs("`SAVE` and `BGSAVE` write no file. `kvctl backup` does."),
+        plain("bgsave [SCHEDULE]", bgsave).flags(FILES).doc("Accepted: every acknowledged write is on disk."),
+        local("lastsave", Local::Lastsave).flags(ALWAYS | FAST).categories("admin dangerous")
+            .doc("Returns this node's clock: every acknowledged write is on disk."),
+        plain("shutdown [NOSAVE|SAVE] [NOW] [FORCE] [ABORT]", |_| Err(NO_SHUTDOWN.into()))
+            .flags(MANAGES | NO_MULTI | ALLOW_BUSY).doc("Refused: the service manager or a signal stops a node."),
+
+        container("config").doc("Shows settings, and changes some."),
+        local("config|get pattern...", Local::Config(Config::Get)).flags(MANAGES)
+            .doc("Returns the settings that match a pattern.").differs("Has the few settings that tools ask for."),
+        local("config|set (name value)...", Local::Config(Config::Set)).flags(MANAGES).doc("Changes settings on all nodes.")
+            .differs("Changes `maxmemory`, `slowlog-log-slower-than` and `slowlog-max-len`, which are kept with the data. The others are in the conf file."),
+        local("config|resetstat", Local::Config(Config::ResetStat)).flags(MANAGES).doc("Resets the counts of INFO."),
+        plain("config|rewrite", |_| Err("ERR settings are changed in the node's conf file".into())).flags(MANAGES)
+            .doc("Refused: the node does not write its conf file."),
+
+        container("acl").doc("Shows and changes the users and their rights.")
+            .differs("Users are kept with the data on all nodes: see [Users](security.md#users)."),
+        plain("acl|cat [category]", categories).flags(OWN).doc("Lists the categories, or the commands of one."),
+        local("acl|deluser username...", Local::Acl(Acl::DelUser)).flags(MANAGES).not_in_multi(NO_USERS_IN_MULTI)
+            .doc("Deletes users, and closes their connections.").differs("Refused in transactions."),
+        local("acl|dryrun username command [arg...]", Local::Acl(Acl::DryRun)).flags(MANAGES)
+            .doc("Checks whether a user may run a command."),
+        local("acl|genpass [bits]", Local::Acl(Acl::GenPass)).flags(OWN).doc("Returns a random password."),
+        local("acl|getuser username", Local::Acl(Acl::GetUser)).flags(MANAGES).doc("Returns the rules of a user."),
+        local("acl|list", Local::Acl(Acl::List)).flags(MANAGES).doc("Lists the users with their rules."),
+        plain("acl|load", |_| Err(NO_ACL_FILE.into())).flags(MANAGES).doc("Refused: there is no ACL file."),
+        local("acl|log [count|RESET]", Local::Acl(Acl::Log)).flags(MANAGES)
+            .doc("Lists the requests that this node has denied.").differs("Does not list refusals inside scripts."),
+        plain("acl|save", ok).flags(MANAGES).doc("Accepted: the users are on disk."),
+        local("acl|setuser username [rule...]", Local::Acl(Acl::SetUser)).flags(MANAGES).not_in_multi(NO_USERS_IN_MULTI)
+            .doc("Adds or changes a user.").differs("Refused in transactions."),
+        local("acl|users", Local::Acl(Acl::Users)).flags(MANAGES).doc("Lists the names of the users."),
+        local("acl|whoami", Local::Acl(Acl::WhoAmI)).flags(OWN).doc("Returns the user of the connection."),
+
+        container("slowlog").doc("Shows commands that took longer than `slowlog-log-slower-than`."),
+        local("slowlog|get [count]", Local::Slowlog(Slowlog::Get)).flags(ADMIN | ALWAYS).doc("Returns the newest slow commands."),
+        local("slowlog|len", Local::Slowlog(Slowlog::Len)).flags(ADMIN | ALWAYS).doc("Counts the slow commands."),
+        local("slowlog|reset", Local::Slowlog(Slowlog::Reset)).flags(ADMIN | ALWAYS).doc("Empties the slow log."),
+
+        container("latency").doc("Answers as a Redis whose latency monitor is off.").differs("`/metrics` has the latencies."),
+        plain("latency|doctor", |_| Ok(Reply::Verbatim { format: *b"txt", text: NO_EVENTS.into() })).flags(MANAGES)
+            .doc("Names the places that have latencies."),
+        plain("latency|graph event", graph).flags(MANAGES).doc("Fails: there are no samples."),
+        plain("latency|histogram [command...]", |_| Ok(Reply::Map(Vec::new()))).flags(MANAGES).doc("Returns no histograms."),
+        plain("latency|history event", empty).flags(MANAGES).doc("Returns no samples."),
+        plain("latency|latest", empty).flags(MANAGES).doc("Returns no events."),
+        plain("latency|reset [event...]", |_| Ok(Reply::Integer(0))).flags(MANAGES).doc("Returns 0."),
+
+        container("module").doc("Answers as a Redis without modules."),
+        plain("module|list", empty).flags(ADMIN | NOSCRIPT).doc("Returns no modules."),
+        no_modules("module|load path [arg...]"),
+        no_modules("module|loadex path [arg...]"),
+        no_modules("module|unload name"),
+    ]);
+    let subcommand = |line, variant| local(line, Local::Cluster(variant)).flags(STALE);
+    let cluster = family("cluster", "", 2, [
+        container("cluster").doc("Describes the cluster.")
+            .differs("One shard holds all slots. The leader is its master. See [health](operating.md#health-of-the-members)."),
+        subcommand("cluster|info", Cluster::Info).doc("Reports whether the cluster has a leader."),
+        subcommand("cluster|keyslot key", Cluster::KeySlot).doc("Returns the slot of a key."),
+        subcommand("cluster|myid", Cluster::MyId).doc("Returns the ID of this node."),
+        subcommand("cluster|nodes", Cluster::Nodes).doc("Lists the members."),
+        subcommand("cluster|shards", Cluster::Shards).doc("Returns the shard with its members."),
+        subcommand("cluster|slots", Cluster::Slots).doc("Returns the slots with the members that are up."),
+    ]);
+    let routing = family("cluster", "connection", 2, [
+        plain("readonly", ok).flags(ALWAYS | FAST).doc("Accepted: every node answers reads, and all reads are linearizable."),
+        plain("readwrite", ok).flags(ALWAYS | FAST).doc("Accepted: every node takes writes."),
+        plain("asking", ok).flags(FAST).doc("Accepted: no key is ever elsewhere."),
+    ]);
+    let wait = family("generic", "connection", 2, [
+        local("wait replicas timeout", Local::Wait).flags(NOSCRIPT)
+            .doc("Returns how many other nodes hold every acknowledged write at least.")
+            .differs("Returns at once: an acknowledged write is on a majority. Members that are down do not count."),
+    ]);
+    [server, cluster, routing, wait].concat()
+}
+
+fn bgsave(words: Words<'_>) -> Result {
+    let is_known = words.len() == 1 || (words.len() == 2 && words.is(1, "schedule"));
+    if is_known { Ok(Reply::Status("Background saving started".into())) } else { Err(SYNTAX) }
+}
+
+fn graph(words: Words<'_>) -> Result {
+    Err(format!("ERR No samples available for event '{}'", words.text(2)).into())
+}
+
+fn categories(words: Words<'_>) -> Result {
+    let name = match words.len() {
+        2 => return Ok(Reply::Array(CATEGORIES.map(Reply::text).into())),
+        3 => words.text(2),
+        _ => return Err(too_many_arguments(&words.0)),
+    };
+    category(&name).ok_or_else(|| format!("ERR Unknown category '{name}'"))?;
+    let rows = super::rows()
+        .iter()
+        .filter(|row| row.is_in(&name) && !row.command().has(UNLISTED | INTERNAL | MISSING));
+    Ok(Reply::Array(rows.map(|row| Reply::text(row.name)).collect()))
+}

@@ -1,0 +1,36 @@
+//! The commands of transactions. The connection queues the others, see `resp/local/transaction.rs`.
+
+use super::spec::*;
+use super::{Draft, Local, Reply, Result, Words};
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    const QUICK: u32 = NOSCRIPT | ALWAYS | FAST | ALLOW_BUSY;
+    family("transactions", "transaction", 2, [
+        local("multi", Local::Multi).flags(QUICK | NOT_QUEUED).doc("Begins a transaction."),
+        row("exec", Run::Exec).flags(NOSCRIPT | ALWAYS | SKIP_SLOWLOG | NOT_QUEUED)
+            .doc("Executes the commands since MULTI as one.")
+            .differs("A transaction is discarded and changes nothing if it would pass `max_memory`, if its replies exceed 64 MiB, if it copies more than 2 GiB, or if it changes more than twice `max_command_bytes`."),
+        local("discard", Local::Discard).flags(QUICK | NOT_QUEUED).doc("Forgets the commands since MULTI."),
+        row("watch key...", Run::Watch).keys(1, -1, 1, RO).flags(QUICK | NOT_QUEUED)
+            .doc("Makes the next EXEC fail if one of these keys changes before.")
+            .differs("A key that does not exist may count as changed when other keys are removed."),
+        local("unwatch", Local::Unwatch).flags(QUICK).doc("Forgets the watched keys."),
+        read("revision key", revision).key(1, RO).flags(INTERNAL),
+    ])
+}
+
+/// Returns the revisions of keys, which a transaction compares later.
+pub(super) fn watch(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let revisions = words.tail(1).iter().map(|key| {
+        // EXEC could not name a longer one.
+        draft.check(key, 0)?;
+        Ok(Reply::Integer(draft.revision(draft.database(), key) as i64))
+    });
+    Ok(Reply::Array(revisions.collect::<Result<_>>()?))
+}
+
+/// Returns the entry of the log that has set a key last, 0 if the key does not exist.
+fn revision(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    Ok(Reply::Integer(draft.set_at(words.get(1)) as i64))
+}

@@ -1,0 +1,84 @@
+//! The rows of all commands, compared with `COMMAND INFO` of Redis.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use moon_tests::cluster::{Cluster, Options};
+use moon_tests::resp::{Client, Reply};
+
+use crate::redis::Redis;
+
+/// Commands that Redis 7.0 does not have.
+const OWN: &[&str] =
+    &["cas", "client|no-touch", "client|read-mode", "client|setinfo", "delex", "delifeq", "once"];
+
+/// The fields of `COMMAND INFO` that are compared, with their places.
+const FIELDS: [(usize, &str); 7] = [
+    (1, "arity"),
+    (2, "flags"),
+    (3, "first key"),
+    (4, "last key"),
+    (5, "step"),
+    (6, "categories"),
+    (8, "keys"),
+];
+
+/// Fields that differ on purpose. As Redis 7.2, these two take a command without arguments.
+const DIFFERENT: &[(&str, &str)] = &[("command|getkeys", "arity"), ("command|getkeysandflags", "arity")];
+
+/// Returns the fields of each command and subcommand by its name.
+fn rows(client: &mut Client) -> BTreeMap<String, Vec<Reply>> {
+    let (mut rows, mut lists) = (BTreeMap::new(), vec![client.call(&["COMMAND"]).unwrap()]);
+    while let Some(list) = lists.pop() {
+        let Reply::Array(list) = list else { panic!("{list:?}") };
+        for row in list {
+            let Reply::Array(mut fields) = row else { panic!("{row:?}") };
+            lists.extend(fields.pop());
+            rows.insert(fields[0].text().unwrap(), fields);
+        }
+    }
+    rows
+}
+
+/// Returns a field as text, without the notes that Redis has on some keys.
+fn text(field: &Reply) -> String {
+    match field {
+        Reply::Array(parts) => {
+            let has_notes = parts.first().and_then(Reply::text).is_some_and(|name| name == "notes");
+            format!(
+                "[{}]",
+                parts[if has_notes { 2 } else { 0 }..].iter().map(text).collect::<Vec<_>>().join(" ")
+            )
+        }
+        Reply::Integer(number) => number.to_string(),
+        other => other.text().unwrap(),
+    }
+}
+
+#[test]
+fn every_row_is_that_of_redis() {
+    let Some(redis) = Redis::start() else { return };
+    let cluster = Cluster::start(&Options::nodes(1));
+    let (mut ours, reference) =
+        (cluster.client(0), rows(&mut Client::new(redis.address, Duration::from_secs(10))));
+    let (mut own, mut differences) = (Vec::new(), Vec::new());
+    for (name, fields) in rows(&mut ours) {
+        let Some(expected) = reference.get(&name) else {
+            own.push(name);
+            continue;
+        };
+        for (place, field) in FIELDS {
+            let (found, expected) = (text(&fields[place]), text(&expected[place]));
+            if (found != expected) != DIFFERENT.contains(&(&name, field)) {
+                differences.push(format!("{name}, {field}\n  kvserver: {found}\n  Redis:    {expected}"));
+            }
+        }
+    }
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+    assert_eq!(own, OWN);
+
+    for name in reference.keys() {
+        let reply = ours.call(&["ACL", "SETUSER", "imported", "reset", &format!("-{name}")]).unwrap();
+        assert!(reply.is_ok(), "a rule cannot name {name}: {reply:?}");
+    }
+}
