@@ -6,7 +6,7 @@ use super::{Source, assert_none, files};
 
 /// For each crate its modules, from the lowest layer to the highest. A module imports only from
 /// lower layers, and names what it imports by the module that defines it.
-const LAYERS: [(&str, &[&[&str]]); 2] = [
+const LAYERS: [(&str, &[&[&str]]); 3] = [
     (
         "fiber-runtime",
         &[
@@ -48,6 +48,23 @@ const LAYERS: [(&str, &[&[&str]]); 2] = [
             &["server", "trace"],
             &["builtin"],
             &["diagnostics"],
+        ],
+    ),
+    (
+        "kvserver",
+        &[
+            &["command", "durable", "logging", "runtime", "stop", "stream"],
+            &["config", "metrics", "rdb"],
+            &["front", "keyspace", "script", "traces"],
+            &["redis"],
+            &["acl"],
+            &["legacy", "machine"],
+            &["wire"],
+            &["clerk", "group"],
+            &["members"],
+            &["http", "resp", "service"],
+            &["ctl", "node"],
+            &["bin"],
         ],
     ),
 ];

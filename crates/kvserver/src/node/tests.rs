@@ -51,6 +51,9 @@ struct Cluster {
     _data: TempDir,
 }
 
+/// For tests that keep the workers busy, which all nodes share, and are not about elections.
+const STEADY_LEADER: (&str, &str) = ("election_ms", "2000");
+
 impl Cluster {
     fn start(count: usize, settings: &[(&str, &str)]) -> Cluster {
         let mut cluster = Cluster::prepare(count, settings);

@@ -57,7 +57,7 @@ pub(crate) use server::{Acl, Cluster, Config, Slowlog};
 pub(crate) use spec::{Run, Spec};
 pub(crate) use strings::range;
 
-const SYNTAX: Failure = Failure(Cow::Borrowed("ERR syntax error"));
+pub(crate) const SYNTAX: Failure = Failure(Cow::Borrowed("ERR syntax error"));
 const NOT_AN_INTEGER: Failure = Failure(Cow::Borrowed("ERR value is not an integer or out of range"));
 
 /// Why a command has changed nothing: the error line, with its code.
@@ -82,7 +82,7 @@ impl From<String> for Failure {
     }
 }
 
-type Result<T = Reply> = std::result::Result<T, Failure>;
+pub(crate) type Result<T = Reply, E = Failure> = std::result::Result<T, E>;
 
 /// Executes one command. Stops the draft if the command passes a limit.
 pub(crate) fn execute(draft: &mut Draft<'_>, words: &[Bytes]) -> Reply {
@@ -178,45 +178,45 @@ impl AsWords for Behind<'_> {
 pub(crate) struct Words<'a>(pub(crate) &'a [Bytes]);
 
 impl<'a> Words<'a> {
-    fn len(self) -> usize {
+    pub(crate) fn len(self) -> usize {
         self.0.len()
     }
 
-    fn get(self, index: usize) -> &'a Bytes {
+    pub(crate) fn get(self, index: usize) -> &'a Bytes {
         &self.0[index]
     }
 
-    fn integer(self, index: usize) -> Result<i64> {
+    pub(crate) fn integer(self, index: usize) -> Result<i64> {
         parse_integer(&self.0[index]).ok_or(NOT_AN_INTEGER)
     }
 
     /// A word for an error message.
-    fn text(self, index: usize) -> Cow<'a, str> {
+    pub(crate) fn text(self, index: usize) -> Cow<'a, str> {
         String::from_utf8_lossy(&self.0[index])
     }
 
-    fn is(self, index: usize, text: &str) -> bool {
+    pub(crate) fn is(self, index: usize, text: &str) -> bool {
         self.0[index].eq_ignore_ascii_case(text.as_bytes())
     }
 
-    fn tail(self, first: usize) -> &'a [Bytes] {
+    pub(crate) fn tail(self, first: usize) -> &'a [Bytes] {
         &self.0[first.min(self.0.len())..]
     }
 }
 
 /// Walks over the options behind a command's fixed words.
-struct Options<'a> {
+pub(crate) struct Options<'a> {
     words: Words<'a>,
     next: usize,
 }
 
 impl<'a> Options<'a> {
-    fn new(words: Words<'a>, first: usize) -> Options<'a> {
+    pub(crate) fn new(words: Words<'a>, first: usize) -> Options<'a> {
         Options { words, next: first }
     }
 
     /// The next option in lower case; empty for one that is too long to be any.
-    fn next(&mut self) -> Option<String> {
+    pub(crate) fn next(&mut self) -> Option<String> {
         let word = self.words.0.get(self.next)?;
         self.next += 1;
         Some(if word.len() > 16 { String::new() } else { String::from_utf8_lossy(word).to_ascii_lowercase() })
@@ -228,7 +228,7 @@ impl<'a> Options<'a> {
     }
 
     /// The place of the word that belongs to the option just read.
-    fn value(&mut self) -> Result<usize> {
+    pub(crate) fn value(&mut self) -> Result<usize> {
         if self.next >= self.words.len() {
             return Err(SYNTAX);
         }
@@ -266,16 +266,16 @@ fn remove(draft: &mut Draft<'_>, key: &Bytes) -> bool {
     exists
 }
 
-fn optional(value: Option<Bytes>) -> Reply {
+pub(crate) fn optional(value: Option<Bytes>) -> Reply {
     value.map_or(Reply::Null, Reply::Bulk)
 }
 
 /// 1 or 0.
-fn flag(is_set: bool) -> Reply {
+pub(crate) fn flag(is_set: bool) -> Reply {
     Reply::Integer(i64::from(is_set))
 }
 
-fn count(number: usize) -> Reply {
+pub(crate) fn count(number: usize) -> Reply {
     Reply::Integer(i64::try_from(number).unwrap_or(i64::MAX))
 }
 

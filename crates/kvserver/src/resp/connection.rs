@@ -67,7 +67,6 @@ pub(super) fn serve(door: &Arc<Door>, stream: &Stream, connection: &Connection<C
         output: Output::new(),
         first_error: None,
         replies: Replies::Sent,
-        takes_programs: false,
         session: Session::new(login),
         has_newest_users: false,
         backlog: None,
@@ -96,8 +95,6 @@ struct Serving<'a> {
     first_error: Option<&'static str>,
     /// What becomes of `output`.
     replies: Replies,
-    /// Whether the node took programs when the batch began.
-    takes_programs: bool,
     /// Set for the rest of a batch when the users are known that the cluster has.
     has_newest_users: bool,
     /// There while the client does not take its replies. The connection counts as busy then.

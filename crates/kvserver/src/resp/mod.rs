@@ -27,8 +27,6 @@ mod backlog;
 
 pub mod decode;
 
-mod data;
-
 mod local;
 
 mod reply;

@@ -241,7 +241,7 @@ fn nothing_is_executed_whose_answer_an_old_caller_cannot_take() {
 fn no_way_to_write_makes_a_value_longer_than_configured() {
     in_runtime(|| {
         let patient = ("request_timeout_ms", "60000");
-        let cluster = Cluster::start(3, &[("max_value_bytes", "1000"), patient]);
+        let cluster = Cluster::start(3, &[("max_value_bytes", "1000"), patient, STEADY_LEADER]);
         cluster.leader();
         let appended = |answer: &Result<Response, KvError>| match answer {
             Ok(Response::Written(Outcome::Length(length))) => {

@@ -303,7 +303,7 @@ fn flags_of_scripts_say_what_they_may_do_at_the_limit_of_memory() {
 #[test]
 fn a_script_of_eval_is_known_to_the_next_leader_until_many_others_have_come() {
     in_runtime(|| {
-        let mut cluster = Cluster::start(3, &[]);
+        let mut cluster = Cluster::start(3, &[STEADY_LEADER]);
         let first = cluster.leader();
         let digest = |text: &str| crate::script::digest(text.as_bytes());
         for (command, text) in [("EVAL_RO", "return 1"), ("EVAL", "return 2")] {

@@ -3,22 +3,22 @@
 //! The requests become steps in their order: replies that are there already, and requests that the
 //! node executes together.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fiber_runtime::time;
 
 use super::permit::find;
 use super::{Gone, Serving};
-use crate::command::{Command, KvError, Program, ReadMode, Reply, Request};
+use crate::command::{KvError, Program, ReadMode, Reply};
 use crate::front::Connection;
+use crate::legacy;
 use crate::redis::monitor::Line;
 use crate::redis::spec::{LOOKUP, NOT_QUEUED};
 use crate::redis::{self, Run, Spec};
-use crate::resp::data::{self, Form, Scan};
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::encode::{Output, Version};
 use crate::resp::local::{self, Context, Replies, Taken};
-use crate::resp::reply::{self, Answer, Shape};
+use crate::resp::reply::{self, Answer, Transaction};
 use crate::traces::{Traces, names};
 
 /// Replies are sent when so many bytes of them wait, though the batch goes on.
@@ -34,7 +34,7 @@ enum Step {
     Local(Output),
     /// The node's next answer.
     Node {
-        shape: Shape,
+        transaction: Option<Box<Transaction>>,
         version: Version,
         /// Place of the request in the batch.
         request: usize,
@@ -42,22 +42,16 @@ enum Step {
     },
 }
 
-/// Requests of a batch that the node executes together. They are programs, or [`Request`]s while
-/// the node takes no programs.
+/// Requests of a batch that the node executes together.
 #[derive(Default)]
 struct Planned {
     steps: Vec<Step>,
-    requests: Vec<Request>,
     programs: Vec<Program>,
 }
 
 impl Planned {
     fn with_capacity(requests: usize) -> Planned {
-        Planned {
-            steps: Vec::with_capacity(requests),
-            requests: Vec::new(),
-            programs: Vec::with_capacity(requests),
-        }
+        Planned { steps: Vec::with_capacity(requests), programs: Vec::with_capacity(requests) }
     }
 
     /// Writes the reply to a request that needs no answer of the node. Before the first request for
@@ -78,11 +72,7 @@ impl Planned {
 enum Next {
     /// Nothing.
     Request,
-    /// What is planned is executed. Then this request is planned again.
-    SameRequest,
-    /// What is planned is executed, then this page is fetched.
-    Scan(Scan),
-    /// The same with the revisions of the keys that `WATCH` names.
+    /// What is planned is executed, then the revisions of the keys that `WATCH` names are fetched.
     Watch,
     /// What is planned is executed: later requests depend on the reply.
     Reply,
@@ -112,7 +102,6 @@ impl Serving<'_> {
         self.connection.data.note_input(batch.input_bytes());
         let mut planned = Planned::with_capacity(batch.len());
         let mut request = 0;
-        self.takes_programs = self.door.backend.takes_programs();
         while request < batch.len() && !self.session.quit {
             let read_mode = self.session.read_mode;
             let next = self.plan(batch, request, &mut planned);
@@ -125,8 +114,6 @@ impl Serving<'_> {
             }
             match next {
                 Next::Request | Next::Reply => {}
-                Next::SameRequest => continue,
-                Next::Scan(scan) => self.scan(batch.request(request), &scan)?,
                 Next::Watch => self.watch(batch.request(request))?,
             }
             if changes_replies {
@@ -143,35 +130,26 @@ impl Serving<'_> {
 
     /// Has the node execute requests, and encodes their replies and those in between.
     fn execute_planned(&mut self, batch: &Batch, planned: Planned, mode: ReadMode) -> Result<(), Gone> {
-        let Planned { steps, requests, programs } = planned;
-        let mut steps = steps.into_iter().peekable();
-        let backend = &self.door.backend;
-        self.execute_all(batch, &mut steps, &requests, |requests, deadline| {
-            backend.execute_some(requests, deadline, REPLY_BYTES, mode)
-        })?;
-        self.execute_all(batch, &mut steps, &programs, |programs, deadline| {
-            backend.run(programs, deadline, REPLY_BYTES, mode)
-        })
-    }
-
-    fn execute_all<T, A: Answer>(
-        &mut self,
-        batch: &Batch,
-        steps: &mut std::iter::Peekable<impl Iterator<Item = Step>>,
-        requests: &[T],
-        execute: impl Fn(&[T], Instant) -> Vec<A>,
-    ) -> Result<(), Gone> {
-        let mut done = 0;
-        while done < requests.len() {
+        let Planned { steps, programs } = planned;
+        let (mut steps, mut left) = (steps.into_iter().peekable(), &programs[..]);
+        while !left.is_empty() {
             self.wait_for_turn()?;
-            let start = time::now();
-            let answers = execute(&requests[done..], start + self.door.config.request_timeout);
+            let (backend, start) = (&*self.door.backend, time::now());
+            let deadline = start + self.door.config.request_timeout;
+            let answers = match backend.takes_programs() {
+                true => backend.run(left, deadline, REPLY_BYTES, mode),
+                false => legacy::run(backend, left, deadline, REPLY_BYTES, mode),
+            };
             let took = time::now().saturating_duration_since(start);
             self.door.metrics.duration.observe_many(took, answers.len() as u64);
-            let left = requests.len() - done;
-            assert!((1..=left).contains(&answers.len()), "{} answers to {left} requests", answers.len());
-            done += answers.len();
-            self.encode(batch, steps, answers, took)?;
+            assert!(
+                (1..=left.len()).contains(&answers.len()),
+                "{} answers to {} requests",
+                answers.len(),
+                left.len()
+            );
+            left = &left[answers.len()..];
+            self.encode(batch, &mut steps, answers, took)?;
         }
         Ok(())
     }
@@ -218,27 +196,6 @@ impl Serving<'_> {
         Ok(())
     }
 
-    /// Fetches one page of keys and encodes the reply.
-    fn scan(&mut self, words: Arguments<'_>, scan: &Scan) -> Result<(), Gone> {
-        self.wait_for_turn()?;
-        let start = time::now();
-        let deadline = start + self.door.config.request_timeout;
-        let answer = self.door.backend.scan(scan.position, scan.limit, deadline, self.session.read_mode);
-        let took = time::now().saturating_duration_since(start);
-        self.door.metrics.duration.observe_many(took, 1);
-        if let Some(spec) = redis::find(&words) {
-            self.door.metrics.times[spec.command_id].add(took.as_nanos() as u64);
-        }
-        if let Err(error) = &answer {
-            self.door.metrics.note_error(error);
-        }
-        match answer.as_ref().err().and_then(|error| self.moved(words, error)) {
-            Some(moved) => self.output.error(&moved),
-            None => reply::encode_scan(&mut self.output, scan, &answer),
-        }
-        if self.output.len() >= SEND_BYTES { self.send() } else { Ok(()) }
-    }
-
     /// The error that sends a client to the leader, if `error` is that another node leads.
     pub(super) fn moved(&self, words: Arguments<'_>, error: &KvError) -> Option<String> {
         local::moved(self.door, self.connection, words, error)
@@ -259,20 +216,13 @@ impl Serving<'_> {
             }
         };
         let is_queued = self.session.is_in_transaction() && !spec.has(NOT_QUEUED);
-        let is_program = !is_queued && self.is_program(spec);
-        let is_request = !is_program && matches!(spec.run, Run::Read(_) | Run::Write(_));
-        if (is_program && !planned.requests.is_empty())
-            || (is_request && !is_queued && !planned.programs.is_empty())
-        {
-            return Next::SameRequest;
-        }
         self.door.metrics.requests[spec.command_id].increment();
         self.connection.data.note_command(spec.name, &self.session);
         if is_queued {
             self.queue(spec, words, planned);
             return Next::Request;
         }
-        let next = self.plan_found(words, request, spec, is_program, planned);
+        let next = self.plan_found(words, request, spec, planned);
         // `Next::Reply` is a transaction, which is shown with its reply.
         if self.door.monitors.are_there() && !matches!(next, Next::Reply) {
             self.show(Line::new(self.session.database, &self.connection.peer, &words));
@@ -324,18 +274,17 @@ impl Serving<'_> {
         words: Arguments<'_>,
         request: usize,
         spec: &'static Spec,
-        is_program: bool,
         planned: &mut Planned,
     ) -> Next {
         let (version, database) = (self.session.version, self.session.database);
-        let step = |shape| Step::Node { shape, version, request, spec };
-        if is_program && !matches!(spec.run, Run::Exec) {
-            let program = Program::Single(local::call(database, words));
-            planned.programs.push(self.session.login.limit(program));
-            planned.steps.push(step(Shape::Reply));
-            return Next::Request;
-        }
-        let node = match spec.run {
+        let step = |transaction| Step::Node { transaction, version, request, spec };
+        let error = match spec.run {
+            Run::Read(_) | Run::Write(_) => {
+                let program = Program::Single(local::call(database, words));
+                planned.programs.push(self.session.login.limit(program));
+                planned.steps.push(step(None));
+                return Next::Request;
+            }
             Run::Local(_) | Run::Plain(_) => {
                 let (door, connection, session) = (self.door, self.connection, &mut self.session);
                 planned.reply(&mut self.output, |out| {
@@ -343,20 +292,8 @@ impl Serving<'_> {
                 });
                 return Next::Request;
             }
-            Run::Read(_) | Run::Write(_) => match data::form(spec.name).expect("others are programs") {
-                Form::Read(plan) => plan(words).map(|(read, shape)| (Request::Read(read), shape)),
-                Form::Write(plan) => {
-                    plan(words).map(|(write, shape)| (Request::Write(Command::from(write)), shape))
-                }
-                Form::Scan(plan) => match plan(words) {
-                    Ok(scan) => return Next::Scan(scan),
-                    Err(error) => Err(error),
-                },
-            },
             Run::Nothing => unreachable!("{} was refused", spec.name),
-            Run::Watch if self.session.is_in_transaction() => {
-                Err("ERR WATCH inside MULTI is not allowed".to_owned())
-            }
+            Run::Watch if self.session.is_in_transaction() => "ERR WATCH inside MULTI is not allowed",
             Run::Watch => return Next::Watch,
             Run::Exec => match self.session.take_transaction(self.door, self.connection) {
                 Ok(Taken { program, parts, mut shown }) => {
@@ -371,19 +308,13 @@ impl Serving<'_> {
                     } else if self.door.monitors.are_there() {
                         shown.extend(Line::new(self.session.database, &self.connection.peer, &words));
                     }
-                    planned.steps.push(step(Shape::Transaction { parts, database, shown }));
+                    planned.steps.push(step(Some(Box::new(Transaction { parts, database, shown }))));
                     return if needs_reply { Next::Reply } else { Next::Request };
                 }
-                Err(error) => Err(error.to_owned()),
+                Err(error) => error,
             },
         };
-        match node {
-            Ok((node, shape)) => {
-                planned.requests.push(node);
-                planned.steps.push(step(shape));
-            }
-            Err(error) => planned.reply(&mut self.output, |out| out.error(&error)),
-        }
+        planned.reply(&mut self.output, |out| out.error(error));
         Next::Request
     }
 
@@ -399,27 +330,13 @@ impl Serving<'_> {
         self.door.monitors.publish(&line);
     }
 
-    /// Whether a request is executed as a [`Program`].
-    fn is_program(&self, spec: &Spec) -> bool {
-        match spec.run {
-            // A transaction that was not begun has nothing to execute.
-            Run::Exec => self.session.is_in_transaction(),
-            Run::Read(_) | Run::Write(_) => {
-                // Only programs reach other databases. If a member does not know programs, the node
-                // refuses them.
-                self.takes_programs || self.session.database != 0 || data::form(spec.name).is_none()
-            }
-            Run::Local(_) | Run::Plain(_) | Run::Watch | Run::Nothing => false,
-        }
-    }
-
     /// Encodes the replies that `answers` complete, in the order of the requests, sending whenever
     /// enough of them wait.
     fn encode(
         &mut self,
         batch: &Batch,
         steps: &mut std::iter::Peekable<impl Iterator<Item = Step>>,
-        answers: Vec<impl Answer>,
+        answers: Vec<Answer>,
         took: Duration,
     ) -> Result<(), Gone> {
         let mut is_slow = self.door.slow.is_slow(took);
@@ -427,7 +344,7 @@ impl Serving<'_> {
         while let Some(step) = steps.next_if(|step| matches!(step, Step::Local(_)) || answers.len() > 0) {
             match step {
                 Step::Local(reply) => self.output.append(reply),
-                Step::Node { mut shape, version, request, spec } => {
+                Step::Node { transaction, version, request, spec } => {
                     let answer = answers.next().expect("the step was taken because there is an answer");
                     self.door.metrics.times[spec.command_id].add(took.as_nanos() as u64);
                     if std::mem::take(&mut is_slow) {
@@ -435,19 +352,17 @@ impl Serving<'_> {
                         self.door.slow.note(batch.request(request), took, *peer, data.name());
                     }
                     if spec.has(LOOKUP) {
-                        let (found, asked) = answer.lookups();
+                        let (found, asked) = reply::lookups(&answer);
                         self.door.metrics.hits.add(found);
                         self.door.metrics.misses.add(asked - found);
                     }
-                    if let Some(error) = answer.error() {
-                        self.door.metrics.note_error(error);
-                    }
-                    let moved = answer.error().and_then(|error| self.moved(batch.request(request), error));
-                    match moved {
-                        Some(moved) => self.output.error(&moved),
-                        None => {
-                            let mut shown = shape.take_shown();
-                            if let Some(database) = answer.encode(&mut self.output, version, shape) {
+                    let error = answer.as_ref().err().inspect(|error| self.door.metrics.note_error(error));
+                    match (error.and_then(|error| self.moved(batch.request(request), error)), transaction) {
+                        (Some(moved), _) => self.output.error(&moved),
+                        (None, None) => reply::encode(&mut self.output, version, &answer),
+                        (None, Some(transaction)) => {
+                            let Transaction { parts, database, mut shown } = *transaction;
+                            if !reply::encode_transaction(&mut self.output, version, &answer, parts) {
                                 self.session.database = database;
                                 // Only EXEC itself was executed.
                                 shown.drain(..shown.len().saturating_sub(1));

@@ -10,7 +10,6 @@ use crate::front::Connection;
 use crate::redis::spec::{INTERNAL, MISSING};
 use crate::redis::{self, Acl, too_many_arguments};
 use crate::resp::access::Login;
-use crate::resp::data;
 use crate::resp::decode::Arguments;
 use crate::resp::denials::Entry;
 use crate::resp::encode::Output;
@@ -129,7 +128,7 @@ fn by(context: &Context<'_>) -> String {
 
 /// `ACL GENPASS [bits]`
 fn generate(context: &mut Context<'_>, words: Arguments<'_>) {
-    let bits = if words.len() == 3 { data::integer(words.get(2)) } else { Ok(256) };
+    let bits = if words.len() == 3 { super::integer(words.get(2)) } else { Ok(256) };
     let digits = match bits {
         Ok(bits @ 1..=MAX_BITS) => (bits as usize).div_ceil(4),
         Ok(_) => {
@@ -194,7 +193,7 @@ fn log(context: &mut Context<'_>, words: Arguments<'_>) {
             denials.clear();
             return context.out.ok();
         }
-        _ => data::integer(words.get(2)),
+        _ => super::integer(words.get(2)),
     };
     let count = match count {
         Ok(count) => usize::try_from(count).unwrap_or(0),

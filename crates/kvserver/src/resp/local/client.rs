@@ -85,7 +85,7 @@ pub(super) fn monitor(context: &mut Context<'_>) {
 
 pub(super) fn select(context: &mut Context<'_>, words: Arguments<'_>) {
     let databases = if context.door.backend.takes_programs() { DATABASES } else { 1 };
-    match super::super::data::integer(words.get(1)).map(u8::try_from) {
+    match super::integer(words.get(1)).map(u8::try_from) {
         Ok(Ok(database)) if database < databases => {
             context.session.database = database;
             context.out.ok();
@@ -103,7 +103,7 @@ pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
         version = match words.get(1) {
             b"2" => Version::Two,
             b"3" => Version::Three,
-            other if super::super::data::integer(other).is_ok() => {
+            other if super::integer(other).is_ok() => {
                 return context.out.error("NOPROTO unsupported protocol version");
             }
             _ => return context.out.error("ERR Protocol version is not an integer or out of range"),
@@ -250,7 +250,7 @@ fn list(context: &mut Context<'_>, words: Arguments<'_>) {
             }
         },
         ("id", 4..) => {
-            let ids: Result<Vec<i64>, String> = words.tail(3).map(super::super::data::integer).collect();
+            let ids: Result<Vec<i64>, String> = words.tail(3).map(super::integer).collect();
             let Ok(ids) = ids else { return context.out.error("ERR Invalid client ID") };
             Some(ids.into_iter().filter_map(|id| u64::try_from(id).ok()).collect())
         }

@@ -18,7 +18,7 @@ const SLOTS: u16 = 16_384;
 /// `WAIT replicas timeout`: an acknowledged write is on a majority, so there is nothing to wait
 /// for. Of that majority, no more nodes count than are up.
 pub(super) fn wait(context: &mut Context<'_>, words: Arguments<'_>) {
-    let integer = super::super::data::integer;
+    let integer = super::integer;
     let timeout = integer(words.get(2));
     match (integer(words.get(1)), timeout) {
         (Err(error), _) => context.out.error(&error),

@@ -5,11 +5,11 @@
 
 use fiber_runtime::time;
 
+use super::integer;
 use super::{Context, lower};
 use crate::command::glob;
 use crate::command::program::DATABASES;
 use crate::redis::{Config, wrong_arguments};
-use crate::resp::data::integer;
 use crate::resp::decode::Arguments;
 use crate::resp::server::Door;
 use crate::resp::{reply, slow};

@@ -222,3 +222,8 @@ fn not_http(context: &mut Context<'_>) {
 fn lower(words: Arguments<'_>, index: usize) -> String {
     String::from_utf8_lossy(&words.get(index)[..words.get(index).len().min(64)]).to_ascii_lowercase()
 }
+
+/// An integer as Redis reads it: no blanks, no `+`, no leading zeros.
+fn integer(word: &[u8]) -> Result<i64, String> {
+    crate::redis::parse_integer(word).ok_or_else(|| "ERR value is not an integer or out of range".into())
+}

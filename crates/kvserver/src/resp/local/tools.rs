@@ -16,7 +16,7 @@ pub(super) fn slowlog(context: &mut Context<'_>, subcommand: Slowlog, words: Arg
         }
         Slowlog::Get if words.len() > 3 => context.fail(too_many_arguments(&words)),
         Slowlog::Get => {
-            let count = if words.len() == 2 { Ok(10) } else { super::super::data::integer(words.get(2)) };
+            let count = if words.len() == 2 { Ok(10) } else { super::integer(words.get(2)) };
             let Ok(count @ -1..) = count else {
                 return context.out.error("ERR count should be greater than or equal to -1");
             };
