@@ -14,5 +14,6 @@ mod proxy;
 mod redis;
 mod redis_monitor;
 mod redis_rows;
+mod redis_scripts;
 mod secrets;
 mod sim_kv;

@@ -49,6 +49,14 @@ pub enum Reply {
         /// The text.
         text: Bytes,
     },
+    /// A status or an error of a script that is no UTF-8. In a flat reply, U+FFFD replaces such
+    /// bytes.
+    Line {
+        /// Whether it is an error.
+        is_error: bool,
+        /// One line.
+        text: Bytes,
+    },
 }
 
 /// Which types a reader of the binary form knows.
@@ -68,6 +76,15 @@ impl Reply {
         Reply::Bulk(Bytes::copy_from_slice(text.as_ref()))
     }
 
+    /// Returns an error or a status with any bytes but line ends.
+    pub(crate) fn line(is_error: bool, text: Vec<u8>) -> Reply {
+        match String::from_utf8(text) {
+            Ok(text) if is_error => Reply::Error(text.into()),
+            Ok(text) => Reply::Status(text.into()),
+            Err(error) => Reply::Line { is_error, text: error.into_bytes().into() },
+        }
+    }
+
     /// Returns a map whose keys are names.
     pub(crate) fn fields(fields: impl IntoIterator<Item = (&'static str, Reply)>) -> Reply {
         Reply::Map(fields.into_iter().map(|(name, value)| (Reply::Bulk(name.into()), value)).collect())
@@ -79,6 +96,8 @@ impl Reply {
             Reply::Status(text) | Reply::Error(text) => text.len(),
             Reply::Bulk(text) | Reply::Double(text) | Reply::BigNumber(text) => text.len(),
             Reply::Verbatim { text, .. } => text.len(),
+            // U+FFFD has three bytes.
+            Reply::Line { text, .. } => String::from_utf8_lossy(text).len(),
             Reply::Array(replies) | Reply::Set(replies) => replies.iter().map(Reply::bytes).sum(),
             Reply::Map(pairs) | Reply::Pairs(pairs) => pairs.iter().map(|(a, b)| a.bytes() + b.bytes()).sum(),
             Reply::Integer(_) | Reply::Boolean(_) | Reply::Null | Reply::NullArray => 0,
@@ -130,6 +149,11 @@ impl Reply {
                 put_bytes(out, text);
                 out.extend(format.iter().filter(|_| types == Types::All));
             }
+            Reply::Line { is_error, text } => {
+                tag(1 + u8::from(*is_error), 15 + u8::from(*is_error));
+                let flat = String::from_utf8_lossy(text);
+                put_bytes(out, if types == Types::All { text } else { flat.as_bytes() });
+            }
         }
     }
 
@@ -160,6 +184,7 @@ impl Reply {
                 text: bytes(reader)?,
                 format: [reader.byte()?, reader.byte()?, reader.byte()?],
             },
+            tag @ (15 | 16) => Reply::Line { is_error: tag == 16, text: bytes(reader)? },
             tag => return Err(DecodeError::Tag { what: "reply", tag }),
         })
     }
@@ -176,6 +201,8 @@ pub(crate) mod tests {
             Reply::Pairs(vec![(Reply::text("m"), Reply::Double("1.5".into()))]),
             Reply::BigNumber("12".into()),
             Reply::Verbatim { format: *b"mkd", text: "hi".into() },
+            Reply::line(true, b"E \xff".to_vec()),
+            Reply::line(false, b"\xff".to_vec()),
         ])
     }
 
@@ -199,6 +226,8 @@ pub(crate) mod tests {
             Reply::Array(vec![Reply::text("m"), Reply::text("1.5")]),
             Reply::text("12"),
             Reply::text("hi"),
+            Reply::Error("E \u{fffd}".into()),
+            Reply::Status("\u{fffd}".into()),
         ]);
         assert_eq!(flat.bytes(), typed().bytes());
         assert_eq!(sent(&typed(), Types::Flat, Types::Flat), Ok(flat));

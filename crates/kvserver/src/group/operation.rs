@@ -82,7 +82,7 @@ pub(crate) struct Context<'a> {
     pub(super) version: u16,
     /// Whether this thread may run scripts.
     pub(super) has_lua: bool,
-    /// See [`Notes`](crate::script::Notes).
+    /// See [`Notes`](crate::redis::session::Notes).
     pub(super) texts: Vec<(String, Bytes)>,
     pub(super) has_missed: bool,
 }

@@ -1,21 +1,25 @@
 //! Runs the scripts of a program, and stops them. One runs in the executor, a few beside it for
 //! reads.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use fiber_runtime::sync::{Semaphore, Spin};
 
+use super::Group;
 use super::operation::Context;
-use crate::acl::Cache;
+use crate::acl::{Cache, Denied, User};
 use crate::command::since::RESERVED_SINCE;
 use crate::command::stop::Stop;
 use crate::command::{KvError, Program, Refusal, Reply};
-use crate::keyspace::Draft;
+use crate::config::Password;
+use crate::keyspace::{Draft, RESERVED_DATABASE, USERS};
 use crate::redis;
 use crate::redis::monitor::Monitors;
-use crate::script::{Patience, Session};
+use crate::redis::session::{FindPermit, Info, Session, Surroundings};
+use crate::script::Patience;
 
 /// Batches whose scripts only read, at a time. Others wait.
 const MAX_READERS: usize = 4;
@@ -25,18 +29,25 @@ const SLOW: Duration = Duration::from_millis(20);
 
 /// What the scripts of a node share.
 pub(crate) struct Scripts {
-    monitors: Arc<Monitors>,
+    surroundings: Arc<Surroundings>,
     users: Arc<Cache>,
     pub(super) readers: Semaphore,
     /// For each program that runs: since when, and what stops it.
     running: Spin<Vec<(Instant, Arc<AtomicBool>)>>,
 }
 
+impl Group {
+    /// Lets scripts call `INFO`. Only the first call counts.
+    pub(crate) fn serve_info(&self, info: Info) {
+        self.scripts.surroundings.info.get_or_init(|| info);
+    }
+}
+
 impl Scripts {
     /// `monitors` are shown what scripts do.
     pub(crate) fn new(monitors: Arc<Monitors>) -> Scripts {
         Scripts {
-            monitors,
+            surroundings: Arc::new(Surroundings { monitors, info: OnceLock::new() }),
             users: Arc::default(),
             readers: Semaphore::new(MAX_READERS),
             running: Spin::default(),
@@ -56,10 +67,8 @@ impl Scripts {
         let session = Session {
             patience: Patience { until, killed: Arc::clone(&killed) },
             keeps: context.version >= RESERVED_SINCE,
-            monitors: Arc::clone(&self.monitors),
-            users: Arc::clone(&self.users),
-            user_name: if let Program::Limited { user, .. } = program { Some(user.clone()) } else { None },
-            user: Default::default(),
+            surroundings: Arc::clone(&self.surroundings),
+            rights: if let Program::Limited { user, .. } = program { Some(self.rights(user)) } else { None },
             notes: Default::default(),
         };
         self.running.lock(|running| running.push((began, Arc::clone(&killed))));
@@ -79,6 +88,25 @@ impl Scripts {
         }
         notes.stop.into_iter().for_each(|stop| draft.stop(stop));
         Ok(reply)
+    }
+
+    /// The rights of a user. One that was removed has none.
+    fn rights(&self, name: &Bytes) -> FindPermit {
+        let (users, name) = (Arc::clone(&self.users), name.clone());
+        Box::new(move |draft| {
+            let record = draft.get_from(RESERVED_DATABASE, &Bytes::from_static(USERS));
+            let users =
+                users.directory(record.and_then(|item| item.value.string().cloned()), &Password::default());
+            let user = users.user(&name).map_or_else(|| Arc::new(User::without_rights()), Arc::clone);
+            Box::new(move |words| {
+                user.check(&words).map_err(|denied| match denied {
+                    Denied::Command(_) => "ERR The user executing the script can't run this command or subcommand",
+                    Denied::Key(_) => {
+                        "ERR The user executing the script can't access at least one of the keys mentioned in the command arguments"
+                    }
+                })
+            })
+        })
     }
 
     /// Stops the scripts that have run for `least` or longer. Returns whether there are any.

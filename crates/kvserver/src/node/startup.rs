@@ -270,6 +270,7 @@ fn open_resp(
         None => server,
         Some(tls) => server.tls(tls.clients.clone()),
     };
+    node.group.serve_info(server.info());
     let handle = server.handle();
     Ok((handle, FiberBuilder::new().name("resp").spawn(move || server.serve())))
 }

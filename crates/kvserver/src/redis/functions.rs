@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::scripts::{self, Rights, kill, runner, session};
+use super::scripts::{self, Rights, kill, runner};
+use super::session::{Session, session};
 use super::spec::*;
 use super::{Draft, Reply, Result, Words, count, too_many_arguments};
 use crate::command::effect::Effect;
@@ -13,7 +14,7 @@ use crate::command::inline::split_line;
 use crate::keyspace::RESERVED_DATABASE;
 use crate::keyspace::reserved::{self, FUNCTION, LIBRARY};
 use crate::rdb;
-use crate::script::{self, Code, Function, Invocation, Session};
+use crate::script::{self, Code, Function, Invocation};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -90,7 +91,7 @@ impl Library {
     fn load(session: &Session, code: &Bytes) -> Result<Library> {
         let name = library_name(code)?;
         let digest = script::digest(code);
-        let functions = script::load(session, &digest, code)?;
+        let functions = script::load(&session.patience, &digest, code)?;
         Ok(Library { name, code: code.clone(), digest, functions })
     }
 
@@ -147,29 +148,26 @@ fn library_name(code: &[u8]) -> Result<String> {
     }
     let mut name = None;
     for word in words {
-        match word.strip_prefix("name=") {
+        match word.split_once('=').filter(|(key, _)| key.eq_ignore_ascii_case("name")) {
             Some(_) if name.is_some() => {
                 return Err("ERR Invalid metadata value, name argument was given multiple times".into());
             }
-            Some(given) => name = Some(given),
+            Some((_, given)) => name = Some(given),
             None => return Err(format!("ERR Invalid metadata value given: {word}").into()),
         }
     }
     let name = name.ok_or("ERR Library name was not given")?;
-    if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
-        let rule = "Library names can only contain letters, numbers, or underscores(_) and must be at least one character long";
-        return Err(format!("ERR {rule}").into());
-    }
+    script::check_name(name.as_bytes())?;
     Ok(name.to_owned())
 }
 
 fn fcall(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
     let session = session(draft)?;
-    let name = String::from_utf8_lossy(words.get(1)).into_owned();
+    let name = words.text(1);
     let entry = kept(draft, &function_key(&name)).ok_or("ERR Function not found")?;
     words.integer(2).map_err(|_| "ERR Bad number of keys provided")?;
     let (keys, arguments) = scripts::arguments(words)?;
-    let entry = String::from_utf8_lossy(&entry).into_owned();
+    let entry = String::from_utf8_lossy(&entry);
     let mut parts = entry.splitn(3, ' ');
     let mut part = || parts.next().unwrap_or_default();
     let (digest, rights, library) = (part(), part(), part());

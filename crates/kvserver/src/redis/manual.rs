@@ -48,22 +48,6 @@ voters when it is elected, every two seconds, and when its date jumps:
 - `kv_clock_offset_seconds` is how far the clock of the cluster is ahead of the date of a node. From 2 s on, in either direction, the node
   logs a warning and `KvClockOffset` alerts.
 
-## Scripts
-
-- A script runs once, at the leader, and is atomic. Other writes wait for it, and so does a read of a key that has just expired. Other reads,
-  `EVAL_RO`, `FCALL_RO` and `SCRIPT KILL` go on, so no client gets `BUSY`.
-- There is no rollback, as in Redis: a script that raises an error keeps the changes that it made before. Do not retry it blindly.
-- A script may run for `request_timeout_ms`, use 256 MiB of memory, and change twice `max_command_bytes`. One that is
-  stopped, by its time, by a limit or by `SCRIPT KILL`, has changed nothing.
-- The reply of a script, and the result of one of its functions such as `string.rep` or `cjson.encode`, has at most 64 MiB. A pattern
-  has at most 200 parts that depend on each other; beyond it the error is `pattern too complex`.
-- `cjson` takes 128 levels of nesting, and a reply has at most 24. Settings of `cjson` hold for one script, also those of `cjson.new()`.
-- `server` is another name of `redis`, as in Valkey.
-- `redis.call` takes the commands on keys, and `TIME`, `PING`, `ECHO` and `SELECT`.
-- Scripts and functions are kept with the data: every node has them, also after a failover or a restart. A text of `EVAL` stays until at least
-  500 others, or 4 MiB of others, have come since its last use. `SCRIPT LOAD` keeps it until `SCRIPT FLUSH`.
-- Replies have the types of RESP2: a map is an array, and a number is an integer or a string.
-
 ## During an upgrade
 
 A command that a member does not know is refused until that member is upgraded, and the error names it. While a member runs 0.1.0, this

@@ -18,6 +18,7 @@ mod key_specs;
 mod manual;
 pub(crate) mod monitor;
 mod programs;
+pub(crate) mod session;
 mod syntax;
 
 mod bitfield;

@@ -81,7 +81,9 @@ fn unmarked(kept: &Bytes, types: Types) -> Option<Reply> {
 fn is_sendable(reply: &Reply) -> bool {
     match reply {
         Reply::Status(text) | Reply::Error(text) => !text.contains(['\r', '\n']),
-        Reply::Double(text) | Reply::BigNumber(text) => !text.contains(&b'\r') && !text.contains(&b'\n'),
+        Reply::Double(text) | Reply::BigNumber(text) | Reply::Line { text, .. } => {
+            !text.contains(&b'\r') && !text.contains(&b'\n')
+        }
         Reply::Array(replies) | Reply::Set(replies) => replies.iter().all(is_sendable),
         Reply::Map(pairs) | Reply::Pairs(pairs) => {
             pairs.iter().all(|(a, b)| is_sendable(a) && is_sendable(b))

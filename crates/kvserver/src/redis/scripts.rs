@@ -1,26 +1,21 @@
 //! Scripts: `EVAL` and its relatives, and what `redis.call` reaches.
 
-use std::rc::Rc;
-use std::sync::Arc;
-
 use bytes::Bytes;
 
 use super::functions::{keep, kept, names};
-use super::monitor::Monitors;
+use super::session::{Permit, Session, session};
 use super::spec::*;
 use super::{Draft, Local, NOT_AN_INTEGER, Reply, Result, Words, evaluated, find, flag};
-use crate::acl::{Denied, User};
+use crate::command::inline::split_line;
 use crate::command::stop::{OUT_OF_MEMORY, Stop};
-use crate::config::Password;
-use crate::keyspace::USERS;
 use crate::keyspace::reserved::{self, EVALUATED, SCRIPT};
-use crate::script::{self, Code, Commands, Invocation, Session};
+use crate::script::{self, Code, Commands, Invocation};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     family("scripting", "scripting", 2, [
         runner("eval script numkeys [key...] [arg...]", |draft, words| eval(draft, words, false), false)
-            .doc("Runs a script in Lua.").differs("See [scripts](#scripts)."),
+            .doc("Runs a script in Lua.").differs("See [scripts](scripts.md)."),
         runner("evalsha sha1 numkeys [key...] [arg...]", |draft, words| evalsha(draft, words, false), false)
             .doc("Runs a script that the server knows."),
         runner("eval_ro script numkeys [key...] [arg...]", |draft, words| eval(draft, words, true), true)
@@ -73,8 +68,11 @@ fn evalsha(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result 
         return Err(NO_SCRIPT.into());
     }
     let (keys, arguments) = arguments(words)?;
-    let digest = String::from_utf8_lossy(words.get(1)).to_ascii_lowercase();
-    let text = known(draft, &session, &digest).ok_or_else(|| {
+    let mut digest = [0; 40];
+    digest.copy_from_slice(words.get(1));
+    digest.make_ascii_lowercase();
+    let digest = str::from_utf8(&digest).map_err(|_| NO_SCRIPT)?;
+    let text = known(draft, &session, digest).ok_or_else(|| {
         session.notes.borrow_mut().has_missed = true;
         NO_SCRIPT
     })?;
@@ -82,7 +80,7 @@ fn evalsha(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result 
     run(
         draft,
         &session,
-        &Invocation { name: &digest, code: Code::Script { digest: &digest, text: &text }, keys, arguments },
+        &Invocation { name: digest, code: Code::Script { digest, text: &text }, keys, arguments },
         rights,
     )
 }
@@ -146,14 +144,6 @@ fn flush(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     Ok(Reply::OK)
 }
 
-/// What scripts need, if this is the place for them.
-pub(super) fn session(draft: &Draft<'_>) -> Result<Rc<Session>> {
-    let session = if draft.is_old() { None } else { Session::current() };
-    // An entry of the log has no scripts. If there is one all the same, it has no effect on any
-    // node.
-    session.ok_or("ERR scripts cannot run here".into())
-}
-
 /// The keys and the other arguments behind their number.
 pub(super) fn arguments(words: Words<'_>) -> Result<(&[Bytes], &[Bytes])> {
     let keys = words.integer(2).map_err(|_| NOT_AN_INTEGER)?;
@@ -188,8 +178,8 @@ fn header(text: &[u8]) -> Result<Rights> {
         return Ok(Rights { has_no_flags: true, ..rights });
     }
     let end = text.iter().position(|byte| *byte == b'\n').ok_or("ERR Invalid script shebang")?;
-    let line = String::from_utf8_lossy(&text[..end]);
-    let mut words = line.split_ascii_whitespace();
+    let words = split_line(&text[..end]).ok_or("ERR Invalid engine in script shebang")?;
+    let mut words = words.iter().map(String::as_str);
     let engine = words.next().unwrap_or_default();
     if engine != "#!lua" {
         return Err(format!("ERR Unexpected engine in script shebang: {engine}").into());
@@ -217,106 +207,109 @@ pub(super) fn run(
     rights: Rights,
 ) -> Result {
     let Rights { only_reads, ignores_memory, has_no_flags } = rights;
-    if draft.is_full() && !(only_reads || ignores_memory || has_no_flags) {
+    if !(only_reads || ignores_memory || has_no_flags) && draft.is_full() {
         return Err(OUT_OF_MEMORY.into());
     }
-    let (database, user) = (draft.database(), user(draft, session));
-    session.user.replace(user.clone());
+    let (database, permit) = (draft.database(), session.rights.as_ref().map(|rights| rights(draft)));
     draft.allow_memory(ignores_memory);
-    let reply = script::run(
-        session,
-        invocation,
-        &mut Calls { draft, only_reads, database, user, monitors: &session.monitors },
-    );
+    let mut calls = Calls { draft, session, permit, only_reads, database, has_changed: false };
+    let reply = script::run(&session.patience, invocation, &mut calls);
+    script::stopped().into_iter().for_each(|stop| draft.stop(stop));
     draft.allow_memory(false);
     Ok(reply)
-}
-
-/// The user whose rights a script has; `None` if it may do everything.
-fn user(draft: &Draft<'_>, session: &Session) -> Option<Arc<User>> {
-    let name = session.user_name.as_ref()?;
-    let users = session.users.directory(kept(draft, &Bytes::from_static(USERS)), &Password::default());
-    Some(users.user(name).map_or_else(|| Arc::new(User::without_rights()), Arc::clone))
 }
 
 /// What `redis.call` reaches.
 struct Calls<'a, 'b> {
     draft: &'a mut Draft<'b>,
+    session: &'a Session,
+    /// `None` if the script may do everything.
+    permit: Option<Permit>,
     only_reads: bool,
     /// The one that the script has selected.
     database: u8,
-    user: Option<Arc<User>>,
-    /// Clients that are shown what it does.
-    monitors: &'a Monitors,
+    /// Whether one of its commands has had an effect.
+    has_changed: bool,
 }
 
 impl Commands for Calls<'_, '_> {
-    fn call(&mut self, words: Vec<Bytes>) -> std::result::Result<Reply, String> {
-        let reply = self.execute(&words)?;
-        if self.monitors.are_there() {
-            self.monitors.show(self.database, &"lua", &&words[..]);
+    fn call(&mut self, words: &[Bytes]) -> Reply {
+        let reply = match self.execute(words) {
+            Ok(reply) => reply,
+            Err(failure) => return failure.into(),
+        };
+        let monitors = &self.session.surroundings.monitors;
+        if monitors.are_there() {
+            monitors.show(self.database, &"lua", &words);
         }
-        Ok(reply)
+        reply
+    }
+
+    fn permits(&self, words: &[Bytes]) -> Option<bool> {
+        super::command(&words[0]).map(|_| self.permit.as_ref().is_none_or(|permit| permit(words).is_ok()))
     }
 
     fn stopped(&self) -> Option<Stop> {
         self.draft.stopped()
     }
-
-    fn stop(&self, stop: Stop) {
-        self.draft.stop(stop);
-    }
 }
 
 impl Calls<'_, '_> {
-    fn execute(&mut self, words: &[Bytes]) -> std::result::Result<Reply, String> {
+    /// Executes a command. An error means that it was refused. The texts are those of Redis.
+    fn execute(&mut self, words: &[Bytes]) -> Result {
+        const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
         // Clients do not have `REVISION`, so no rule of a user is about it.
         let spec = find(&words).filter(|spec| !spec.has(INTERNAL) && !spec.lacks_subcommand(&words));
         let Some(spec) = spec else {
             // Redis does not name it. The name shows users which feature their script needs.
             let shown = String::from_utf8_lossy(&words[0][..words[0].len().min(64)]);
-            return Err(format!("ERR Unknown Redis command called from script: '{shown}'"));
+            return Err(format!("ERR Unknown Redis command called from script: '{shown}'").into());
         };
         if !spec.fits(words.len()) {
-            return Err("ERR Wrong number of args calling Redis command from script".to_owned());
+            return Err("ERR Wrong number of args calling Redis command from script".into());
         }
-        let is_reachable = !matches!(spec.run, Run::Local(it) if !matches!(it, Local::Time | Local::Select));
-        if spec.has(NOSCRIPT) || !is_reachable {
-            return Err("ERR This Redis command is not allowed from script".to_owned());
+        if spec.has(NOSCRIPT) {
+            return Err(NOT_ALLOWED.into());
         }
-        self.permit(spec, &words)?;
+        spec.check_reserved(self.database, &words)?;
+        self.permit.as_ref().map_or(Ok(()), |permit| permit(words))?;
         if self.only_reads && spec.writes() {
-            return Err("ERR Write commands are not allowed from read-only scripts.".to_owned());
+            return Err("ERR Write commands are not allowed from read-only scripts.".into());
         }
+        let now = self.draft.now();
         match spec.run {
-            Run::Local(Local::Time) => {
-                let now = self.draft.now();
-                Ok(Reply::Array(
-                    [now / 1000, now % 1000 * 1000].map(|part| Reply::text(part.to_string())).into(),
-                ))
-            }
+            Run::Local(Local::Time) => Ok(Reply::Array(
+                [now / 1000, now % 1000 * 1000].map(|part| Reply::text(part.to_string())).into(),
+            )),
+            Run::Local(Local::Lastsave) => Ok(Reply::Integer((now / 1000) as i64)),
             Run::Local(Local::Select) => self.select(&words[1]),
-            _ => Ok(self.draft.within(self.database, |draft| spec.execute(draft, words))),
-        }
-    }
-
-    /// Checks whether a script may execute a command. The errors are those of Redis.
-    fn permit(&self, spec: &Spec, words: &&[Bytes]) -> std::result::Result<(), String> {
-        spec.check_reserved(self.database, words)?;
-        match self.user.as_ref().map_or(Ok(()), |user| user.check(words)) {
-            Ok(()) => Ok(()),
-            Err(Denied::Command(_)) => {
-                Err("ERR The user executing the script can't run this command or subcommand".to_owned())
+            Run::Local(Local::Info) => {
+                let sections: Vec<_> =
+                    (1..words.len()).map(|place| Words(words).text(place).to_ascii_lowercase()).collect();
+                let text = self.session.surroundings.info.get().and_then(|info| info(&sections));
+                Ok(Reply::Verbatim { format: *b"txt", text: text.ok_or(NOT_ALLOWED)?.into() })
             }
-            Err(Denied::Key(_)) => Err(
-                "ERR The user executing the script can't access at least one of the keys mentioned in the command arguments"
-                    .to_owned(),
-            ),
+            Run::Local(_) => Err(NOT_ALLOWED.into()),
+            _ => Ok(self.on_keys(spec, words)),
         }
     }
 
-    fn select(&mut self, index: &[u8]) -> std::result::Result<Reply, String> {
-        let index = super::parse_integer(index).ok_or("ERR value is not an integer or out of range")?;
+    /// As in Redis, a script whose first change needs no memory may go on beyond `max_memory`. So a
+    /// script that takes a job from a full queue can record its result.
+    fn on_keys(&mut self, spec: &Spec, words: &[Bytes]) -> Reply {
+        let before = self.draft.effect_bytes();
+        let reply = self.draft.within(self.database, |draft| spec.execute(draft, words));
+        if !self.has_changed && self.draft.effect_bytes() > before {
+            self.has_changed = true;
+            if !spec.has(DENYOOM) {
+                self.draft.allow_memory(true);
+            }
+        }
+        reply
+    }
+
+    fn select(&mut self, index: &[u8]) -> Result {
+        let index = super::parse_integer(index).ok_or(NOT_AN_INTEGER)?;
         let database = u8::try_from(index).ok().filter(|index| *index < crate::command::program::DATABASES);
         self.database = database.ok_or("ERR DB index is out of range")?;
         Ok(Reply::OK)

@@ -224,6 +224,13 @@ impl Output {
         match reply {
             Reply::Status(text) => self.simple(text),
             Reply::Error(text) => self.error(text),
+            Reply::Line { is_error, text } => {
+                let code = text.split(|byte| *byte == b' ').next().filter(|_| *is_error);
+                self.errors.extend(code.map(|code| String::from_utf8_lossy(code).into()));
+                self.buffer.push(if *is_error { b'-' } else { b'+' });
+                self.raw(text);
+                self.crlf();
+            }
             Reply::Integer(number) => self.integer(*number),
             Reply::Double(text) | Reply::BigNumber(text) if is_typed => {
                 self.buffer.push(if matches!(reply, Reply::Double(_)) { b',' } else { b'(' });

@@ -297,6 +297,14 @@ impl Server {
         self
     }
 
+    /// Returns what answers `INFO` for scripts. Like a handle, it shares the server.
+    pub(crate) fn info(&self) -> redis::session::Info {
+        // Weak: the door holds the node, which holds the result.
+        let door = Arc::downgrade(&self.door);
+        let port = self.listener.local_addr().map_or(0, |address| address.port());
+        Box::new(move |sections| Some(super::local::information::text(&*door.upgrade()?, port, sections)))
+    }
+
     /// Where it listens.
     ///
     /// # Errors

@@ -28,28 +28,47 @@ impl Message {
 
     /// The error of a function, behind the place in the script that has called it.
     pub(super) fn located(lua: &Lua, text: &str) -> mlua::Error {
-        // Functions of `prelude.lua` may stand between.
-        let place = (1..4).find_map(|level| {
-            lua.inspect_stack(level, |debug| {
-                let source = debug.source().short_src.unwrap_or_default();
-                let line = debug.current_line().map(|line| format!("{source}:{line}: "));
-                (source != "prelude").then(|| line.unwrap_or_default())
-            })?
-        });
-        let text = place.unwrap_or_default() + text;
+        let text = position(lua) + text;
         mlua::Error::external(Message { text, has_code: false })
     }
 
     /// The text of an error that a script has caught, and whether it begins with a code.
-    pub(super) fn of(caught: &Value) -> (String, bool) {
-        let Value::Error(error) = caught else { return (format!("({})", caught.type_name()), false) };
-        let mut error = &**error;
-        while let mlua::Error::CallbackError { cause, .. } | mlua::Error::WithContext { cause, .. } = error {
-            error = cause;
-        }
-        match error.downcast_ref::<Message>() {
-            Some(message) => (message.text.clone(), message.has_code),
-            None => (error.to_string(), false),
-        }
+    pub(super) fn of(lua: &Lua, caught: &Value) -> mlua::Result<(Value, bool)> {
+        let (text, has_code) = match caught {
+            Value::Error(error) => {
+                let mut error = &**error;
+                while let mlua::Error::CallbackError { cause, .. } | mlua::Error::WithContext { cause, .. } =
+                    error
+                {
+                    error = cause;
+                }
+                match error.downcast_ref::<Message>() {
+                    Some(message) => (message.text.clone(), message.has_code),
+                    None => (error.to_string(), false),
+                }
+            }
+            // A function of Lua names its caller, which may be a wrapper in `prelude.lua`.
+            Value::String(text) if let Some(rest) = text.to_string_lossy().strip_prefix("prelude:") => {
+                (position(lua) + rest.split_once(": ").map_or(rest, |(_, text)| text), false)
+            }
+            _ => return Ok((caught.clone(), false)),
+        };
+        Ok((Value::String(lua.create_string(text)?), has_code))
     }
+}
+
+/// The place of the nearest caller outside `prelude.lua`, as errors begin with it.
+fn position(lua: &Lua) -> String {
+    let mut is_in_prelude = false;
+    let place = (1..8).find_map(|level| {
+        lua.inspect_stack(level, |debug| {
+            let source = debug.source().short_src.unwrap_or_default();
+            let line = debug.current_line().map(|line| format!("{source}:{line}: "));
+            // A function of C that the prelude calls has no place either.
+            let is_skipped = source == "prelude" || is_in_prelude && line.is_none();
+            is_in_prelude |= is_skipped;
+            (!is_skipped).then(|| line.unwrap_or_default())
+        })?
+    });
+    place.unwrap_or_default()
 }

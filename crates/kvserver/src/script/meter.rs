@@ -1,12 +1,21 @@
-//! How far functions of Rust may go for a script. The virtual machine sees neither their time nor
-//! their memory.
+//! Limits the time and the memory that Rust functions use for a script. The virtual machine counts
+//! neither.
 
 use std::cell::{Cell, RefCell};
+
+use mlua::{Lua, Value};
 
 use super::{Patience, Stop};
 
 /// The error that a script gets when it is stopped.
 const STOPPED: &str = "the script was stopped";
+
+/// Memory of one virtual machine. A script that needs more gets an error.
+pub(super) const MEMORY_BYTES: usize = 256 << 20;
+
+/// Upper bound for the memory of one Lua value beside the bytes of a string: its header, its slot
+/// in a table, and the copy of that slot while the table grows.
+pub(super) const VALUE_BYTES: usize = 256;
 
 /// After so much work the clock is read.
 const CHECK_WORK: usize = 1 << 16;
@@ -26,7 +35,7 @@ thread_local! {
 }
 
 /// Begins a program. If one of its scripts is stopped, no further one of them runs.
-pub(super) fn begin_program() {
+pub(crate) fn begin_program() {
     STOP.set(None);
 }
 
@@ -41,8 +50,8 @@ pub(super) fn stop(stop: Stop) -> mlua::Error {
     mlua::Error::runtime(STOPPED)
 }
 
-/// Why the program under way was stopped.
-pub(super) fn stopped() -> Option<Stop> {
+/// Why the program in progress was stopped.
+pub(crate) fn stopped() -> Option<Stop> {
     STOP.get()
 }
 
@@ -56,6 +65,7 @@ pub(super) fn check() -> mlua::Result<()> {
 }
 
 /// Counts work, in bytes that are copied or looked at, and fails if the script has to end.
+#[inline]
 pub(super) fn spend(work: usize) -> mlua::Result<()> {
     let sum = WORK.get().saturating_add(work);
     if sum < CHECK_WORK {
@@ -67,6 +77,7 @@ pub(super) fn spend(work: usize) -> mlua::Result<()> {
 }
 
 /// Fails if a result of so many bytes is too long. Call it before the result grows.
+#[inline]
 pub(super) fn room(bytes: usize) -> mlua::Result<()> {
     spend(16)?;
     if bytes > MAX_BYTES { Err(mlua::Error::MemoryError("not enough memory".to_owned())) } else { Ok(()) }
@@ -76,4 +87,37 @@ pub(super) fn room(bytes: usize) -> mlua::Result<()> {
 pub(super) fn results(count: usize) -> mlua::Result<()> {
     spend(16)?;
     if count > MAX_RESULTS { Err(mlua::Error::runtime("too many results to unpack")) } else { Ok(()) }
+}
+
+/// Memory that Rust code may allocate in the virtual machine without a check of each allocation.
+///
+/// Under a memory limit, `mlua` wraps each new string and each write to a table in a protected
+/// call, which costs several times as much as the operation. A reservation lifts the limit until it
+/// is dropped. No Lua code may run meanwhile.
+pub(super) struct Reservation<'a> {
+    lua: &'a Lua,
+    /// The limit to restore, if it was lifted.
+    limit: Option<usize>,
+}
+
+/// Reserves `bytes`. If they do not fit, the limit stays, and the allocation that passes it fails.
+#[inline]
+pub(super) fn reserve(lua: &Lua, bytes: usize) -> Reservation<'_> {
+    let fits = lua.used_memory().saturating_add(bytes) <= MEMORY_BYTES;
+    Reservation { lua, limit: if fits { lua.set_memory_limit(0).ok() } else { None } }
+}
+
+impl Drop for Reservation<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        if let Some(limit) = self.limit {
+            self.lua.set_memory_limit(limit).expect("the limit could be lifted");
+        }
+    }
+}
+
+/// Creates a string under a [`Reservation`].
+pub(super) fn string(lua: &Lua, bytes: &[u8]) -> mlua::Result<Value> {
+    let _reservation = reserve(lua, bytes.len() + VALUE_BYTES);
+    lua.create_string(bytes).map(Value::String)
 }

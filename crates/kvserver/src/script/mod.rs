@@ -4,10 +4,16 @@
 //! reach the log, so it need not be deterministic.
 //!
 //! ```text
-//!   group ──► Session::run ──► redis::run ──► Engine ──► Lua ──► Commands::call ──► Draft
+//!   redis ──► run ──► Engine ──► Lua ──► api ──► Commands::call
 //! ```
 
 mod engine;
+
+mod api;
+
+mod registry;
+
+mod values;
 
 mod libraries;
 
@@ -17,11 +23,11 @@ mod meter;
 
 mod numbers;
 
-mod values;
+#[cfg(test)]
+mod tests;
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::panic::AssertUnwindSafe;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -29,25 +35,21 @@ use std::time::Instant;
 use bytes::Bytes;
 use sha1::{Digest as _, Sha1};
 
-use crate::acl::{Cache, User};
-use crate::command::program::Reply;
+use crate::command::Reply;
 use crate::command::stop::Stop;
-use crate::redis::monitor::Monitors;
 use engine::Engine;
+pub(crate) use meter::{begin_program, stopped};
 
-/// What a script asks of the store.
+/// What a script asks of the store. `words` begin with the name of a command.
 pub(crate) trait Commands {
-    /// Executes a command with the words of `redis.call`.
-    ///
-    /// # Errors
-    /// The text of the error, with its code.
-    fn call(&mut self, words: Vec<Bytes>) -> Result<Reply, String>;
+    /// Executes a command.
+    fn call(&mut self, words: &[Bytes]) -> Reply;
+
+    /// Whether the user of the script may execute a command; `None` if there is no such command.
+    fn permits(&self, words: &[Bytes]) -> Option<bool>;
 
     /// Why the script has to end, if a command was too much for it.
     fn stopped(&self) -> Option<Stop>;
-
-    /// Notes that the script was stopped: no further command of its program is executed.
-    fn stop(&self, stop: Stop);
 }
 
 /// What is executed.
@@ -99,69 +101,22 @@ impl Patience {
     }
 }
 
-/// What the scripts of one program need beside the state.
-#[derive(Debug)]
-pub(crate) struct Session {
-    pub(crate) patience: Patience,
-    /// Whether all nodes understand the keys of functions.
-    pub(crate) keeps: bool,
-    /// Clients that are shown what scripts do.
-    pub(crate) monitors: Arc<Monitors>,
-    pub(crate) users: Arc<Cache>,
-    /// The user whose rights they have; `None` if they may do everything.
-    pub(crate) user_name: Option<Bytes>,
-    /// That user, while a script runs.
-    pub(crate) user: RefCell<Option<Arc<User>>>,
-    pub(crate) notes: RefCell<Notes>,
-}
-
-/// What the scripts of a program leave beside their replies and effects.
-#[derive(Debug, Default)]
-pub(crate) struct Notes {
-    /// Texts that `EVALSHA` must find from now on, with their digests.
-    pub(crate) texts: Vec<(String, Bytes)>,
-    /// `EVALSHA` has not found a text.
-    pub(crate) has_missed: bool,
-    /// Why a script was stopped. The program then counts as not executed.
-    pub(crate) stop: Option<Stop>,
-}
-
 thread_local! {
     /// The virtual machine of this thread. Not there while a script runs.
     static ENGINE: Cell<Option<Box<Engine>>> = const { Cell::new(None) };
-    static SESSION: RefCell<Option<Rc<Session>>> = const { RefCell::new(None) };
 }
 
-impl Session {
-    /// Makes scripts possible on this thread while `body` executes a program.
-    pub(crate) fn run<T>(self, body: impl FnOnce() -> T) -> (T, Notes) {
-        struct End;
-        impl Drop for End {
-            fn drop(&mut self) {
-                SESSION.take();
-            }
-        }
-        let (session, _end) = (Rc::new(self), End);
-        SESSION.set(Some(Rc::clone(&session)));
-        meter::begin_program();
-        let result = body();
-        (result, Notes { stop: meter::stopped(), ..session.notes.take() })
+/// Checks the name of a library or of a function.
+///
+/// # Errors
+/// The text of the error, with its code.
+pub(crate) fn check_name(name: &[u8]) -> Result<(), &'static str> {
+    if name.is_empty() || !name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_') {
+        return Err(
+            "ERR Library names can only contain letters, numbers, or underscores(_) and must be at least one character long",
+        );
     }
-
-    /// The session of this thread, if scripts are possible here.
-    pub(crate) fn current() -> Option<Rc<Session>> {
-        SESSION.with_borrow(Clone::clone)
-    }
-
-    /// Adds a text to [`Notes::texts`].
-    pub(crate) fn note(&self, digest: &str, text: &Bytes) {
-        self.notes.borrow_mut().texts.push((digest.to_owned(), text.clone()));
-    }
-
-    /// Finds a text among them.
-    pub(crate) fn noted(&self, digest: &str) -> Option<Bytes> {
-        self.notes.borrow().texts.iter().find(|(noted, _)| noted == digest).map(|(_, text)| text.clone())
-    }
+    Ok(())
 }
 
 /// The name of a script: 40 hexadecimal digits.
@@ -201,15 +156,12 @@ pub(crate) fn check(digest: &str, text: &Bytes) -> Result<(), String> {
 ///
 /// # Errors
 /// The text of the error, with its code.
-pub(crate) fn load(session: &Session, digest: &str, code: &Bytes) -> Result<Vec<Function>, String> {
-    with_engine(|engine| engine.load(digest, code, &session.patience))
+pub(crate) fn load(patience: &Patience, digest: &str, code: &Bytes) -> Result<Vec<Function>, String> {
+    with_engine(|engine| engine.load(digest, code, patience))
 }
 
-/// Runs a script. If it is [stopped](Notes::stop), the reply has no meaning.
-pub(crate) fn run(session: &Session, invocation: &Invocation<'_>, commands: &mut dyn Commands) -> Reply {
-    let result = with_engine(|engine| engine.run(invocation, &session.patience, commands));
-    if let Some(stop) = meter::stopped() {
-        commands.stop(stop);
-    }
+/// Runs a script. If it is [stopped], the reply has no meaning.
+pub(crate) fn run(patience: &Patience, invocation: &Invocation<'_>, commands: &mut dyn Commands) -> Reply {
+    let result = with_engine(|engine| engine.run(invocation, patience, commands));
     result.unwrap_or_else(|text| Reply::Error(text.into()))
 }

@@ -1,29 +1,62 @@
 //! Numbers of Lua as Redis writes them, and the random numbers that its scripts get.
 
+use std::io::Write as _;
+
 /// A number as an argument of a command, with up to 17 digits.
-pub(super) fn text(number: f64) -> String {
-    general(number, 17)
+pub(super) fn text(number: f64) -> Vec<u8> {
+    let mut out = Vec::with_capacity(24);
+    put_general(&mut out, number, 17);
+    out
 }
 
-/// As `%.{digits}g` of C.
-pub(super) fn general(number: f64, digits: usize) -> String {
-    if number.is_nan() {
-        return if number.is_sign_negative() { "-nan" } else { "nan" }.to_owned();
+/// Appends a number as `%.{digits}g` of C does. `digits` is 1 to 17.
+pub(super) fn put_general(out: &mut Vec<u8>, number: f64, digits: usize) {
+    if number.is_sign_negative() {
+        out.push(b'-');
     }
-    if number.is_infinite() {
-        return if number < 0.0 { "-inf" } else { "inf" }.to_owned();
+    let number = number.abs();
+    if !number.is_finite() {
+        return out.extend_from_slice(if number.is_nan() { b"nan" } else { b"inf" });
     }
-    let scientific = format!("{number:.*e}", digits - 1);
-    let (mantissa, exponent) = scientific.split_once('e').expect("that is its form");
+    let whole = number as u64;
+    if whole as f64 == number && whole < 10_u64.pow(digits as u32) {
+        return put_decimal(out, whole);
+    }
+    let mut buffer = [0; 32];
+    let mut rest = &mut buffer[..];
+    write!(rest, "{number:.*e}", digits - 1).expect("17 digits and an exponent fit");
+    let length = 32 - rest.len();
+    let text = std::str::from_utf8(&buffer[..length]).expect("it is ASCII");
+    let (mantissa, exponent) = text.split_once('e').expect("that is its form");
     let exponent: i32 = exponent.parse().expect("it is a number");
-    let strip = |text: &str| {
-        if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }.to_owned()
-    };
-    if exponent < -4 || exponent >= digits as i32 {
-        let sign = if exponent < 0 { '-' } else { '+' };
-        return format!("{}e{sign}{:02}", strip(mantissa), exponent.abs());
+    let (first, fraction) = mantissa.split_at(1);
+    let mut fraction = fraction.trim_start_matches('.').as_bytes();
+    let is_scientific = exponent < -4 || exponent >= digits as i32;
+    if exponent < 0 && !is_scientific {
+        out.extend_from_slice(&b"0.000"[..1 + exponent.unsigned_abs() as usize]);
+        out.extend_from_slice(first.as_bytes());
+    } else {
+        let (before, after) = fraction.split_at(if is_scientific { 0 } else { exponent as usize });
+        out.extend_from_slice(first.as_bytes());
+        out.extend_from_slice(before);
+        out.extend(after.iter().any(|digit| *digit != b'0').then_some(b'.'));
+        fraction = after;
     }
-    strip(&format!("{number:.*}", (digits as i32 - 1 - exponent) as usize))
+    let significant = fraction.iter().rposition(|digit| *digit != b'0').map_or(0, |last| last + 1);
+    out.extend_from_slice(&fraction[..significant]);
+    if is_scientific {
+        write!(out, "e{exponent:+03}").expect("writing to a Vec does not fail");
+    }
+}
+
+fn put_decimal(out: &mut Vec<u8>, mut number: u64) {
+    let (mut digits, mut first) = ([0; 20], 20);
+    while first == 20 || number > 0 {
+        first -= 1;
+        digits[first] = b'0' + (number % 10) as u8;
+        number /= 10;
+    }
+    out.extend_from_slice(&digits[first..]);
 }
 
 /// A number as an integer, as C casts it on x86: one that does not fit is the least.
@@ -80,12 +113,27 @@ mod tests {
             (-0.0001, "-0.0001"),
         ];
         for (number, expected) in texts {
-            assert_eq!(text(number), expected);
+            assert_eq!(text(number), expected.as_bytes());
         }
-        assert_eq!(general(1.0 / 3.0, 14), "0.33333333333333");
         let unsigned = [1.5, 1e19, 2e19, f64::INFINITY].map(truncated_unsigned);
         assert_eq!(unsigned, [1, 10_000_000_000_000_000_000, 0, 0]);
         assert_eq!((truncated(-3.99), truncated(1e300), truncated(f64::NAN)), (-3, i64::MIN, i64::MIN));
+    }
+
+    #[test]
+    fn every_precision_gives_the_text_of_printf() {
+        let lua = mlua::Lua::new();
+        let format: mlua::Function = lua.load("return string.format").eval().unwrap();
+        let mut random = Random::new(1);
+        for round in 0..20_000 {
+            let scale = 10_f64.powi((random.next() * 50.0) as i32 - 25);
+            let mantissa = [random.next(), (random.next() * 1000.0).floor(), -0.999_999_5, 1.0][round % 4];
+            let (number, digits) = (mantissa * scale, 1 + round % 17);
+            let mut out = Vec::new();
+            put_general(&mut out, number, digits);
+            let expected: String = format.call((format!("%.{digits}g"), number)).unwrap();
+            assert_eq!(String::from_utf8(out).unwrap(), expected, "{number:e}, {digits} digits");
+        }
     }
 
     /// `math.randomseed(5) return {math.random(100), math.random(100)}` gives 53 and 28.

@@ -1,18 +1,20 @@
 -- What scripts find when they run: the globals of Redis' scripts, and nothing else.
 --
--- `native` has the functions of Rust. Their errors are values of Rust: scripts that catch one get its
--- text.
+-- `native` has the functions of Rust. Their errors are values of Rust, which no script may see: each
+-- function that catches errors converts them.
 
 local native = ...
 
 local error, getmetatable, next, rawequal, rawget = error, getmetatable, next, rawequal, rawget
 local rawset, setmetatable, tostring, type = rawset, setmetatable, tostring, type
 local collectgarbage, pairs, select, tonumber = collectgarbage, pairs, select, tonumber
-local concat, find, gsub, sort, sub = table.concat, string.find, string.gsub, table.sort, string.sub
+local concat, foreach, insert, sort = table.concat, table.foreach, table.insert, table.sort
+local find, sub = string.find, string.sub
 local raw_pcall, raw_xpcall, raw_resume = pcall, xpcall, coroutine.resume
 
--- Tables that scripts share. Scripts get an empty table in place of each, so that no script can
--- change what others see.
+-- Tables that scripts share. Scripts get an empty proxy in place of each, so that no script can
+-- change what others see. A function with raw access needs a wrapper: one that writes refuses a
+-- proxy, and one that reads looks behind it without returning the real table.
 local READONLY = 'Attempt to modify a readonly table'
 local behind = {}
 
@@ -36,33 +38,63 @@ local function copy(from)
   return to
 end
 
--- Errors that a script catches. None of them keeps a script going that was stopped.
-local function message_of(caught)
-  if type(caught) == 'table' and caught.err ~= nil then return caught.err end
-  if type(caught) == 'userdata' then return (native.text(caught)) end
-  return caught
+-- An error as Redis raises it: that of a command is a table with the field `err`.
+local function raised(caught)
+  local kind = type(caught)
+  if kind ~= 'userdata' and kind ~= 'string' then return caught end
+  local text, has_code = native.text(caught)
+  if has_code then return { err = text } end
+  return text
 end
 
-local function settle(done, first, ...)
-  if done then return true, first, ... end
-  if native.is_stopped() then error(first, 0) end
-  return false, message_of(first), ...
+-- The text in such a table.
+local function text_in(caught)
+  local text = type(caught) == 'table' and rawget(caught, 'err')
+  return (type(text) == 'string' or type(text) == 'number') and text
+end
+
+-- Returns a function that converts the results of a protected call. No such call keeps a script
+-- going that was stopped.
+local function settler(convert)
+  return function(done, ...)
+    if done then return true, ... end
+    if native.is_stopped() then error((...), 0) end
+    return false, convert((...))
+  end
+end
+
+local settle = settler(raised)
+
+-- As in Redis 7, only `pcall` returns the text in place of the table.
+local settle_pcall = settler(function(caught)
+  caught = raised(caught)
+  return text_in(caught) or caught
+end)
+
+local function expect_table(name, value)
+  error("bad argument #1 to '" .. name .. "' (table expected, got " .. type(value) .. ")", 3)
 end
 
 local globals = {
-  _VERSION = _VERSION, assert = assert, error = error, ipairs = ipairs, next = next,
-  rawequal = rawequal, select = select, tonumber = tonumber, tostring = tostring, type = type,
-  unpack = unpack, getmetatable = getmetatable,
+  _VERSION = _VERSION, assert = assert, error = error, ipairs = ipairs, rawequal = rawequal,
+  select = select, tonumber = tonumber, tostring = tostring, type = type, unpack = unpack,
+  getmetatable = getmetatable,
 }
 
-function globals.pcall(call, ...) return settle(raw_pcall(call, ...)) end
+function globals.pcall(...) return settle_pcall(raw_pcall(...)) end
 
 function globals.xpcall(call, handler)
   return settle(raw_xpcall(call, function(caught)
     if native.is_stopped() then return caught end
-    return handler(message_of(caught))
+    return handler(raised(caught))
   end))
 end
+
+local function shown_next(from, key)
+  if type(from) ~= 'table' then expect_table('next', from) end
+  return next(behind[from] or from, key)
+end
+globals.next = shown_next
 
 function globals.rawget(from, name) return rawget(behind[from] or from, name) end
 
@@ -77,10 +109,8 @@ function globals.setmetatable(to, metatable)
 end
 
 function globals.pairs(from)
-  if type(from) ~= 'table' then
-    error("bad argument #1 to 'pairs' (table expected, got " .. type(from) .. ")", 2)
-  end
-  return pairs(behind[from] or from)
+  if type(from) ~= 'table' then expect_table('pairs', from) end
+  return behind[from] and shown_next or next, from, nil
 end
 
 function globals.collectgarbage(option, ...)
@@ -103,9 +133,7 @@ local missing = {
 setmetatable(globals, missing)
 
 function globals.loadstring(text, name)
-  local done, result = native.compile(tostring(text), tostring(name or text), world)
-  if done then return result end
-  return nil, result
+  return native.compile(tostring(text), tostring(name or text), world)
 end
 
 function globals.load(read, name)
@@ -115,7 +143,7 @@ function globals.load(read, name)
     if part == nil or part == '' then break end
     parts[#parts + 1] = part
   end
-  return globals.loadstring(table.concat(parts), name or '=(load)')
+  return globals.loadstring(concat(parts), name or '=(load)')
 end
 
 local coroutines = copy(coroutine)
@@ -123,7 +151,7 @@ function coroutines.resume(...) return settle(raw_resume(...)) end
 globals.coroutine = protect(coroutines)
 
 -- The functions of Lua that search may take for ever, and nothing can stop them.
-local strings, patterns = copy(string), native.patterns
+local strings, patterns = copy(string), native.replacements
 strings.find, strings.match, strings.rep = patterns.find, patterns.match, patterns.rep
 
 function strings.gmatch(text, pattern)
@@ -179,8 +207,17 @@ local metatable = getmetatable('')
 metatable.__index = strings
 metatable.__metatable = false
 
--- While Lua compares without a function of the script, nothing can stop it.
 local tables = copy(table)
+
+function tables.insert(list, ...)
+  if type(list) ~= 'table' then expect_table('insert', list) end
+  if behind[list] then error(READONLY, 0) end
+  insert(list, ...)
+end
+
+function tables.foreach(from, visit) return foreach(behind[from] or from, visit) end
+
+-- While Lua compares without a function of the script, nothing can stop it.
 local function is_less(one, other) return one < other end
 function tables.sort(list, less)
   if less == nil and type(list) == 'table' then
@@ -196,37 +233,12 @@ end
 globals.table = protect(tables)
 
 local maths = copy(math)
-maths.random, maths.randomseed = native.random, native.randomseed
+maths.random, maths.randomseed = native.replacements.random, native.replacements.randomseed
 globals.math = protect(maths)
 
 for name, library in pairs(native.libraries) do globals[name] = protect(library) end
 
--- `call` and `pcall` are there while a script runs.
 local redis = native.redis
-
-function redis.error_reply(...)
-  local text = ...
-  if type(text) ~= 'string' or select('#', ...) ~= 1 then
-    return { err = 'ERR wrong number or type of arguments' }
-  end
-  text = gsub(text, '^%-', '')
-  if not find(text, ' ', 1, true) then text = 'ERR ' .. text end
-  return { err = text }
-end
-
-function redis.status_reply(...)
-  local text = ...
-  if type(text) ~= 'string' or select('#', ...) ~= 1 then
-    return { err = 'ERR wrong number or type of arguments' }
-  end
-  return { ok = text }
-end
-
-function redis.replicate_commands() return true end
-
-function redis.breakpoint() return false end
-
-function redis.debug() end
 
 -- Valkey calls it `server`.
 globals.redis = protect(redis)
@@ -234,15 +246,9 @@ globals.server = globals.redis
 
 -- The text of an error that ends a script, and where it was raised.
 local function describe(caught)
-  local text, has_code
-  if type(caught) == 'table' and caught.err ~= nil then
-    text, has_code = tostring(caught.err), true
-  elseif type(caught) == 'userdata' then
-    text, has_code = native.text(caught)
-  else
-    text = tostring(caught)
-  end
-  return { text = has_code and text or 'ERR ' .. text, place = native.place() }
+  caught = raised(caught)
+  local text = text_in(caught) or type(caught) == 'table' and 'ERR unknown error' or 'ERR ' .. tostring(caught)
+  return { text = text, place = native.place() }
 end
 
 -- What the text of a library finds while it is loaded. Its functions find everything when they run.
@@ -268,12 +274,18 @@ local function load(body)
   return done, done and functions or result
 end
 
--- Runs a script. Gives true and its first result, or false and what `describe` gives.
-local function run(call, pcall, body, keys, arguments)
-  redis.call, redis.pcall = call, pcall
+local function bind(body, keys, arguments)
+  return function() return body(keys, arguments) end
+end
+
+-- Runs a script or a function. Gives true and its first result, or false and what `describe` gives.
+local function run(body, is_function, keys, arguments)
+  if is_function then
+    body, keys, arguments = bind(body, keys, arguments), nil, nil
+  end
   globals.KEYS, globals.ARGV = keys, arguments
   local done, result = raw_xpcall(body, describe)
-  redis.call, redis.pcall, globals.KEYS, globals.ARGV = nil, nil, nil, nil
+  globals.KEYS, globals.ARGV = nil, nil
   return done, result
 end
 

@@ -301,6 +301,23 @@ fn flags_of_scripts_say_what_they_may_do_at_the_limit_of_memory() {
 }
 
 #[test]
+fn a_script_that_begins_with_a_removal_goes_on_at_the_limit_of_memory() {
+    in_runtime(|| {
+        let cluster = Cluster::start(1, &[]);
+        let node = cluster.node(cluster.leader());
+        run(node, "MSET job 1 other 1");
+        node.set_max_memory(1);
+        let finish = "redis.call('del', 'job') return redis.call('set', 'result', 1)";
+        assert!(matches!(eval(node, &["SCRIPT", "LOAD", finish]), Reply::Bulk(_)));
+        assert_eq!(eval(node, &["EVAL", finish, "0"]), Reply::OK);
+        assert!(error(eval(node, &["EVAL", finish, "0"])).starts_with("OOM "), "nothing was removed");
+        let reversed = "redis.call('set', 'next', 1) redis.call('del', 'other')";
+        assert!(error(eval(node, &["EVAL", reversed, "0"])).starts_with("OOM "));
+        assert_eq!(run(node, "EXISTS result other next"), Reply::Integer(2));
+    });
+}
+
+#[test]
 fn a_script_of_eval_is_known_to_the_next_leader_until_many_others_have_come() {
     in_runtime(|| {
         let mut cluster = Cluster::start(3, &[STEADY_LEADER]);

@@ -161,8 +161,8 @@ fn typed_replies_are_flat_in_resp2() {
         let (mut out, mut bytes) = (Output::new(), Vec::new());
         out.reply(&crate::command::reply::tests::typed(), version);
         out.send(&mut bytes).unwrap();
-        String::from_utf8(bytes).unwrap().replace("\r\n", " ")
+        bytes.escape_ascii().to_string().replace("\\r\\n", " ")
     };
-    assert_eq!(encoded(Version::Three), "*4 %1 $1 k ~2 #t #f *1 *2 $1 m ,1.5 (12 =6 mkd:hi ");
-    assert_eq!(encoded(Version::Two), "*4 *2 $1 k *2 :1 :0 *2 $1 m $3 1.5 $2 12 $2 hi ");
+    assert_eq!(encoded(Version::Three), "*6 %1 $1 k ~2 #t #f *1 *2 $1 m ,1.5 (12 =6 mkd:hi -E \\xff +\\xff ");
+    assert_eq!(encoded(Version::Two), "*6 *2 $1 k *2 :1 :0 *2 $1 m $3 1.5 $2 12 $2 hi -E \\xff +\\xff ");
 }

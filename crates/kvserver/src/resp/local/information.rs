@@ -11,6 +11,7 @@ use crate::command::{DatabaseCounts, Role};
 use crate::metrics::process;
 use crate::redis;
 use crate::resp::decode::Arguments;
+use crate::resp::server::Door;
 use crate::script::digest;
 
 pub(super) fn time(context: &mut Context<'_>) {
@@ -23,6 +24,12 @@ pub(super) fn time(context: &mut Context<'_>) {
 /// `INFO [section ...]`
 pub(super) fn info(context: &mut Context<'_>, words: Arguments<'_>) {
     let wanted: Vec<String> = (1..words.len()).map(|index| lower(words, index)).collect();
+    let text = text(context.door, context.connection.local.port(), &wanted);
+    context.out.verbatim(&text, context.session.version);
+}
+
+/// Returns the sections with these names, which are in lower case.
+pub(in crate::resp) fn text(door: &Door, port: u16, wanted: &[String]) -> String {
     let is_wanted = |names: &[&str]| wanted.iter().any(|wanted| names.contains(&wanted.as_str()));
     let every = is_wanted(&["all", "everything"]);
     let usual = every || wanted.is_empty() || is_wanted(&["default"]);
@@ -32,16 +39,22 @@ pub(super) fn info(context: &mut Context<'_>, words: Arguments<'_>) {
         if every || is_wanted(&[&title.to_ascii_lowercase()]) || (usual && *title != "Commandstats") {
             write!(text, "{}# {title}\r\n", if text.is_empty() { "" } else { "\r\n" })
                 .expect("writing to a String does not fail");
-            section(context, &mut |key, value| {
+            section(&Source { door, port }, &mut |key, value| {
                 write!(text, "{key}:{value}\r\n").expect("writing to a String does not fail");
             });
         }
     }
-    context.out.verbatim(&text, context.session.version);
+    text
+}
+
+/// What a section describes.
+struct Source<'a> {
+    door: &'a Door,
+    port: u16,
 }
 
 type Put<'a> = &'a mut dyn FnMut(&str, &dyn std::fmt::Display);
-type Section = fn(&Context<'_>, Put<'_>);
+type Section = fn(&Source<'_>, Put<'_>);
 
 /// By title. Clients name them in any case.
 const SECTIONS: &[(&str, Section)] = &[
@@ -62,8 +75,8 @@ const SECTIONS: &[(&str, Section)] = &[
 /// Forty hexadecimal digits that differ for each start of a node. Tools notice a restart by them.
 static RUN_ID: LazyLock<String> = LazyLock::new(|| digest(&RandomState::new().hash_one(0).to_le_bytes()));
 
-fn server_section(context: &Context<'_>, put: Put<'_>) {
-    let status = context.door.backend.status();
+fn server_section(source: &Source<'_>, put: Put<'_>) {
+    let status = source.door.backend.status();
     let uptime = status.uptime_ms / 1000;
     put("redis_version", &COMPATIBLE_REDIS);
     put("redis_mode", &"standalone");
@@ -72,25 +85,25 @@ fn server_section(context: &Context<'_>, put: Put<'_>) {
     put("arch_bits", &usize::BITS);
     put("process_id", &std::process::id());
     put("run_id", &*RUN_ID);
-    put("tcp_port", &context.connection.local.port());
+    put("tcp_port", &source.port);
     put("uptime_in_seconds", &uptime);
     put("uptime_in_days", &(uptime / 86_400));
     let executable = std::env::current_exe().unwrap_or_default();
     put("executable", &executable.display());
 }
 
-fn clients_section(context: &Context<'_>, put: Put<'_>) {
-    put("connected_clients", &context.door.front.len());
-    put("maxclients", &context.door.config.max_clients);
+fn clients_section(source: &Source<'_>, put: Put<'_>) {
+    put("connected_clients", &source.door.front.len());
+    put("maxclients", &source.door.config.max_clients);
     put("blocked_clients", &0);
     put("tracking_clients", &0);
 }
 
-fn memory_section(context: &Context<'_>, put: Put<'_>) {
+fn memory_section(source: &Source<'_>, put: Put<'_>) {
     let resident = process::usage().resident_bytes;
     let peak = kernel_bytes("/proc/self/status", "VmHWM:").max(resident);
     let total = kernel_bytes("/proc/meminfo", "MemTotal:");
-    let databases = context.door.backend.databases();
+    let databases = source.door.backend.databases();
     let dataset: u64 = databases.iter().map(|counts| counts.bytes).sum();
     // What is compared with the limit.
     let used: u64 = databases.iter().map(DatabaseCounts::memory_bytes).sum();
@@ -99,13 +112,13 @@ fn memory_section(context: &Context<'_>, put: Put<'_>) {
         ("used_memory_rss", resident),
         ("used_memory_peak", peak),
         ("total_system_memory", total),
-        ("maxmemory", context.door.max_memory()),
+        ("maxmemory", source.door.max_memory()),
     ] {
         put(name, &bytes);
         put(&format!("{name}_human"), &human(bytes));
     }
     put("used_memory_dataset", &dataset);
-    put("number_of_cached_scripts", &context.door.backend.remembered_scripts());
+    put("number_of_cached_scripts", &source.door.backend.remembered_scripts());
     put("used_memory_overhead", &used.saturating_sub(dataset));
     put("maxmemory_policy", &"noeviction");
     put("mem_fragmentation_ratio", &"1.00");
@@ -128,8 +141,8 @@ fn kernel_bytes(file: &str, name: &str) -> u64 {
     number.unwrap_or(0_u64) * 1024
 }
 
-fn persistence_section(context: &Context<'_>, put: Put<'_>) {
-    let status = context.door.backend.status();
+fn persistence_section(source: &Source<'_>, put: Put<'_>) {
+    let status = source.door.backend.status();
     put("loading", &u8::from(status.role == Role::Starting));
     put("aof_enabled", &1);
     put("aof_last_write_status", &"ok");
@@ -142,24 +155,24 @@ fn persistence_section(context: &Context<'_>, put: Put<'_>) {
     put("wal_bytes", &status.wal_bytes);
 }
 
-fn stats_section(context: &Context<'_>, put: Put<'_>) {
-    let totals = context.door.totals();
+fn stats_section(source: &Source<'_>, put: Put<'_>) {
+    let totals = source.door.totals();
     put("total_connections_received", &totals.connections);
     put("rejected_connections", &totals.refused);
     put("total_commands_processed", &totals.calls.iter().sum::<u64>());
     put("protocol_errors", &totals.protocol_errors);
-    put("instantaneous_ops_per_sec", &context.door.commands_per_second());
+    put("instantaneous_ops_per_sec", &source.door.commands_per_second());
     put("keyspace_hits", &totals.hits);
     put("keyspace_misses", &totals.misses);
     put("expired_keys", &totals.ended_keys);
-    put("total_error_replies", &context.door.errors.all().values().sum::<u64>());
+    put("total_error_replies", &source.door.errors.all().values().sum::<u64>());
     for name in ["evicted_keys", "pubsub_channels", "pubsub_patterns", "latest_fork_usec"] {
         put(name, &0);
     }
 }
 
-fn replication_section(context: &Context<'_>, put: Put<'_>) {
-    let (status, health) = (context.door.backend.status(), context.door.backend.health());
+fn replication_section(source: &Source<'_>, put: Put<'_>) {
+    let (status, health) = (source.door.backend.status(), source.door.backend.health());
     // As `ROLE`. Who leads is the raft section's matter.
     if health.is_cut_off {
         put("role", &"slave");
@@ -173,8 +186,8 @@ fn replication_section(context: &Context<'_>, put: Put<'_>) {
     put("master_repl_offset", &status.commit_index);
 }
 
-fn raft_section(context: &Context<'_>, put: Put<'_>) {
-    let status = context.door.backend.status();
+fn raft_section(source: &Source<'_>, put: Put<'_>) {
+    let status = source.door.backend.status();
     let leader = status.leader_id.map_or_else(|| "none".to_owned(), |id| id.to_string());
     put("raft_id", &status.id);
     put("raft_role", &status.role.as_str());
@@ -187,15 +200,15 @@ fn raft_section(context: &Context<'_>, put: Put<'_>) {
     put("raft_nodes", &status.members.len());
 }
 
-fn cpu_section(_: &Context<'_>, put: Put<'_>) {
+fn cpu_section(_: &Source<'_>, put: Put<'_>) {
     let usage = process::usage();
     put("used_cpu_sys", &format_args!("{:.6}", usage.system_seconds));
     put("used_cpu_user", &format_args!("{:.6}", usage.cpu_seconds - usage.system_seconds));
 }
 
 /// How often each command was called, and how long the node took for it.
-fn commands_section(context: &Context<'_>, put: Put<'_>) {
-    let totals = context.door.totals();
+fn commands_section(source: &Source<'_>, put: Put<'_>) {
+    let totals = source.door.totals();
     for ((spec, calls), nanoseconds) in redis::commands().zip(totals.calls).zip(totals.nanoseconds) {
         let microseconds = nanoseconds / 1000;
         if calls > 0 {
@@ -209,14 +222,14 @@ fn commands_section(context: &Context<'_>, put: Put<'_>) {
 }
 
 /// How often clients got each error.
-fn errors_section(context: &Context<'_>, put: Put<'_>) {
-    for (code, count) in context.door.errors.all() {
+fn errors_section(source: &Source<'_>, put: Put<'_>) {
+    for (code, count) in source.door.errors.all() {
         put(&format!("errorstat_{}", code.replace(['\r', '\n', ':'], "_")), &format_args!("count={count}"));
     }
 }
 
-fn keyspace_section(context: &Context<'_>, put: Put<'_>) {
-    for (database, counts) in context.door.backend.databases().into_iter().enumerate() {
+fn keyspace_section(source: &Source<'_>, put: Put<'_>) {
+    for (database, counts) in source.door.backend.databases().into_iter().enumerate() {
         if counts.keys > 0 {
             let figures = format_args!("keys={},expires={},avg_ttl=0", counts.keys, counts.ending);
             put(&format!("db{database}"), &figures);

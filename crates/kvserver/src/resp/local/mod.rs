@@ -11,7 +11,7 @@ mod config;
 
 mod client;
 
-mod information;
+pub(super) mod information;
 
 mod tools;
 

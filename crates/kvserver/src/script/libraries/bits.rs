@@ -50,5 +50,5 @@ fn tohex(call: &Arguments<'_>) -> Result {
     let digits = if call.len() < 2 { 8 } else { bits(call, 2)? };
     let count = digits.unsigned_abs().min(8) as usize;
     let text = if digits < 0 { format!("{number:08X}") } else { format!("{number:08x}") };
-    Ok(vec![Value::String(call.lua.create_string(&text[8 - count..])?)])
+    call.returns(&text.as_bytes()[8 - count..])
 }

@@ -2,7 +2,7 @@
 
 use mlua::{Lua, Table, Value};
 
-use super::{Arguments, Failure, Function, Result};
+use super::{Arguments, Decoded, Failure, Function, Result, array_index, array_shape, for_each_pair};
 use crate::script::meter;
 
 /// Tables in tables that are written. A deeper one becomes nil, as in Redis.
@@ -28,46 +28,99 @@ fn pack(call: &Arguments<'_>) -> Result {
     if call.len() == 0 {
         return Err(call.bad(0, "MessagePack pack needs input."));
     }
-    let mut out = Vec::new();
-    for value in call.values {
-        put(&mut out, value, 0)?;
-    }
-    Ok(vec![Value::String(call.lua.create_string(out)?)])
+    let mut writer = Writer { out: Vec::with_capacity(512), expects_arrays: true };
+    call.values.iter().try_for_each(|value| writer.value(value, 0))?;
+    call.returns(&writer.out)
 }
 
-fn put(out: &mut Vec<u8>, value: &Value, depth: usize) -> Result<()> {
-    let bytes = value.as_string().map_or(0, |text| text.as_bytes().len());
-    meter::room(out.len() + bytes)?;
-    meter::spend(bytes)?;
-    match value {
-        Value::Boolean(value) => out.push(if *value { 0xc3 } else { 0xc2 }),
-        Value::Integer(number) => put_integer(out, *number),
-        Value::Number(number) if number.trunc() == *number && number.abs() < 9.2e18 => {
-            put_integer(out, *number as i64);
-        }
-        Value::Number(number) => {
-            let short = *number as f32;
-            if f64::from(short) == *number {
-                out.push(0xca);
-                out.extend(short.to_be_bytes());
-            } else {
-                out.push(0xcb);
-                out.extend(number.to_be_bytes());
+struct Writer {
+    out: Vec<u8>,
+    /// Whether to write a table with a first element as an array while checking that it is one.
+    /// That ends with the first wrong guess, or nested tables would take exponential time.
+    expects_arrays: bool,
+}
+
+impl Writer {
+    fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
+        let out = &mut self.out;
+        meter::room(out.len())?;
+        match value {
+            Value::Boolean(value) => out.push(if *value { 0xc3 } else { 0xc2 }),
+            Value::Integer(number) => put_integer(out, *number),
+            // `-0` is no `Integer`.
+            Value::Number(0.0) => out.push(0),
+            Value::Number(number) if f64::from(*number as f32) == *number => {
+                put_tagged(out, 0xca, &(*number as f32).to_be_bytes());
             }
-        }
-        Value::String(text) => {
-            let text = text.as_bytes();
-            match text.len() {
-                length @ 0..32 => out.push(0xa0 | length as u8),
-                length @ 32..0x100 => out.extend([0xd9, length as u8]),
-                length => put_length(out, length, 0xda),
+            Value::Number(number) => put_tagged(out, 0xcb, &number.to_be_bytes()),
+            Value::String(text) => {
+                let text = text.as_bytes();
+                meter::room(out.len() + text.len())?;
+                meter::spend(text.len())?;
+                match text.len() {
+                    length @ 0..32 => out.push(0xa0 | length as u8),
+                    length @ 32..0x100 => out.extend([0xd9, length as u8]),
+                    length => put_length(out, length, 0xda),
+                }
+                out.extend_from_slice(&text);
             }
-            out.extend_from_slice(&text);
+            Value::Table(table) if depth < MAX_WRITTEN => self.table(table, depth + 1)?,
+            _ => out.push(0xc0),
         }
-        Value::Table(table) if depth < MAX_WRITTEN => put_table(out, table, depth)?,
-        _ => out.push(0xc0),
+        Ok(())
     }
-    Ok(())
+
+    fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
+        let (start, length) = (self.out.len(), table.raw_len() as i64);
+        // A table without a first element is empty or a map.
+        if length == 0 {
+            return self.map(table, depth);
+        }
+        match length {
+            0..16 => self.out.push(0x90 | length as u8),
+            _ => put_length(&mut self.out, length as usize, 0xdc),
+        }
+        let elements = self.out.len();
+        if self.expects_arrays {
+            let (mut count, mut is_in_order) = (0, true);
+            for_each_pair(table, |key, value| {
+                count += 1;
+                is_in_order &= array_index(key) == Some(count);
+                if is_in_order { self.value(value, depth) } else { Ok(meter::spend(16)?) }
+            })?;
+            if is_in_order {
+                return Ok(());
+            }
+            self.expects_arrays = false;
+        }
+        if array_shape(table)? == Some((length, length)) {
+            self.out.truncate(elements);
+            return (1..=length).try_for_each(|index| self.value(&table.raw_get(index)?, depth));
+        }
+        self.out.truncate(start);
+        self.map(table, depth)
+    }
+
+    /// Writes a table as a map, or as an array if it is empty.
+    fn map(&mut self, table: &Table, depth: usize) -> Result<()> {
+        let (start, mut count) = (self.out.len(), 0);
+        self.out.push(0x90);
+        for_each_pair(table, |key, value| {
+            count += 1;
+            self.value(key, depth)?;
+            self.value(value, depth)
+        })?;
+        match count {
+            0 => {}
+            1..16 => self.out[start] = 0x80 | count as u8,
+            _ => {
+                let mut header = Vec::new();
+                put_length(&mut header, count, 0xde);
+                self.out.splice(start..=start, header);
+            }
+        }
+        Ok(())
+    }
 }
 
 /// The shortest form.
@@ -98,39 +151,9 @@ fn put_length(out: &mut Vec<u8>, length: usize, tag: u8) {
     }
 }
 
-fn put_table(out: &mut Vec<u8>, table: &Table, depth: usize) -> Result<()> {
-    let (mut count, mut last) = (0, 0);
-    let mut is_array = true;
-    for pair in table.pairs::<Value, Value>() {
-        count += 1;
-        meter::spend(16)?;
-        match pair?.0 {
-            Value::Integer(place) if place > 0 => last = last.max(place as usize),
-            _ => is_array = false,
-        }
-    }
-    is_array &= count == last;
-    match (count, is_array) {
-        (0..16, true) => out.push(0x90 | count as u8),
-        (0..16, false) => out.push(0x80 | count as u8),
-        (_, true) => put_length(out, count, 0xdc),
-        (_, false) => put_length(out, count, 0xde),
-    }
-    if is_array {
-        return (1..=count).try_for_each(|place| put(out, &table.raw_get(place)?, depth + 1));
-    }
-    for pair in table.pairs::<Value, Value>() {
-        let (key, value) = pair?;
-        put(out, &key, depth + 1)?;
-        put(out, &value, depth + 1)?;
-    }
-    Ok(())
-}
-
 /// Reads values from `offset` on. With a limit the offset behind them comes first: -1 at the end.
 fn unpack(call: &Arguments<'_>, offset: i64, limit: Option<i64>) -> Result {
     let text = call.string(1)?;
-    let text = text.as_bytes();
     let most = limit.unwrap_or(i64::MAX);
     let Some(start) = usize::try_from(offset).ok().filter(|_| most >= 0) else {
         return Err(format!(
@@ -142,11 +165,13 @@ fn unpack(call: &Arguments<'_>, offset: i64, limit: Option<i64>) -> Result {
     if start > text.len() {
         return Err(format!("Start offset {offset} greater than input length {}.", text.len()).into());
     }
+    // Each value takes at least one byte of the text.
+    let _reservation = meter::reserve(call.lua, text.len().saturating_mul(meter::VALUE_BYTES));
     let mut reader = Reader { lua: call.lua, text: &text, next: start };
     let mut values = Vec::new();
     while reader.next < text.len() && (values.len() as i64) < most {
         meter::results(values.len())?;
-        values.push(reader.value(0)?);
+        values.push(reader.value(0)?.into_value(call.lua)?);
     }
     if limit.is_some() {
         let next = if reader.next < text.len() { reader.next as i64 } else { -1 };
@@ -161,8 +186,9 @@ struct Reader<'a> {
     next: usize,
 }
 
-impl Reader<'_> {
-    fn take(&mut self, count: usize) -> Result<&[u8]> {
+impl<'a> Reader<'a> {
+    #[inline]
+    fn take(&mut self, count: usize) -> Result<&'a [u8]> {
         let end = self.next.checked_add(count);
         let bytes = end.and_then(|end| self.text.get(self.next..end)).ok_or("Missing bytes in input.")?;
         self.next += count;
@@ -174,26 +200,26 @@ impl Reader<'_> {
         Ok(self.take(count)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
 
-    fn string(&mut self, length: usize) -> Result<Value> {
-        let lua = self.lua;
-        Ok(Value::String(lua.create_string(self.take(length)?)?))
+    fn string(&mut self, length: usize) -> Result<Decoded<'a>> {
+        meter::spend(length)?;
+        self.take(length).map(Decoded::Text)
     }
 
-    fn value(&mut self, depth: usize) -> Result<Value> {
+    fn value(&mut self, depth: usize) -> Result<Decoded<'a>> {
         if depth > MAX_READ {
             return Err("Bad data format in input.".into());
         }
         meter::spend(16)?;
         let tag = self.take(1)?[0];
-        let number = |number: f64| Ok(Value::Number(number));
+        let number = |number: f64| Ok(Decoded::Value(Value::Number(number)));
         match tag {
             0..0x80 => number(tag.into()),
             0xe0.. => number((tag as i8).into()),
             0x80..0x90 => self.map((tag & 15).into(), depth),
             0x90..0xa0 => self.array((tag & 15).into(), depth),
             0xa0..0xc0 => self.string((tag & 31).into()),
-            0xc0 => Ok(Value::Nil),
-            0xc2 | 0xc3 => Ok(Value::Boolean(tag == 0xc3)),
+            0xc0 => Ok(Decoded::Value(Value::Nil)),
+            0xc2 | 0xc3 => Ok(Decoded::Value(Value::Boolean(tag == 0xc3))),
             0xca => number(f32::from_bits(self.unsigned(4)? as u32).into()),
             0xcb => number(f64::from_bits(self.unsigned(8)?)),
             0xcc..=0xcf => number(self.unsigned(1 << (tag - 0xcc))? as f64),
@@ -218,25 +244,24 @@ impl Reader<'_> {
         }
     }
 
-    fn array(&mut self, count: u64, depth: usize) -> Result<Value> {
+    fn array(&mut self, count: u64, depth: usize) -> Result<Decoded<'a>> {
         let table = self.lua.create_table()?;
-        for place in 1..=count {
-            let value = self.value(depth + 1)?;
-            table.raw_set(place, value)?;
+        for index in 1..=count as i64 {
+            self.value(depth + 1)?.store(self.lua, &table, index)?;
         }
-        Ok(Value::Table(table))
+        Ok(Decoded::Value(Value::Table(table)))
     }
 
-    fn map(&mut self, count: u64, depth: usize) -> Result<Value> {
+    fn map(&mut self, count: u64, depth: usize) -> Result<Decoded<'a>> {
         let table = self.lua.create_table()?;
         for _ in 0..count {
-            let key = self.value(depth + 1)?;
-            let value = self.value(depth + 1)?;
-            if matches!(key, Value::Nil) || matches!(key, Value::Number(number) if number.is_nan()) {
+            let (key, value) = (self.value(depth + 1)?, self.value(depth + 1)?);
+            if matches!(&key, Decoded::Value(key) if key.is_nil() || key.as_number().is_some_and(f64::is_nan))
+            {
                 return Err("Bad data format in input.".into());
             }
-            table.raw_set(key, value)?;
+            value.store_field(self.lua, &table, key)?;
         }
-        Ok(Value::Table(table))
+        Ok(Decoded::Value(Value::Table(table)))
     }
 }

@@ -4,15 +4,40 @@ mod bits;
 
 mod json;
 
+mod json_reader;
+
+mod json_writer;
+
 mod message_pack;
 
 mod patterns;
 
+mod random;
+
 mod structs;
 
-use mlua::{Lua, LuaString, MultiValue, Table, Value};
+use std::cell::Cell;
+use std::rc::Rc;
+
+use mlua::{BorrowedBytes, IntoLua, Lua, MultiValue, Table, Value};
 
 use super::message::Message;
+use super::meter;
+
+/// What scripts can change in the libraries of a virtual machine.
+#[derive(Default)]
+pub(super) struct State {
+    json: Rc<Cell<json::Settings>>,
+    random: Rc<random::Generators>,
+}
+
+impl State {
+    /// Undoes what the last script has set. Redis keeps it for all later scripts.
+    pub(super) fn reset(&self) {
+        self.json.take();
+        self.random.seeded.take();
+    }
+}
 
 /// Why a function has no result: a message for the script, or an error of the virtual machine.
 pub(super) enum Failure {
@@ -53,79 +78,165 @@ impl Arguments<'_> {
         self.values.len()
     }
 
-    fn get(&self, place: usize) -> Value {
-        self.values.get(place - 1).cloned().unwrap_or(Value::Nil)
+    fn get(&self, place: usize) -> &Value {
+        self.values.get(place - 1).unwrap_or(&Value::Nil)
     }
 
     /// The error for an argument that the function cannot use.
+    #[cold]
     fn bad(&self, place: usize, reason: &str) -> Failure {
         format!("bad argument #{place} to '{}' ({reason})", self.name).into()
     }
 
+    #[cold]
     fn wrong_type(&self, place: usize, expected: &str) -> Failure {
-        let found = match self.values.get(place - 1) {
-            Some(Value::Integer(_)) => "number",
-            Some(value) => value.type_name(),
-            None => "no value",
-        };
+        let found = self.values.get(place - 1).map_or("no value", type_name);
         self.bad(place, &format!("{expected} expected, got {found}"))
     }
 
+    #[inline]
     fn number(&self, place: usize) -> Result<f64> {
-        self.lua.coerce_number(self.get(place))?.ok_or_else(|| self.wrong_type(place, "number"))
+        super::values::number(self.lua, self.get(place)).ok_or_else(|| self.wrong_type(place, "number"))
     }
 
     /// A number as an integer; `default` if there is none.
+    #[inline]
     fn integer_or(&self, place: usize, default: i64) -> Result<i64> {
-        if matches!(self.get(place), Value::Nil) { Ok(default) } else { Ok(self.number(place)? as i64) }
+        if self.get(place).is_nil() { Ok(default) } else { Ok(self.number(place)? as i64) }
     }
 
-    fn string(&self, place: usize) -> Result<LuaString> {
+    #[inline(always)]
+    fn string(&self, place: usize) -> Result<BorrowedBytes> {
         match self.get(place) {
-            value @ (Value::String(_) | Value::Integer(_) | Value::Number(_)) => {
-                Ok(self.lua.coerce_string(value)?.expect("numbers have a text"))
-            }
-            _ => Err(self.wrong_type(place, "string")),
+            Value::String(text) => Ok(text.as_bytes()),
+            _ => self.coerced(place),
         }
     }
+
+    #[cold]
+    fn coerced(&self, place: usize) -> Result<BorrowedBytes> {
+        let text = self.lua.coerce_string(self.get(place).clone())?;
+        text.map(|text| text.as_bytes()).ok_or_else(|| self.wrong_type(place, "string"))
+    }
+
+    /// The results of a function that returns one string.
+    fn returns(&self, bytes: &[u8]) -> Result {
+        Ok(vec![meter::string(self.lua, bytes)?])
+    }
+}
+
+/// The type of a value, as `type` of Lua names it.
+fn type_name(value: &Value) -> &'static str {
+    match value {
+        Value::Integer(_) => "number",
+        Value::LightUserData(_) => "userdata",
+        _ => value.type_name(),
+    }
+}
+
+/// A decoded value. A string stays in the input until it is stored, which saves a reference.
+enum Decoded<'a> {
+    Text(&'a [u8]),
+    Value(Value),
+}
+
+impl Decoded<'_> {
+    fn into_value(self, lua: &Lua) -> mlua::Result<Value> {
+        match self {
+            Decoded::Text(text) => lua.create_string(text).map(Value::String),
+            Decoded::Value(value) => Ok(value),
+        }
+    }
+
+    /// Stores the value under `key`.
+    #[inline]
+    fn store(self, lua: &Lua, table: &Table, key: impl IntoLua) -> mlua::Result<()> {
+        match self {
+            Decoded::Text(text) if let Ok(text) = str::from_utf8(text) => table.raw_set(key, text),
+            other => table.raw_set(key, other.into_value(lua)?),
+        }
+    }
+
+    /// Stores the value under a decoded key.
+    #[inline]
+    fn store_field(self, lua: &Lua, table: &Table, key: Decoded<'_>) -> mlua::Result<()> {
+        match key {
+            Decoded::Text(key) if let Ok(key) = str::from_utf8(key) => self.store(lua, table, key),
+            key => self.store(lua, table, key.into_value(lua)?),
+        }
+    }
+}
+
+/// Calls `visit` with each key and value of a table, in the order of `next`.
+fn for_each_pair<V: mlua::FromLua>(
+    table: &Table,
+    mut visit: impl FnMut(&Value, &V) -> Result<()>,
+) -> Result<()> {
+    let mut failure = None;
+    // `Table::pairs` would make a protected call for each pair.
+    let result = table.for_each(|key, value| {
+        visit(&key, &value).map_err(|own| {
+            failure = Some(own);
+            mlua::Error::StackError
+        })
+    });
+    failure.map_or_else(|| Ok(result?), Err)
+}
+
+/// The highest key and the number of keys of a table, if all its keys are positive integers.
+fn array_shape(table: &Table) -> Result<Option<(i64, i64)>> {
+    let mut shape = Some((0, 0));
+    // As `bool`, a value needs no reference.
+    for_each_pair::<bool>(table, |key, _| {
+        shape = shape.zip(array_index(key)).map(|((last, count), index)| (index.max(last), count + 1));
+        Ok(meter::spend(16)?)
+    })?;
+    Ok(shape)
+}
+
+fn array_index(key: &Value) -> Option<i64> {
+    key.as_integer().filter(|index| *index > 0)
 }
 
 type Function = fn(&Arguments<'_>) -> Result;
 
 /// The libraries by their names.
-pub(super) fn all(lua: &Lua) -> mlua::Result<Table> {
+pub(super) fn all(lua: &Lua, state: &State) -> mlua::Result<Table> {
     let libraries = lua.create_table()?;
     for (name, functions) in [("bit", bits::ALL), ("cmsgpack", message_pack::ALL), ("struct", structs::ALL)] {
         libraries.set(name, library(lua, functions)?)?;
     }
-    libraries.set("cjson", json::module(lua)?)?;
+    libraries.set("cjson", json::module(lua, &state.json)?)?;
     let message_pack: Table = libraries.get("cmsgpack")?;
     message_pack.set("_NAME", "cmsgpack")?;
     Ok(libraries)
 }
 
-/// Called before each script: it finds the libraries as the first one did.
-pub(super) fn reset() {
-    json::reset();
-}
-
-/// What `prelude.lua` puts in place of some functions of `string`.
-pub(super) fn patterns(lua: &Lua) -> mlua::Result<Table> {
-    library(lua, patterns::ALL)
+/// What `prelude.lua` puts in place of some functions of `string` and `math`.
+pub(super) fn replacements(lua: &Lua, state: &State) -> mlua::Result<Table> {
+    let functions = library(lua, patterns::ALL)?;
+    random::add(lua, &functions, &state.random)?;
+    Ok(functions)
 }
 
 fn library(lua: &Lua, functions: &[(&'static str, Function)]) -> mlua::Result<Table> {
     let library = lua.create_table()?;
-    for (name, function) in functions {
-        let (name, function) = (*name, *function);
-        library.set(name, lua.create_function(move |lua, values| call(lua, name, function, &values))?)?;
-    }
+    functions.iter().try_for_each(|(name, function)| add(lua, &library, name, *function))?;
     Ok(library)
 }
 
-fn call(lua: &Lua, name: &'static str, function: Function, values: &MultiValue) -> mlua::Result<MultiValue> {
-    function(&Arguments { lua, name, values }).map(MultiValue::from_vec).map_err(|failure| match failure {
-        Failure::Text(text) => Message::located(lua, &text),
-        Failure::Lua(error) => error,
-    })
+/// Adds a function to a library.
+fn add(
+    lua: &Lua,
+    library: &Table,
+    name: &'static str,
+    function: impl Fn(&Arguments<'_>) -> Result + 'static,
+) -> mlua::Result<()> {
+    let call = move |lua: &Lua, values: MultiValue| match function(&Arguments { lua, name, values: &values })
+    {
+        Ok(results) => Ok(mlua::Variadic::from(results)),
+        Err(Failure::Text(text)) => Err(Message::located(lua, &text)),
+        Err(Failure::Lua(error)) => Err(error),
+    };
+    library.set(name, lua.create_function(call)?)
 }

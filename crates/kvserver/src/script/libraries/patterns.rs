@@ -4,7 +4,7 @@
 //! They follow Lua 5.1 in everything, also in that a zero ends a pattern (`%z` matches one).
 //! `prelude.lua` makes `gmatch`, and `gsub` with a function or a table, from `search`.
 
-use mlua::{Lua, Value};
+use mlua::{IntoLua as _, Lua, Value};
 
 use super::{Arguments, Failure, Function, Result};
 use crate::script::meter;
@@ -21,7 +21,7 @@ const SPECIAL: &[u8] = b"^$*+?.([%-";
 pub(super) const ALL: &[(&str, Function)] = &[
     ("find", |call| find(call, true)),
     ("match", |call| find(call, false)),
-    ("gmatch", |call| Ok(vec![Value::String(call.string(1)?), Value::String(call.string(2)?)])),
+    ("gmatch", |call| Ok(vec![call.string(1)?.into_lua(call.lua)?, call.string(2)?.into_lua(call.lua)?])),
     ("gsub", gsub),
     ("search", search),
     ("rep", rep),
@@ -285,7 +285,7 @@ impl<'a> Matcher<'a> {
     fn capture(&self, lua: &Lua, place: usize, start: usize, end: usize) -> Result<Value> {
         let text = |start: usize, end: usize| {
             meter::spend(end - start)?;
-            lua.create_string(&self.text[start..end]).map(Value::String)
+            meter::string(lua, &self.text[start..end])
         };
         if place >= self.level {
             return if place == 0 { Ok(text(start, end)?) } else { Err("invalid capture index".into()) };
@@ -327,7 +327,7 @@ fn place(index: usize) -> Value {
 /// `find(text, pattern, from, is_plain)` and `match(text, pattern, from)`
 fn find(call: &Arguments<'_>, is_find: bool) -> Result {
     let (text, pattern) = (call.string(1)?, call.string(2)?);
-    let (text, pattern) = (&*text.as_bytes(), &*pattern.as_bytes());
+    let (text, pattern) = (&*text, &*pattern);
     let from = call.integer_or(3, 1)?;
     let length = text.len() as i64;
     let from = if from < 0 { from.saturating_add(length + 1) } else { from };
@@ -374,9 +374,9 @@ fn plain(text: &[u8], wanted: &[u8]) -> Result<Option<usize>> {
 /// its captures.
 fn search(call: &Arguments<'_>) -> Result {
     let (text, pattern) = (call.string(1)?, call.string(2)?);
-    let (text, pattern) = (&*text.as_bytes(), &*pattern.as_bytes());
+    let (text, pattern) = (&*text, &*pattern);
     let from = call.integer_or(3, 1)?.max(1) as usize - 1;
-    let mut matcher = Matcher::new(text, pattern, call.get(4) == Value::Boolean(true));
+    let mut matcher = Matcher::new(text, pattern, matches!(call.get(4), Value::Boolean(true)));
     let found = if from > text.len() { None } else { matcher.first(from)? };
     let Some((start, end)) = found else { return Ok(vec![Value::Nil]) };
     let mut values = vec![place(start + 1), place(end)];
@@ -387,9 +387,9 @@ fn search(call: &Arguments<'_>) -> Result {
 /// `gsub(text, pattern, replacement, most)` with a text as the replacement.
 fn gsub(call: &Arguments<'_>) -> Result {
     let (text, pattern) = (call.string(1)?, call.string(2)?);
-    let (text, pattern) = (&*text.as_bytes(), &*pattern.as_bytes());
+    let (text, pattern) = (&*text, &*pattern);
     let new = call.string(3).map_err(|_| call.bad(3, "string/function/table expected"))?;
-    let new = &*new.as_bytes();
+    let new = &*new;
     let most = call.integer_or(4, i64::MAX)?;
     let mut matcher = Matcher::new(text, pattern, true);
     let (mut out, mut next, mut count) = (Vec::new(), 0, 0);
@@ -410,7 +410,7 @@ fn gsub(call: &Arguments<'_>) -> Result {
         }
     }
     out.extend_from_slice(text.get(next..).unwrap_or_default());
-    Ok(vec![Value::String(call.lua.create_string(out)?), Value::Number(count as f64)])
+    Ok(vec![meter::string(call.lua, &out)?, Value::Number(count as f64)])
 }
 
 fn put_replacement(
@@ -446,13 +446,12 @@ fn put_replacement(
 /// `rep(text, count)`
 fn rep(call: &Arguments<'_>) -> Result {
     let text = call.string(1)?;
-    let text = text.as_bytes();
     let count = usize::try_from(call.number(2)? as i64).unwrap_or(0);
     let bytes = text.len().saturating_mul(count);
     meter::room(bytes)?;
     meter::spend(bytes)?;
     let text = if bytes == 0 { Vec::new() } else { text.repeat(count) };
-    Ok(vec![Value::String(call.lua.create_string(text)?)])
+    call.returns(&text)
 }
 
 #[cfg(test)]
@@ -465,12 +464,7 @@ mod tests {
     #[test]
     fn patterns_mean_what_they_mean_in_lua() {
         let lua = Lua::new();
-        let own = lua.create_table().unwrap();
-        for (name, function) in ALL {
-            let call =
-                move |lua: &Lua, values: mlua::MultiValue| super::super::call(lua, name, *function, &values);
-            own.set(*name, lua.create_function(call).unwrap()).unwrap();
-        }
+        let own = super::super::library(&lua, ALL).unwrap();
         let compare = r#"
             local own, seed = ...
             local items = { 'a', 'b', 'a', '.', '%', 'a', '[', ']', '^', '$', '*', '+', '-', '?', '(', ')',

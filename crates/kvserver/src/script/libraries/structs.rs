@@ -48,20 +48,21 @@ impl<'a> Format<'a> {
         Format { call, text, next: 0, is_big: false, alignment: 1 }
     }
 
-    /// The number behind an option.
+    /// The number after an option.
     fn number(&mut self) -> Result<Option<usize>> {
-        let digits = self.text[self.next..].iter().take_while(|byte| byte.is_ascii_digit()).count();
-        let text = &self.text[self.next..self.next + digits];
-        self.next += digits;
-        if digits == 0 {
-            return Ok(None);
+        let mut number = None;
+        while let Some(digit @ b'0'..=b'9') = self.text.get(self.next) {
+            self.next += 1;
+            number = Some(number.unwrap_or(0) * 10 + usize::from(digit - b'0'));
+            if number > Some(MAX_LENGTH) {
+                return Err("integral size overflow".into());
+            }
         }
-        let number = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok());
-        let number = number.filter(|number| *number <= MAX_LENGTH);
-        number.map(Some).ok_or_else(|| "integral size overflow".into())
+        Ok(number)
     }
 
     /// The next item, and how many zeros stand before it at `offset`.
+    #[inline(always)]
     fn next(&mut self, offset: usize) -> Result<Option<(Item, usize)>> {
         while let Some(option) = self.text.get(self.next).copied() {
             self.next += 1;
@@ -114,32 +115,34 @@ impl<'a> Format<'a> {
         Ok(None)
     }
 
-    fn put(&self, out: &mut Vec<u8>, mut bytes: Vec<u8>) {
+    /// Appends the lowest `size` bytes of `bits`. As in Redis, a longer integer has zeros in front.
+    #[inline]
+    fn put(&self, out: &mut Vec<u8>, bits: u64, size: usize) {
+        let start = out.len();
+        out.extend_from_slice(&bits.to_le_bytes());
+        out.resize(start + size, 0);
         if self.is_big {
-            bytes.reverse();
+            out[start..].reverse();
         }
-        out.extend(bytes);
     }
 
-    /// The first `N` bytes, the lowest first.
-    fn fixed<const N: usize>(&self, bytes: &[u8]) -> [u8; N] {
-        let mut fixed = [0; N];
-        fixed.copy_from_slice(bytes);
-        if self.is_big {
-            fixed.reverse();
-        }
-        fixed
+    /// The lowest 64 bits of a number.
+    #[inline]
+    fn bits(&self, bytes: &[u8]) -> u64 {
+        let push = |bits: u64, byte: &u8| bits << 8 | u64::from(*byte);
+        if self.is_big { bytes.iter().fold(0, push) } else { bytes.iter().rfold(0, push) }
     }
 }
 
 fn pack(call: &Arguments<'_>) -> Result {
     let format = call.string(1)?;
-    let format = format.as_bytes();
     let mut format = Format::new(call, &format);
-    let (mut out, mut place) = (Vec::new(), 1);
+    let (mut out, mut place) = (Vec::with_capacity(128), 1);
     while let Some((item, padding)) = format.next(out.len())? {
         meter::room(out.len())?;
-        out.resize(out.len() + padding, 0);
+        if padding > 0 {
+            out.resize(out.len() + padding, 0);
+        }
         if !matches!(item, Item::Padding) {
             place += 1;
         }
@@ -147,22 +150,18 @@ fn pack(call: &Arguments<'_>) -> Result {
             Item::Integer { bytes, .. } => {
                 let number = call.number(place)?;
                 let number = if number < 0.0 { truncated(number) } else { truncated_unsigned(number) as i64 };
-                let mut all = number.to_le_bytes().to_vec();
-                // As in Redis, a longer integer has zeros in front.
-                all.resize(bytes, 0);
-                format.put(&mut out, all);
+                format.put(&mut out, number as u64, bytes);
             }
-            Item::Float => format.put(&mut out, (call.number(place)? as f32).to_le_bytes().to_vec()),
-            Item::Double => format.put(&mut out, call.number(place)?.to_le_bytes().to_vec()),
+            Item::Float => format.put(&mut out, (call.number(place)? as f32).to_bits().into(), 4),
+            Item::Double => format.put(&mut out, call.number(place)?.to_bits(), 8),
             Item::Text => {
                 let text = call.string(place)?;
-                meter::room(out.len() + text.as_bytes().len())?;
-                out.extend_from_slice(&text.as_bytes());
+                meter::room(out.len() + text.len())?;
+                out.extend_from_slice(&text);
                 out.push(0);
             }
             Item::Bytes(length) => {
                 let text = call.string(place)?;
-                let text = text.as_bytes();
                 let length = if length == 0 { text.len() } else { length };
                 meter::room(out.len().saturating_add(length))?;
                 out.extend_from_slice(text.get(..length).ok_or_else(|| call.bad(place, "string too short"))?);
@@ -170,20 +169,18 @@ fn pack(call: &Arguments<'_>) -> Result {
             Item::Padding => out.push(0),
         }
     }
-    Ok(vec![Value::String(call.lua.create_string(out)?)])
+    call.returns(&out)
 }
 
 fn unpack(call: &Arguments<'_>) -> Result {
     let format = call.string(1)?;
-    let format = format.as_bytes();
     let mut format = Format::new(call, &format);
     let text = call.string(2)?;
-    let text = text.as_bytes();
     let start = call.integer_or(3, 1)?;
     let start = usize::try_from(start - 1).map_err(|_| call.bad(3, "offset must be 1 or greater"))?;
     let short = || call.bad(2, "data string too short");
     let mut next = start;
-    let mut values: Vec<Value> = Vec::new();
+    let mut values: Vec<Value> = Vec::with_capacity(8);
     while let Some((item, padding)) = format.next(next)? {
         next += padding;
         meter::results(values.len())?;
@@ -191,20 +188,20 @@ fn unpack(call: &Arguments<'_>) -> Result {
         let take = |count: usize| rest.get(..count).ok_or_else(short);
         let (value, size) = match item {
             Item::Integer { bytes, is_signed } => (Some(integer(&format, take(bytes)?, is_signed)), bytes),
-            Item::Float => (Some(Value::Number(f32::from_le_bytes(format.fixed(take(4)?)).into())), 4),
-            Item::Double => (Some(Value::Number(f64::from_le_bytes(format.fixed(take(8)?)))), 8),
+            Item::Float => (Some(Value::Number(f32::from_bits(format.bits(take(4)?) as u32).into())), 4),
+            Item::Double => (Some(Value::Number(f64::from_bits(format.bits(take(8)?)))), 8),
             Item::Text => {
                 let length = rest.iter().position(|byte| *byte == 0);
                 let length = length.ok_or_else(|| super::Failure::from("unfinished string in data"))?;
-                (Some(Value::String(call.lua.create_string(&rest[..length])?)), length + 1)
+                (Some(meter::string(call.lua, &rest[..length])?), length + 1)
             }
             Item::Bytes(mut length) => {
                 if length == 0 {
-                    let before = values.pop().and_then(|value| number(&value));
+                    let before = values.pop().and_then(|value| number(call.lua, &value));
                     let before = before.filter(|length| *length >= 0.0);
                     length = before.ok_or("format 'c0' needs a previous size")? as usize;
                 }
-                (Some(Value::String(call.lua.create_string(take(length)?)?)), length)
+                (Some(meter::string(call.lua, take(length)?)?), length)
             }
             Item::Padding => {
                 take(1)?;
@@ -219,11 +216,7 @@ fn unpack(call: &Arguments<'_>) -> Result {
 }
 
 fn integer(format: &Format<'_>, bytes: &[u8], is_signed: bool) -> Value {
-    let mut all = bytes.to_vec();
-    if !format.is_big {
-        all.reverse();
-    }
-    let number = all.iter().fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
+    let number = format.bits(bytes);
     if !is_signed {
         return Value::Number(number as f64);
     }
@@ -233,7 +226,6 @@ fn integer(format: &Format<'_>, bytes: &[u8], is_signed: bool) -> Value {
 
 fn size(call: &Arguments<'_>) -> Result {
     let format = call.string(1)?;
-    let format = format.as_bytes();
     let mut format = Format::new(call, &format);
     let mut size = 0;
     while let Some((item, padding)) = format.next(size)? {

@@ -1,0 +1,93 @@
+//! `Session`: what the scripts of one program need beside the draft.
+//!
+//! The function of a command gets only the draft and its words. So the group puts the session into
+//! the thread that executes the program, where `EVAL` and its relatives find it.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+
+use super::monitor::Monitors;
+use super::{Draft, Result};
+use crate::command::stop::Stop;
+use crate::script::{self, Patience};
+
+/// Checks whether a user may execute a command. The error is the one that a script gets.
+pub(crate) type Permit = Box<dyn Fn(&[Bytes]) -> std::result::Result<(), &'static str>>;
+
+/// Returns the [`Permit`] of a user, by the users that a draft has.
+pub(crate) type FindPermit = Box<dyn Fn(&Draft<'_>) -> Permit>;
+
+/// Returns the text of `INFO` for these sections, as long as the node serves Redis clients.
+pub(crate) type Info = Box<dyn Fn(&[String]) -> Option<String> + Send + Sync>;
+
+/// What scripts reach of their node.
+pub(crate) struct Surroundings {
+    /// Clients that are shown what scripts do.
+    pub(crate) monitors: Arc<Monitors>,
+    pub(crate) info: OnceLock<Info>,
+}
+
+/// See the module's documentation.
+pub(crate) struct Session {
+    pub(crate) patience: Patience,
+    /// Whether all nodes understand the keys of functions.
+    pub(crate) keeps: bool,
+    pub(crate) surroundings: Arc<Surroundings>,
+    /// The rights of the client's user; `None` if it may do everything.
+    pub(crate) rights: Option<FindPermit>,
+    pub(crate) notes: RefCell<Notes>,
+}
+
+/// What the scripts of a program leave beside their replies and effects.
+#[derive(Debug, Default)]
+pub(crate) struct Notes {
+    /// Texts that `EVALSHA` must find from now on, with their digests.
+    pub(crate) texts: Vec<(String, Bytes)>,
+    /// `EVALSHA` has not found a text.
+    pub(crate) has_missed: bool,
+    /// Why a script was stopped. The program then counts as not executed.
+    pub(crate) stop: Option<Stop>,
+}
+
+thread_local! {
+    static SESSION: RefCell<Option<Rc<Session>>> = const { RefCell::new(None) };
+}
+
+impl Session {
+    /// Makes scripts possible on this thread while `body` executes a program.
+    pub(crate) fn run<T>(self, body: impl FnOnce() -> T) -> (T, Notes) {
+        struct End;
+        impl Drop for End {
+            fn drop(&mut self) {
+                SESSION.take();
+            }
+        }
+        let (session, _end) = (Rc::new(self), End);
+        SESSION.set(Some(Rc::clone(&session)));
+        script::begin_program();
+        let result = body();
+        (result, Notes { stop: script::stopped(), ..session.notes.take() })
+    }
+
+    /// Adds a text to [`Notes::texts`].
+    pub(super) fn note(&self, digest: &str, text: &Bytes) {
+        self.notes.borrow_mut().texts.push((digest.to_owned(), text.clone()));
+    }
+
+    /// Finds a text among them.
+    pub(super) fn noted(&self, digest: &str) -> Option<Bytes> {
+        self.notes.borrow().texts.iter().find(|(noted, _)| noted == digest).map(|(_, text)| text.clone())
+    }
+}
+
+/// Returns the session of this thread.
+///
+/// # Errors
+/// This is no place for scripts. A script in an entry of the log has no effect on any node.
+pub(super) fn session(draft: &Draft<'_>) -> Result<Rc<Session>> {
+    let session = if draft.is_old() { None } else { SESSION.with_borrow(Clone::clone) };
+    session.ok_or("ERR scripts cannot run here".into())
+}

@@ -1,0 +1,162 @@
+//! What one script can do to the next, and where a script ends.
+
+use std::time::Duration;
+
+use super::*;
+
+/// Answers each command with its last word.
+struct Echo;
+
+impl Commands for Echo {
+    fn call(&mut self, words: &[Bytes]) -> Reply {
+        Reply::Bulk(words[words.len() - 1].clone())
+    }
+
+    fn permits(&self, _: &[Bytes]) -> Option<bool> {
+        Some(true)
+    }
+
+    fn stopped(&self) -> Option<Stop> {
+        None
+    }
+}
+
+fn eval_within(time: Duration, text: &str) -> Reply {
+    begin_program();
+    let (digest, text) = (digest(text.as_bytes()), Bytes::from(text.to_owned()));
+    let code = Code::Script { digest: &digest, text: &text };
+    let patience = Patience { until: Instant::now() + time, killed: Arc::default() };
+    run(&patience, &Invocation { name: "test", code, keys: &[], arguments: &[] }, &mut Echo)
+}
+
+/// All scripts of a test run in the same virtual machine.
+fn eval(text: &str) -> Reply {
+    eval_within(Duration::from_secs(600), text)
+}
+
+/// Defines `tables` and `functions`: all that a script can reach from its globals.
+const REACHABLE: &str = "
+    local tables, functions, seen, lines = {}, {}, {}, {}
+    local function visit(value, path)
+        lines[#lines + 1] = path .. '=' .. tostring(value)
+        if type(value) == 'function' then functions[#functions + 1] = value end
+        if type(value) ~= 'table' or seen[value] or value == KEYS or value == ARGV then return end
+        seen[value], tables[#tables + 1] = true, value
+        lines[#lines + 1] = path .. '#' .. #value .. ',' .. table.maxn(value)
+        for key, inner in pairs(value) do
+            if key ~= 'KEYS' and key ~= 'ARGV' then visit(inner, path .. '.' .. tostring(key)) end
+        end
+        visit(getmetatable(value), path .. '^')
+    end
+    visit(_G, '_G')
+    visit(getmetatable(''), 'strings')
+";
+
+#[test]
+fn no_function_lets_a_script_change_a_shared_table() {
+    let describe = format!("{REACHABLE} return table.concat(lines, ' ')");
+    let before = eval(&describe);
+    assert!(matches!(&before, Reply::Bulk(text) if text.len() > 3000), "{before:?}");
+    // Passes each table to each function, and writes to each table that comes back.
+    let changes = "
+        local function spoil(...)
+            for n = 1, select('#', ...) do
+                local result = select(n, ...)
+                if type(result) == 'table' then pcall(rawset, result, 'spoilt', 1) end
+            end
+        end
+        for _, call in ipairs(functions) do
+            for _, shared in ipairs(tables) do
+                spoil(pcall(call, shared))
+                spoil(pcall(call, shared, spoil))
+                spoil(pcall(call, shared, {}))
+                spoil(pcall(call, shared, 1, 'x'))
+            end
+        end
+        return 1";
+    assert_eq!(eval(&format!("{REACHABLE}{changes}")), Reply::Integer(1));
+    assert_eq!(eval(&describe), before);
+}
+
+#[test]
+fn settings_and_seeds_end_with_their_script() {
+    let show = "return {cjson.encode(1 / 3), pcall(cjson.encode, {[30] = 1}) or 'sparse', false}";
+    let defaults = eval(show);
+    let set = "cjson.encode_number_precision(2) cjson.encode_sparse_array(true) redis.setresp(3)";
+    let changed = [Reply::Bulk("0.33".into()), Reply::Boolean(true), Reply::Boolean(false)];
+    assert_eq!(eval(&format!("{set} {show}")), Reply::Array(changed.into()));
+    assert_eq!(eval(show), defaults);
+
+    let draw = "return {math.random(2^30), math.random(2^30)}";
+    let seeded = eval(&format!("math.randomseed(5) {draw}"));
+    assert_eq!(eval(&format!("math.randomseed(5) {draw}")), seeded);
+    eval("math.randomseed(5)");
+    assert_ne!(eval(draw), seeded);
+}
+
+#[test]
+fn functions_of_rust_keep_to_the_memory_limit() {
+    for call in [
+        "cjson.decode(json)",
+        "cmsgpack.unpack(packed)",
+        "cjson.encode({text, n})",
+        "cmsgpack.pack(text, n)",
+        "struct.pack('sd', text, n)",
+        "redis.call('echo', n .. text)",
+    ] {
+        // The script fills most of the memory first. Each call adds about 1 MiB.
+        let script = format!(
+            "local all, text = {{}}, ('x'):rep(2^20)
+             for n = 1, 240 do all[n] = text:sub(n) end
+             local json, packed = '[' .. ('[],'):rep(2^14) .. '1]', '\\220\\64\\0' .. ('\\144'):rep(2^14)
+             for n = 241, 300 do all[n] = {call} end
+             return 'no limit'"
+        );
+        let reply = eval(&script);
+        assert!(
+            matches!(&reply, Reply::Error(text) if text.contains("not enough memory")),
+            "{call}: {reply:?}"
+        );
+    }
+}
+
+#[test]
+fn the_memory_limit_holds_after_a_function_of_rust_has_failed() {
+    let reply =
+        eval("pcall(cjson.decode, '[1,') local text = 'x' for n = 1, 29 do text = text .. text end return 1");
+    assert!(matches!(&reply, Reply::Error(text) if text.contains("not enough memory")), "{reply:?}");
+}
+
+#[test]
+fn encoders_are_stopped_within_one_call() {
+    // Each level multiplies the work by five.
+    let nested = "local t = {} for n = 1, 15 do t = {t, t, t, t, [n % 2 == 0 and 5 or 'x'] = t} end";
+    for call in ["cjson.encode(t)", "cmsgpack.pack(t)"] {
+        eval("return 1");
+        eval_within(Duration::from_millis(20), &format!("{nested} return {call}"));
+        assert_eq!(stopped(), Some(Stop::Late), "{call}");
+    }
+}
+
+#[test]
+fn json_is_nested_up_to_its_limit() {
+    let round_trip = |depth| {
+        eval(&format!(
+            "local text = ('{{\"a\":'):rep({depth}) .. '1' .. ('}}'):rep({depth})
+             return cjson.encode(cjson.decode(text)) == text"
+        ))
+    };
+    assert_eq!(round_trip(128), Reply::Integer(1));
+    assert!(matches!(round_trip(129), Reply::Error(text) if text.contains("too many nested")));
+}
+
+#[test]
+fn an_error_table_without_a_text_is_reported() {
+    assert_eq!(eval("error({})"), Reply::Error("ERR unknown error script: test, on @user_script:1.".into()));
+}
+
+#[test]
+fn a_command_takes_thousands_of_arguments() {
+    let script = "local t = {} for n = 1, 7000 do t[n] = 'k' .. n end return redis.pcall('del', unpack(t))";
+    assert_eq!(eval(script), Reply::Bulk("k7000".into()));
+}
