@@ -33,7 +33,15 @@ struct Catalog {
     /// First the commands of Redis clients. The subcommands of a command stand together.
     rows: &'static [Spec],
     /// The commands with a function, by open addressing.
-    index: &'static [Option<(Name, &'static Spec)>; MAX_ROWS],
+    index: &'static [Option<Slot>; MAX_ROWS],
+}
+
+#[derive(Clone, Copy)]
+struct Slot {
+    name: Name,
+    /// Has the bit of lower case in each byte that is a letter of the name.
+    letters: Name,
+    row: &'static Spec,
 }
 
 static CATALOG: LazyLock<Catalog> =
@@ -46,8 +54,10 @@ impl Catalog {
         let mut index = vec![None; MAX_ROWS];
         for row in rows.iter().filter(|row| row.id == row.command_id && !row.has(MISSING)) {
             let name = Name::of(row.name.as_bytes());
+            let case = |byte: u8| if byte.is_ascii_lowercase() { 0x20 } else { 0 };
+            let letters = Name::of(&row.name.bytes().map(case).collect::<Vec<_>>());
             let free = (name.slot()..).map(|slot| slot % MAX_ROWS).find(|slot| index[*slot].is_none());
-            index[free.expect("there are more slots than rows")] = Some((name, row));
+            index[free.expect("there are more slots than rows")] = Some(Slot { name, letters, row });
         }
         Catalog { rows, index: index.leak().first_chunk().expect("it has so many slots") }
     }
@@ -56,8 +66,9 @@ impl Catalog {
         let wanted = Name::of(name);
         let mut slot = wanted.slot();
         loop {
-            let (known, row) = self.index[slot % MAX_ROWS].as_ref()?;
-            if *known == wanted && (name.len() <= 16 || name.eq_ignore_ascii_case(row.name.as_bytes())) {
+            let Slot { name: known, letters, row } = self.index[slot % MAX_ROWS].as_ref()?;
+            let lower = Name(wanted.0, wanted.1 | letters.1, wanted.2 | letters.2);
+            if lower == *known && (name.len() <= 16 || name.eq_ignore_ascii_case(row.name.as_bytes())) {
                 return Some(row);
             }
             slot += 1;
@@ -101,8 +112,7 @@ fn link(declared: Vec<Spec>) -> Vec<Spec> {
     rows.into_iter().enumerate().map(|(id, row)| Spec { id, ..row.with_derived_categories() }).collect()
 }
 
-/// The length of a name, and its first and last bytes in lower case. These are all of its bytes if
-/// it has at most 16.
+/// The length of a name, and its first and last bytes: all of them if it has at most 16.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Name(usize, u64, u64);
 
@@ -110,28 +120,21 @@ impl Name {
     fn of(name: &[u8]) -> Name {
         let length = name.len();
         if let (Some(head), Some(tail)) = (name.first_chunk(), name.last_chunk()) {
-            return Name(length, lower(u64::from_le_bytes(*head)), lower(u64::from_le_bytes(*tail)));
+            return Name(length, u64::from_le_bytes(*head), u64::from_le_bytes(*tail));
         }
         let (head, tail) = match (name.first_chunk(), name.last_chunk(), name) {
             (Some(head), Some(tail), _) => (u32::from_le_bytes(*head), u32::from_le_bytes(*tail)),
             (.., []) => (0, 0),
             _ => (u32::from(name[0]) | u32::from(name[length / 2]) << 8, u32::from(name[length - 1])),
         };
-        Name(length, lower(u64::from(head) << 32 | u64::from(tail)), 0)
+        Name(length, u64::from(head) << 32 | u64::from(tail), 0)
     }
 
+    /// Returns the first slot to look at. It is the same in any case of the letters.
     fn slot(self) -> usize {
-        ((self.1 ^ self.2.rotate_left(29)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (64 - MAX_ROWS.ilog2()))
-            as usize
+        let folded = (self.1 ^ self.2.rotate_left(24)) | 0x2020_2020_2020_2020;
+        (folded.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (64 - MAX_ROWS.ilog2())) as usize
     }
-}
-
-/// Turns eight bytes into lower case at once.
-fn lower(bytes: u64) -> u64 {
-    const EACH: u64 = u64::MAX / 0xff;
-    // Adding `0x80 - letter` sets the highest bit of the bytes from that letter on.
-    let from = |letter: u8| (bytes & (EACH * 0x7f)) + EACH * u64::from(0x80 - letter);
-    bytes | (from(b'A') & !from(b'Z' + 1) & !bytes & (EACH * 0x80)) >> 2
 }
 
 /// Returns all rows, also those of [missing](super::missing) commands. Each is at its `id`.

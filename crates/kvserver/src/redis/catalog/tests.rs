@@ -24,17 +24,14 @@ fn names_are_found_in_any_case() {
 }
 
 #[test]
-fn a_name_of_up_to_16_bytes_differs_from_all_others_but_for_its_case() {
-    for length in 1..=16 {
-        for (place, byte) in (0..length).flat_map(|place| (0..=255_u8).map(move |byte| (place, byte))) {
-            let mut name = vec![b'm'; length];
+fn a_name_with_another_byte_is_another_name() {
+    for row in commands() {
+        for (place, byte) in (0..row.name.len()).flat_map(|place| (0..=255).map(move |byte| (place, byte))) {
+            let mut name = row.name.as_bytes().to_vec();
             name[place] = byte;
-            assert!(Name::of(&name) == Name::of(&name.to_ascii_lowercase()), "{name:?}");
-            assert_eq!(Name::of(&name) == Name::of(&vec![b'm'; length]), matches!(byte, b'm' | b'M'));
+            let is_found = command(&name).is_some_and(|found| found.id == row.id);
+            assert_eq!(is_found, name.eq_ignore_ascii_case(row.name.as_bytes()), "{name:?}");
         }
-    }
-    for byte in 0..=255_u8 {
-        assert_eq!(lower(u64::from_le_bytes([byte; 8])).to_le_bytes(), [byte.to_ascii_lowercase(); 8]);
     }
 }
 
