@@ -1,4 +1,5 @@
-//! Restores the types of RESP3 in the flat replies of a leader that runs 0.2.0.
+//! Restores the types of RESP3 in flat replies: those of a leader that runs 0.2.0, or of a
+//! [`Backend`](crate::command::Backend) that was written for that release.
 
 use bytes::Bytes;
 

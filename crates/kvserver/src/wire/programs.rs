@@ -12,7 +12,6 @@ use super::requests::Options;
 use super::{TRANSFER, is_refusal};
 use crate::command::program::{decode_answers, encode_programs};
 use crate::command::{KvError, Program, ReadMode, Refusal, Reply};
-use crate::legacy;
 
 /// The reply to one program.
 pub(crate) type ProgramAnswer = Result<Reply, KvError>;
@@ -64,18 +63,14 @@ impl From<CallError> for Failure {
     }
 }
 
-/// As [`run`], for a node that forwards: the replies have the types of RESP3.
+/// As [`run`], for a node that forwards: it asks for the types of RESP3.
 pub(crate) fn forward<C: Caller + Clone>(
     caller: &C,
     programs: &[Program],
     Options { deadline, reply_bytes, read_mode, no_forward, .. }: Options,
 ) -> Result<Vec<ProgramAnswer>, Failure> {
     let caller = Intercepted::new(caller.clone(), AskForTypes);
-    let mut answers = run(&caller, programs, deadline, reply_bytes, read_mode, no_forward)?;
-    for (program, answer) in programs.iter().zip(&mut answers) {
-        answer.iter_mut().for_each(|reply| legacy::restore_types(program, reply));
-    }
-    Ok(answers)
+    run(&caller, programs, deadline, reply_bytes, read_mode, no_forward)
 }
 
 /// Has a node execute the first of some programs. If it must not lead, it may send them on to the

@@ -44,6 +44,39 @@ fn tools_get_the_answers_of_a_redis_without_users_and_modules() {
 }
 
 #[test]
+fn help_and_command_show_the_rows_of_subcommands() {
+    let node = Node::start();
+    let mut client = node.client();
+    let help: Vec<String> = client.call("SLOWLOG HELP").array().iter().map(Value::text).collect();
+    assert_eq!(help[1..3], ["GET [count]", "    Returns the newest slow commands."]);
+    let container = client.call("COMMAND INFO slowlog").array().remove(0).array();
+    let names: Vec<String> =
+        container[9].clone().array().into_iter().map(|row| row.array()[0].text()).collect();
+    assert_eq!(names, ["slowlog|get", "slowlog|len", "slowlog|reset", "slowlog|help"]);
+    assert!(client.call("CLIENT INFO").text().contains(" cmd=client|info "));
+}
+
+#[test]
+fn a_missing_command_can_be_named_only_in_rules() {
+    let node = Node::start();
+    let mut client = node.client();
+    assert_eq!(client.call("ACL SETUSER u +debug +cluster|meet"), Value::Simple("OK".into()));
+    assert_eq!(client.call("ACL DRYRUN u CLUSTER MEET host 1"), Value::Simple("OK".into()));
+    assert!(client.call("ACL DRYRUN u CLUSTER FORGET 1").text().contains("no permissions"));
+    assert_eq!(
+        client.call("CLUSTER MEET host 1").error(),
+        "ERR unknown subcommand 'MEET'. Try CLUSTER HELP."
+    );
+    for command in ["DEBUG SLEEP 0", "REVISION k"] {
+        assert!(client.call(command).error().starts_with("ERR unknown command"), "{command}");
+    }
+    assert_eq!(
+        client.call("COMMAND INFO debug cluster|meet revision").array(),
+        [Value::Null, Value::Null, Value::Null]
+    );
+}
+
+#[test]
 fn info_counts_hits_keys_and_deadlines() {
     let node = Node::start();
     let mut client = node.client();

@@ -136,7 +136,7 @@ impl Serving<'_> {
             self.wait_for_turn()?;
             let (backend, start) = (&*self.door.backend, time::now());
             let deadline = start + self.door.config.request_timeout;
-            let answers = match backend.takes_programs() {
+            let mut answers = match backend.takes_programs() {
                 true => backend.run(left, deadline, REPLY_BYTES, mode),
                 false => legacy::run(backend, left, deadline, REPLY_BYTES, mode),
             };
@@ -148,6 +148,9 @@ impl Serving<'_> {
                 answers.len(),
                 left.len()
             );
+            for (program, answer) in left.iter().zip(&mut answers) {
+                answer.iter_mut().for_each(|reply| legacy::restore_types(program, reply));
+            }
             left = &left[answers.len()..];
             self.encode(batch, &mut steps, answers, took)?;
         }
