@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fiber_runtime::sim::{Sim, random_u64};
 use fiber_runtime::{spawn, time};
-use raft_core::core::{Member, Membership, Message, NodeId};
+use raft_core::core::{Member, Membership, Message, NodeId, Standing};
 use raft_core::replica::{Dropped, Origin, Replica, ReplicaConfig, Transport, TransportError};
 use raft_core::sim::SimDisk;
 use raft_core::snapshot::{SnapshotAck, SnapshotChunk};
@@ -163,7 +163,7 @@ fn history(seed: u64) -> Vec<Record> {
         // Every fourth run has members of 0.2.0.
         let application = if seed % 4 == 3 { 6 } else { APPLICATION_VERSION };
         let member = |id| {
-            let mut member = Member::new(NodeId(id));
+            let mut member = Member::new(NodeId(id)).with(Standing::Voter);
             member.application = application;
             member
         };
@@ -217,6 +217,7 @@ fn history(seed: u64) -> Vec<Record> {
     clients.into_iter().for_each(|client| client.join().unwrap());
     time::sleep(Duration::from_secs(2));
     while history.lock().unwrap().last().is_none_or(|last| last.began < end || last.seen.is_none()) {
+        assert!(time::now() < end + Duration::from_secs(60), "the cluster does not answer");
         time::sleep(millis(10, 20));
         send(&nodes[below(3)], &history, vec![(vec![0, 1, 2], false)]);
     }
