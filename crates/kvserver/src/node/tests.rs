@@ -148,7 +148,8 @@ impl Drop for Cluster {
 /// 32768 on to the sockets of other tests.
 fn free_listener() -> TcpListener {
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    let first = std::process::id() as u16 % 1000 * 10;
+    // Processes that start together have neighbouring ids, and must begin far apart.
+    let first = (u64::from(std::process::id()) * 7417 % 12_000) as u16;
     let mut ports =
         std::iter::repeat_with(|| 20_000 + (first + NEXT.fetch_add(1, Ordering::Relaxed)) % 12_000);
     ports.find_map(|port| TcpListener::bind(("127.0.0.1", port)).ok()).unwrap()
