@@ -2,7 +2,7 @@
 //!
 //! All members apply the same log, so a leader may write a new kind of command only when each of
 //! them understands it. The members tell their [`APPLICATION_VERSION`], and the lowest one decides
-//! (`node/versions.rs`).
+//! (`group/versions.rs`).
 //!
 //! # A new kind of request
 //!
