@@ -274,8 +274,12 @@ impl Round<'_> {
         !*self.is_guess || builds_on_guess(is_opaque, self.version)
     }
 
+    /// Prefetches the keys of `operations` if the last operation has read the store: a pipeline
+    /// mostly repeats one command.
     pub(super) fn prefetch<T: Operation>(&self, operations: &[T]) {
-        T::prefetch(&self.draft, operations);
+        if self.draft.has_looked_up() {
+            T::prefetch(&self.draft, operations);
+        }
     }
 
     /// The work of the last operation.

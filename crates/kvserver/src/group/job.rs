@@ -122,8 +122,10 @@ impl<T: Operation> Task for Job<T> {
 
     fn run(&mut self, round: &mut Round<'_>) {
         let (began, mut bytes, mut work) = (time::now(), 0, 0);
-        round.prefetch(&self.operations);
-        for operation in &self.operations {
+        for (place, operation) in self.operations.iter().enumerate() {
+            if place == 1 {
+                round.prefetch(&self.operations[1..]);
+            }
             let is_long = work >= TURN_WORK || (self.head.needs_lua && time::now() >= began + TURN);
             if !self.answers.is_empty()
                 && (bytes >= self.reply_bytes || is_long || !round.takes(operation.is_opaque()))

@@ -38,7 +38,7 @@ mod versions;
 #[cfg(test)]
 mod tests;
 
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicU16, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -116,8 +116,8 @@ pub(crate) struct Group {
     scripts: Scripts,
     /// See [`Group::memory_limit`].
     own_memory_limit: AtomicU64,
-    /// See [`Group::knows_programs`].
-    knows_programs: AtomicBool,
+    /// See [`Group::understands`].
+    known_version: AtomicU16,
 }
 
 impl Group {
@@ -136,7 +136,7 @@ impl Group {
             queue,
             scripts,
             own_memory_limit: AtomicU64::new(config.bounds.memory_bytes),
-            knows_programs: AtomicBool::new(false),
+            known_version: AtomicU16::new(0),
         });
         let fibers: [(_, fn(&Group)); 3] =
             [("executor", executor::run), ("keep-time", clock::keep_time), ("expiry", expiry::remove_keys)];

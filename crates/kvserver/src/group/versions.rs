@@ -11,8 +11,8 @@ use raft_core::core::Membership;
 use raft_core::replica::Replica;
 
 use super::Group;
+use crate::command::KvError;
 use crate::command::since::lowest_version;
-use crate::command::{KvError, Program};
 
 impl Group {
     /// The version of the application that all members understand: the lowest one among them.
@@ -37,18 +37,18 @@ impl Group {
         }
     }
 
-    /// Whether every member understands programs. The lowest version among the members never falls,
-    /// so a member remembers that they do. A node that does not take part may join older members.
-    pub(crate) fn knows_programs(&self) -> bool {
-        if self.knows_programs.load(Ordering::Relaxed) {
+    /// Whether every member understands `version`. The lowest version among the members never
+    /// falls, so a member remembers it. A node that does not take part may join older members.
+    pub(crate) fn understands(&self, version: u16) -> bool {
+        // Relaxed: no other data depends on it.
+        if self.known_version.load(Ordering::Relaxed) >= version {
             return true;
         }
         let members = self.replica.get().map(Replica::members).unwrap_or_default();
-        let is_known = self.version_among(&members) >= Program::SINCE;
-        if is_known && members.get(self.config.id).is_some() {
-            self.knows_programs.store(true, Ordering::Relaxed);
+        if members.get(self.config.id).is_some() {
+            self.known_version.fetch_max(lowest_version(&members), Ordering::Relaxed);
         }
-        is_known
+        self.version_among(&members) >= version
     }
 
     /// The error for a command of `version`. It names the older members.

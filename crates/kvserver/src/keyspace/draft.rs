@@ -62,6 +62,8 @@ pub(crate) struct Draft<'a> {
     meter: meter::Meter,
     /// See [`Draft::needs_time`].
     needs_time: Cell<bool>,
+    /// See [`Draft::has_looked_up`].
+    has_looked_up: Cell<bool>,
 }
 
 /// What an entry changes.
@@ -141,6 +143,7 @@ impl<'a> Draft<'a> {
             by_position: RefCell::new(None),
             meter: meter::Meter::default(),
             needs_time: Cell::new(false),
+            has_looked_up: Cell::new(false),
         }
     }
 
@@ -186,6 +189,7 @@ impl<'a> Draft<'a> {
         effect::put_header(writer.entry, has_time.then_some(self.time));
         (writer.start, self.index) = (writer.entry.len(), index);
         self.needs_time.set(false);
+        self.has_looked_up.set(false);
         self.undo();
         self.restart_meter();
     }
@@ -336,6 +340,7 @@ impl<'a> Draft<'a> {
 
     /// The same in the store, whether it has expired or not.
     fn stored(&self, database: u8, key: &[u8]) -> Option<(u64, Item)> {
+        self.has_looked_up.set(true);
         self.contents
             .database(database)
             .get(key, self.revision)
@@ -350,6 +355,11 @@ impl<'a> Draft<'a> {
     pub(crate) fn session(&self, client_id: u128) -> Option<SessionRecord> {
         let pending = self.pending().and_then(|pending| pending.session(client_id)).cloned();
         pending.or_else(|| self.contents.sessions.get(client_id, self.revision))
+    }
+
+    /// Whether the entry has read a key of the store. A plain `SET` does not.
+    pub(crate) fn has_looked_up(&self) -> bool {
+        self.has_looked_up.get()
     }
 
     /// Loads keys into the cache, which are about to be read.

@@ -26,7 +26,7 @@ use raft_core::core::{EntryId, Index};
 use raft_core::replica::{FrozenState, StateMachine};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::command::effect::Effects;
+use crate::command::effect::{Effect, Effects};
 use crate::command::program::{Body, DATABASES, Entry};
 use crate::command::write::MAX_VALUE_BYTES;
 use crate::command::{CommandError, DatabaseCounts, Outcome, Session};
@@ -201,9 +201,16 @@ impl KvMachine {
         Outcome::Done { revision: index }
     }
 
-    fn apply_effects(&mut self, index: u64, effects: Effects) {
+    fn apply_effects(&mut self, index: u64, mut effects: Effects) {
         /// No effect asks for them.
         static COUNTS: LazyLock<Counts> = LazyLock::new(Counts::default);
+        // Most entries set one key, which depends on nothing that a draft would show.
+        if let [Effect::Set { database, key, value, deadline }] = &mut effects[..] {
+            let item =
+                Item { value: Value::String(page::own(key, std::mem::take(value))), deadline: *deadline };
+            let item = Some(item).filter(|item| !item.has_ended(self.time));
+            return self.store_key(index, *database, key, item, true);
+        }
         let mut draft = Draft::for_entry(&self.contents, &COUNTS, index, self.time);
         effects.into_iter().for_each(|effect| draft.apply(effect));
         let changes = draft.replace_changes(Changes::default());
@@ -221,16 +228,20 @@ impl KvMachine {
             if position % TURN_KEYS == TURN_KEYS - 1 {
                 fiber_runtime::yield_now();
             }
-            if notes_vanishing && self.may_vanish(database, &key, item.as_ref()) {
-                self.contents.removals.note_key(database, &key, index);
-            }
-            match item {
-                Some(item) => self.set(index, database, &key, item),
-                None => drop(self.unset(index, database, &key)),
-            }
+            self.store_key(index, database, &key, item, notes_vanishing);
         }
         if let Some((session, outcome)) = changes.remembered.map(|boxed| *boxed) {
             self.remember(index, session, outcome);
+        }
+    }
+
+    fn store_key(&mut self, index: u64, database: u8, key: &[u8], item: Option<Item>, notes_vanishing: bool) {
+        if notes_vanishing && self.may_vanish(database, key, item.as_ref()) {
+            self.contents.removals.note_key(database, key, index);
+        }
+        match item {
+            Some(item) => self.set(index, database, key, item),
+            None => drop(self.unset(index, database, key)),
         }
     }
 

@@ -12,7 +12,7 @@ use raft_core::replica::leader::{Failed, Route, until_executed};
 
 use super::Node;
 use super::routes::{Routed, Trouble};
-use crate::command::{FIRST_APPLICATION_VERSION, KvError, Program, ReadMode, Refusal, Request};
+use crate::command::{APPLICATION_VERSION, KvError, ReadMode, Refusal, Request};
 use crate::group::Answer;
 use crate::service::{ExecuteOptions, Forwarding};
 
@@ -88,8 +88,7 @@ impl Node {
     /// # Errors
     /// If that is the first one of all: the refusal, which names the older members.
     pub(super) fn understood<'a, T: Routed>(&self, batch: &'a [T]) -> Result<&'a [T], KvError> {
-        let known = if self.group.knows_programs() { Program::SINCE } else { FIRST_APPLICATION_VERSION };
-        if batch.iter().all(|operation| operation.since() <= known) {
+        if self.group.understands(APPLICATION_VERSION) {
             return Ok(batch);
         }
         let version = self.group.version();

@@ -302,7 +302,7 @@ impl Backend for Node {
     }
 
     fn takes_programs(&self) -> bool {
-        self.group.knows_programs()
+        self.group.understands(Program::SINCE)
     }
 
     fn run(

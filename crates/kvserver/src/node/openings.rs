@@ -10,7 +10,7 @@ use raft_core::core::Role;
 
 use super::{ExecuteOptions, Forwarding, Node};
 use crate::acl::{Cache, Directory, record};
-use crate::command::{KvError, ReadMode};
+use crate::command::{KvError, Program, ReadMode};
 use crate::config::{ClusterSecret, Password, Settings, TlsClients};
 
 /// What a node knows about its listeners from its start on.
@@ -80,7 +80,7 @@ impl Node {
     pub(crate) fn current_users(&self, deadline: Instant) -> Result<Arc<Directory>, KvError> {
         let leads =
             self.group.replica.get().is_some_and(|it| it.standing().0 == Role::Leader && it.caught_up());
-        if leads || !self.group.knows_programs() {
+        if leads || !self.group.understands(Program::SINCE) {
             return Ok(self.known_users());
         }
         let (reply_bytes, read_mode, forwarding) =

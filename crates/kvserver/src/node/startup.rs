@@ -163,7 +163,8 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         agent.run().map_err(|error| member.failure(error))
     };
     let agent = begun.is_ok().then(|| FiberBuilder::new().name("members").spawn(run));
-    let fibers: [(_, fn(&Arc<Node>)); 5] = [
+    type Body = fn(&Arc<Node>);
+    let fibers: [(_, Body); 5] = [
         ("follow-members", follow_members),
         ("observe-members", |node| observe_members(node)),
         ("tell-watches", |node| tell_watches(node)),

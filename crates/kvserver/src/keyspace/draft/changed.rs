@@ -33,7 +33,11 @@ impl Changed {
     fn place(&self, database: u8, key: &Bytes) -> Option<usize> {
         match &self.places {
             Some(places) => places.get(&(database, key.clone())).copied(),
-            None => self.list.iter().position(|change| change.0 == database && change.1 == *key),
+            // Keys of one command mostly have one prefix.
+            None => self
+                .list
+                .iter()
+                .position(|(own, other, _)| other.last() == key.last() && *own == database && other == key),
         }
     }
 
