@@ -64,7 +64,6 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
             &["members"],
             &["http", "resp", "service"],
             &["ctl", "node"],
-            &["bin"],
         ],
     ),
 ];
@@ -79,7 +78,10 @@ fn modules_import_only_from_lower_layers() {
         for source in files(&folder, "rs") {
             let path: Vec<&str> =
                 source.path[folder.len() + 1..].trim_end_matches(".rs").split('/').collect();
-            if path == ["lib"] || path.iter().any(|part| ["testing", "tests"].contains(part)) {
+            // A program is a crate of its own.
+            if ["lib", "bin"].contains(&path[0])
+                || path.iter().any(|part| ["testing", "tests"].contains(part))
+            {
                 continue;
             }
             unseen.remove(path[0]);
