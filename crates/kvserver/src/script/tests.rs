@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use super::*;
 
-/// Answers each command with its last word.
+/// Answers each command with its first and its last word.
 struct Echo;
 
 impl Commands for Echo {
     fn call(&mut self, words: &[Bytes]) -> Reply {
-        Reply::Bulk(words[words.len() - 1].clone())
+        Reply::Bulk([&words[0][..], &words[words.len() - 1]].concat().into())
     }
 
     fn permits(&self, _: &[Bytes]) -> Option<bool> {
@@ -96,23 +96,23 @@ fn settings_and_seeds_end_with_their_script() {
 
 #[test]
 fn functions_of_rust_keep_to_the_memory_limit() {
-    for call in [
-        "cjson.decode(json)",
-        "cmsgpack.unpack(packed)",
-        "cjson.encode({text, n})",
-        "cmsgpack.pack(text, n)",
-        "struct.pack('sd', text, n)",
-        "redis.call('echo', n .. text)",
-    ] {
-        // The script fills most of the memory first. Each call adds about 1 MiB.
-        let script = format!(
-            "local all, text = {{}}, ('x'):rep(2^20)
-             for n = 1, 240 do all[n] = text:sub(n) end
-             local json, packed = '[' .. ('[],'):rep(2^14) .. '1]', '\\220\\64\\0' .. ('\\144'):rep(2^14)
-             for n = 241, 300 do all[n] = {call} end
-             return 'no limit'"
-        );
-        let reply = eval(&script);
+    // Less than 6 MiB are left, and each result needs 8 MiB or more.
+    let fill = r"
+        local text, piece, filling = ('x'):rep(2^23), ('y'):rep(2^20), {}
+        local json, packed = '[' .. ('[],'):rep(2^18) .. '1]', '\221\0\4\0\0' .. ('\144'):rep(2^18)
+        collectgarbage()
+        while collectgarbage('count') < 250 * 1024 do filling[#filling + 1] = piece:sub(#filling + 2) end";
+    let strings = "
+        local calls = {{cjson.encode, text}, {cmsgpack.pack, text}, {struct.pack, 's', text}, {redis.call, 'echo', text}}
+        for n, call in ipairs(calls) do calls[n] = select(2, pcall(unpack(call))):match('not enough memory') end
+        return calls";
+    assert_eq!(
+        eval(&format!("{fill}{strings}")),
+        Reply::Array(vec![Reply::Bulk("not enough memory".into()); 4])
+    );
+    // A decoder leaves no memory with which the script could handle the error.
+    for call in ["cjson.decode(json)", "cmsgpack.unpack(packed)"] {
+        let reply = eval(&format!("{fill} {call} return 1"));
         assert!(
             matches!(&reply, Reply::Error(text) if text.contains("not enough memory")),
             "{call}: {reply:?}"
@@ -158,5 +158,5 @@ fn an_error_table_without_a_text_is_reported() {
 #[test]
 fn a_command_takes_thousands_of_arguments() {
     let script = "local t = {} for n = 1, 7000 do t[n] = 'k' .. n end return redis.pcall('del', unpack(t))";
-    assert_eq!(eval(script), Reply::Bulk("k7000".into()));
+    assert_eq!(eval(script), Reply::Bulk("delk7000".into()));
 }
