@@ -1,3 +1,5 @@
+//! The catalog finds each row by its name, and by no other.
+
 use bytes::Bytes;
 
 use super::*;
@@ -38,9 +40,9 @@ fn a_name_with_another_byte_is_another_name() {
 #[test]
 fn a_name_may_have_any_length() {
     let long = plain("georadiusbymember_ro key", help);
-    let index = Catalog::of(vec![long, plain("georadiuXXXXember_ro", help)]);
+    let index = Catalog::of(vec![long, plain("georadiuZZZZember_ro", help)]);
     assert_eq!(index.command(b"GEORADIUSBYMEMBER_RO").map(|row| row.arity), Some(2));
-    assert_eq!(index.command(b"georadiuxxxxember_ro").map(|row| row.arity), Some(1));
+    assert_eq!(index.command(b"georadiuzzzzember_ro").map(|row| row.arity), Some(1));
     assert!(index.command(b"georadiuyyyyember_ro").is_none());
 }
 
