@@ -424,6 +424,7 @@ impl Entry {
                 value_bytes: usize::try_from(reader.varint()?).unwrap_or(usize::MAX),
                 command: Command::take(&mut reader)?,
             },
+            // 4 and 5 stay unused: development builds have written them.
             6 => Body::SetBack,
             tag => return Err(DecodeError::Tag { what: "entry", tag }),
         };

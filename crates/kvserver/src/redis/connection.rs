@@ -53,7 +53,7 @@ pub(super) fn rows() -> Vec<Spec> {
         plain("client|tracking (ON|OFF) [option...]", |_| Err("ERR client-side caching is not supported".into()))
             .flags(OWN | UNLISTED),
         plain("client|getredir", |_| Ok(Reply::Integer(-1))).flags(OWN).doc("Returns -1: client-side caching is off."),
-        plain("client|unblock id [TIMEOUT|ERROR]", |_| Ok(Reply::Integer(0))).flags(OWN | ADMIN)
+        plain("client|unblock id [TIMEOUT|ERROR]", unblock).flags(OWN | ADMIN)
             .doc("Returns 0: no command blocks."),
         plain("client|no-evict (ON|OFF)", on_or_off).flags(OWN | ADMIN).doc("Accepted: no client is evicted."),
         plain("client|no-touch (ON|OFF)", on_or_off).flags(OWN).doc("Accepted: no key has a time of last use.")
@@ -68,6 +68,10 @@ fn ping(words: Words<'_>) -> Result {
         [message] => Ok(Reply::Bulk(message.clone())),
         _ => Err(wrong_arguments("ping")),
     }
+}
+
+fn unblock(words: Words<'_>) -> Result {
+    if words.len() > 4 { Err(super::too_many_arguments(&words.0)) } else { Ok(Reply::Integer(0)) }
 }
 
 fn on_or_off(words: Words<'_>) -> Result {

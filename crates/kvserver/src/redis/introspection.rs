@@ -2,7 +2,7 @@
 
 use super::key_specs::{KeySpec, Places, use_names};
 use super::spec::*;
-use super::{Reply, Result, SYNTAX, Words, commands, count, find, syntax};
+use super::{MAX_ROWS, Reply, Result, SYNTAX, Words, commands, count, find, syntax};
 use crate::command::glob;
 
 #[rustfmt::skip]
@@ -30,11 +30,15 @@ fn subcommands(row: &Spec) -> impl Iterator<Item = &'static Spec> + use<> {
 }
 
 /// Returns the rows that a request names, such as `get` or `config|get`. Without names, all.
-fn named(words: Words<'_>) -> Vec<Option<&'static Spec>> {
+fn named(words: Words<'_>) -> Result<Vec<Option<&'static Spec>>> {
     let row = |name: &[u8]| super::rows().iter().find(|row| name.eq_ignore_ascii_case(row.name.as_bytes()));
     match words.tail(2) {
-        [] => listed().map(Some).collect(),
-        names => names.iter().map(|name| row(name).filter(|row| row.is_listed())).collect(),
+        [] => Ok(listed().map(Some).collect()),
+        // The description of one name may take 25 KB.
+        names if names.len() > MAX_ROWS => {
+            Err(format!("ERR ask for at most {MAX_ROWS} commands at a time").into())
+        }
+        names => Ok(names.iter().map(|name| row(name).filter(|row| row.is_listed())).collect()),
     }
 }
 
@@ -61,7 +65,7 @@ fn list(words: Words<'_>) -> Result {
 }
 
 fn info(words: Words<'_>) -> Result {
-    Ok(Reply::Array(named(words).into_iter().map(|row| row.map_or(Reply::Null, describe)).collect()))
+    Ok(Reply::Array(named(words)?.into_iter().map(|row| row.map_or(Reply::Null, describe)).collect()))
 }
 
 /// Returns the ten fields of Redis 7: name, arity, flags, first key, last key, step, categories,
@@ -112,7 +116,7 @@ fn describe_keys(keys: &KeySpec) -> Reply {
 }
 
 fn docs(words: Words<'_>) -> Result {
-    Ok(Reply::fields(named(words).into_iter().flatten().map(document)))
+    Ok(Reply::fields(named(words)?.into_iter().flatten().map(document)))
 }
 
 fn document(row: &Spec) -> (&'static str, Reply) {

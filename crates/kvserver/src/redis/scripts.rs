@@ -246,7 +246,9 @@ impl Commands for Calls<'_, '_> {
     }
 
     fn permits(&self, words: &[Bytes]) -> Option<bool> {
-        super::command(&words[0]).map(|_| self.permit.as_ref().is_none_or(|permit| permit(words).is_ok()))
+        find(&words)
+            .filter(|spec| !spec.has(INTERNAL) && !spec.lacks_subcommand(&words))
+            .map(|_| self.permit.as_ref().is_none_or(|permit| permit(words).is_ok()))
     }
 
     fn stopped(&self) -> Option<Stop> {

@@ -397,6 +397,10 @@ fn tools_find_what_they_ask_for() {
     assert_eq!(info[0].clone().array()[1], Value::Integer(2));
     assert_eq!(info[1], Value::Null);
     assert_eq!(client.call("COMMAND DOCS get").array().len(), 2);
+    for subcommand in ["DOCS", "INFO"] {
+        let refusal = client.call(&format!("COMMAND {subcommand}{}", " acl".repeat(2000)));
+        assert!(format!("{refusal:?}").contains("commands at a time"), "{refusal:?}");
+    }
     // cluster clients
     let slots = client.call("CLUSTER SLOTS").array();
     let shard = slots[0].clone().array();
