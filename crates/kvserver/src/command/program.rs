@@ -6,7 +6,7 @@
 //!   Reply     what the client gets, before it is written in RESP2 or RESP3
 //! ```
 //!
-//! The log holds their [effects](super::effect). Releases before 0.3.0 wrote commands, in entries
+//! The log holds their effects (`effect.rs`). Releases before 0.3.0 wrote commands, in entries
 //! of two versions. Version 2 carries the leader's clock, by which keys expire:
 //!
 //! ```text
