@@ -89,13 +89,17 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 ///     }
 /// }
 ///
-/// // In a simulation; a node with `RealDisk` in a `fiber_runtime::Runtime` is started in the same
-/// way. Sim::new(1).run(|| { let config = ReplicaConfig::new(NodeId(0), vec![NodeId(0)], "/data");
-/// let replica = Replica::start(config, Sum(0), Arc::new(SimDisk::new(1)),
-/// Arc::new(NoPeers)).unwrap(); let deadline = time::now() + Duration::from_secs(5);
-/// assert_eq!(replica.wait_leader(deadline), Some(NodeId(0))); let commands =
-/// vec![Bytes::from("three"), Bytes::from("two")]; assert_eq!(replica.propose(commands,
-/// deadline).unwrap(), [5, 8]); replica.stop(); });
+/// // In a simulation; a node with `RealDisk` in a `fiber_runtime::Runtime` is started in the same way.
+/// Sim::new(1).run(|| {
+///     let config = ReplicaConfig::new(NodeId(0), vec![NodeId(0)], "/data");
+///     let replica =
+///         Replica::start(config, Sum(0), Arc::new(SimDisk::new(1)), Arc::new(NoPeers)).unwrap();
+///     let deadline = time::now() + Duration::from_secs(5);
+///     assert_eq!(replica.wait_leader(deadline), Some(NodeId(0)));
+///     let commands = vec![Bytes::from("three"), Bytes::from("two")];
+///     assert_eq!(replica.propose(commands, deadline).unwrap(), [5, 8]);
+///     replica.stop();
+/// });
 /// ```
 pub struct Replica<S: StateMachine> {
     pub(super) shared: Arc<Shared>,

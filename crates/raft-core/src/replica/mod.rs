@@ -3,10 +3,10 @@
 //!
 //! ```text
 //!  clients ── propose, read_barrier ──►┐
-//!  peers ──── deliver ────────────────►│ owner fiber: core ├── Persist ──► log thread ── durable
-//! ──►┐ ticks ─────────────────────────────►│                   ├── Send ─────► transport
-//! │ ▲                              └───────────────────┴── Apply ────► apply fiber ─ applied ─►│
-//! └──────────────────────────────────────────────────────────────────────────────────────────┘
+//!  peers ──── deliver ────────────────►│ owner fiber: core ├── Persist ──► log thread ── durable ──►┐
+//!  ticks ─────────────────────────────►│                   ├── Send ─────► transport               │
+//!       ▲                              └───────────────────┴── Apply ────► apply fiber ─ applied ─►│
+//!       └──────────────────────────────────────────────────────────────────────────────────────────┘
 //! ```
 //!
 //! Each part owns the state that it changes: the owner fiber the core, the log thread the files,
