@@ -124,7 +124,16 @@ fn fibers_that_yield_are_not_reported() {
 fn a_fiber_that_goes_on_is_reported_again_but_not_at_every_look() {
     let (runtime, reports) = watched(1, Duration::from_millis(2));
     let seen = reports.clone();
-    runtime.block_on(|| spins_until(move || seen.lock().unwrap().len() >= 2));
+    runtime.block_on(move || {
+        let count = || seen.lock().unwrap().len();
+        spins_until(|| count() >= 1);
+        // The first report is late if the monitor is busy, and the second is due ten times as late.
+        let due = Instant::now() + seen.lock().unwrap()[0].held * 9;
+        while count() < 2 && Instant::now() < due {
+            std::hint::spin_loop();
+        }
+        spins_until(|| count() >= 2);
+    });
     let reports = reports.lock().unwrap();
     assert_eq!(reports.len(), 2);
     assert!(reports[1].held >= reports[0].held * 10, "{:?} then {:?}", reports[0].held, reports[1].held);
