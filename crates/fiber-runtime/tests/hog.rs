@@ -135,8 +135,9 @@ fn a_fiber_that_goes_on_is_reported_again_but_not_at_every_look() {
         spins_until(|| count() >= 2);
     });
     let reports = reports.lock().unwrap();
-    assert_eq!(reports.len(), 2);
-    assert!(reports[1].held >= reports[0].held * 10, "{:?} then {:?}", reports[0].held, reports[1].held);
+    // A third one is due if the worker waits for a CPU before it sees the second.
+    let held: Vec<Duration> = reports.iter().map(|report| report.held).collect();
+    assert!(held.len() >= 2 && held.windows(2).all(|pair| pair[1] >= pair[0] * 10), "{held:?}");
 }
 
 #[test]
