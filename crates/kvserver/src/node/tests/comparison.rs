@@ -20,6 +20,8 @@ fn wait_for_agreement(cluster: &Cluster) {
 
 /// Writes a key that node `id` does not get.
 fn make_differ(cluster: &Cluster, id: usize) {
+    // Agreement on an empty log holds at once, also while the cluster still forms.
+    execute_one(cluster.node(cluster.leader()), put("first", "v")).unwrap();
     wait_for_agreement(cluster);
     cluster.node(id).group.store.skip_next_entry();
     execute_one(cluster.node(cluster.leader()), put("lost", "v")).unwrap();
