@@ -33,6 +33,8 @@ struct Look {
 
 impl Look {
     fn take() -> Look {
+        #[cfg(test)]
+        tests::LOOKS.fetch_add(1, Ordering::SeqCst);
         let process = fs::read_to_string("/proc/self/status").unwrap_or_default();
         Look { threads: field(&process, "Threads"), resident_kib: field(&process, "VmRSS") }
     }
@@ -99,28 +101,43 @@ impl Drop for SetOnDrop<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::process::Command;
+    use std::sync::atomic::AtomicU64;
+
     use super::*;
+
+    /// Samples that have begun.
+    pub(super) static LOOKS: AtomicU64 = AtomicU64::new(0);
 
     #[test]
     fn threads_memory_and_time_of_the_work_are_seen() {
         const THREADS: usize = 20;
         const BYTES: usize = 32 << 20;
+        // The figures are those of the process, in which other tests start and end threads.
+        if std::env::var_os("MOON_ALONE").is_none() {
+            let name = "measure::tests::threads_memory_and_time_of_the_work_are_seen";
+            let mut alone = Command::new(std::env::current_exe().unwrap());
+            let output = alone.args(["--exact", name]).env("MOON_ALONE", "1").output().unwrap();
+            let text = String::from_utf8_lossy(&output.stdout);
+            return assert!(output.status.success() && text.contains("1 passed"), "{text}");
+        }
         let ((), figures) = measure(|| {
             let touched = std::hint::black_box(vec![1u8; BYTES]);
-            let all = Barrier::new(THREADS);
+            let seen = Barrier::new(THREADS + 1);
             thread::scope(|scope| {
                 for _ in 0..THREADS {
-                    scope.spawn(|| {
-                        all.wait();
-                        thread::sleep(10 * PAUSE);
-                    });
+                    scope.spawn(|| seen.wait());
                 }
+                let before = LOOKS.load(Ordering::SeqCst);
+                while LOOKS.load(Ordering::SeqCst) < before + 2 {
+                    thread::sleep(PAUSE);
+                }
+                seen.wait();
             });
             drop(touched);
         });
-        assert!(figures.elapsed >= 10 * PAUSE, "{figures:?}");
-        // Other tests of the process may end threads meanwhile, but not so many.
-        assert!(figures.threads >= THREADS as u64 - 5, "{figures:?}");
+        assert!(figures.elapsed >= PAUSE, "{figures:?}");
+        assert_eq!(figures.threads, THREADS as u64, "{figures:?}");
         assert!(figures.resident_kib >= (BYTES / 1024 / 2) as u64, "{figures:?}");
     }
 

@@ -6,7 +6,8 @@ use std::collections::HashMap;
 use moon_library_tests::descriptors;
 use moon_library_tests::side_by_side::{Comparison, Fibers};
 use moon_library_tests::work::redis::{connect, pipeline, set_count_and_get};
-use moon_tests::cluster::{Cluster, Options};
+use moon_tests::cluster::{Cluster, Options, PATIENCE};
+use moon_tests::wait::wait_until;
 use redis::Commands;
 
 #[test]
@@ -79,6 +80,9 @@ fn the_redis_crate_sees_the_code_of_a_cluster_without_a_leader() {
     cluster.start_node(0);
     cluster.wait_for_answer(0);
     let mut connection = connect(&format!("redis://{}/", cluster.addresses(0).resp)).unwrap();
-    let refused = connection.get::<_, String>("a").unwrap_err();
+    let mut refusal = || connection.get::<_, String>("a").unwrap_err();
+    // A node answers before it has read its directory.
+    wait_until("the end of the start", PATIENCE, || refusal().code() != Some("LOADING"));
+    let refused = refusal();
     assert_eq!(refused.code(), Some("CLUSTERDOWN"), "{refused}");
 }
