@@ -6,7 +6,7 @@ mod exchange;
 
 #[cfg(feature = "hook")]
 pub(crate) use exchange::{
-    Parking, Private, found, handle_of_thread, is_queue_node, keep, keep_copied_handle,
+    Parking, Private, found, handle_of_thread, is_queue_node, keep, keep_copied_handle, queue_lock_functions,
     rayon_search_functions, rayon_sleep_functions, thread_owns_a_lock,
 };
 

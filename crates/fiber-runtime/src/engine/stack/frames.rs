@@ -24,6 +24,14 @@ pub(crate) fn walk(mut look: impl FnMut(&backtrace::Frame) -> bool) {
     unsafe { backtrace::trace_unsynchronized(until_the_worker) };
 }
 
+/// Whether the calling fiber is in one of the functions with these addresses.
+#[cfg(feature = "hook")]
+#[inline]
+pub(crate) fn is_inside(functions: &[std::ops::Range<usize>]) -> bool {
+    let is_inside = |address: u64| functions.iter().any(|function| function.contains(&(address as usize)));
+    !functions.is_empty() && is_called_by(is_inside)
+}
+
 /// Whether the calling fiber is in a function whose addresses are `wanted`.
 #[cold]
 pub(crate) fn is_called_by(wanted: impl Fn(u64) -> bool) -> bool {

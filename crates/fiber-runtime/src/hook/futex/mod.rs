@@ -13,6 +13,7 @@
 //! - A word that other processes may share: only the kernel knows when they wake it.
 //! - A word in a thread-local of the calling thread. A library that waits for one assumes that the
 //!   thread does nothing else meanwhile: see [`rayon`].
+//! - The lock of one of `parking_lot`'s queues, which it also takes while it makes a thread-local.
 //! - A fiber that must not yield: its hooks are off, it unwinds, it is held, or a library has
 //!   noted in a thread-local that the thread has a lock. And the worker itself, between two fibers.
 //!   Their waits block the thread, in [slices](slices).
@@ -45,6 +46,7 @@ use slices::Futex;
 use crate::engine::fiber::thread_locals::Parking;
 use crate::engine::fiber::{park, thread_locals, unwinding};
 use crate::engine::scheduler::worker::Worker;
+use crate::engine::stack::frames;
 use crate::hook::outcome::{Errno, plain};
 use crate::hook::report::{self, By};
 use crate::hook::self_test::Probe;
@@ -114,8 +116,9 @@ pub(crate) unsafe fn call(word: usize, op: usize, value: usize, d: usize, e: usi
             // SAFETY: the caller's promise.
             let end = unsafe { (d as *const timespec).as_ref() }.map(|limit| end_of(limit, clock));
             let deadline = end.as_ref().map_or(std::ptr::null(), std::ptr::from_ref);
+            let futex = Futex { word, op: WAIT, expected: value as u32, clock, deadline };
             // SAFETY: the caller's promise, and the deadline lives through the call.
-            unsafe { wait(Futex { word, op: WAIT, expected: value as u32, clock, deadline }) }
+            unsafe { if waits_for_a_queue() { plain(futex.wait_in_slices()) } else { wait(futex) } }
         }
         WAIT_FOR | WAIT_SHARED | WAIT | WAIT_REALTIME => {
             report::note(By::Futex);
@@ -274,6 +277,11 @@ unsafe fn wait_as_parked_thread(futex: &Futex, parking: Parking) -> isize {
         }
     };
     errno.finish(outcome, libc::ETIMEDOUT)
+}
+
+/// Whether the calling fiber waits for the lock of one of `parking_lot`'s queues.
+pub(super) fn waits_for_a_queue() -> bool {
+    frames::is_inside(thread_locals::queue_lock_functions())
 }
 
 /// Whether the caller is in a fiber that may give its worker back.

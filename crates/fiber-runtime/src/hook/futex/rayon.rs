@@ -29,9 +29,7 @@ use crate::engine::stack::frames;
 /// Whether the calling fiber is in one of these waits.
 #[inline]
 pub(super) fn is_waiting() -> bool {
-    let functions = rayon_sleep_functions();
-    let is_inside = |address: u64| functions.iter().any(|function| function.contains(&(address as usize)));
-    !functions.is_empty() && frames::is_called_by(is_inside)
+    frames::is_inside(rayon_sleep_functions())
 }
 
 /// Whether `hook`, which is called when the thread yields, is called by `rayon` itself, on a thread

@@ -5,7 +5,7 @@ use std::ptr;
 use libc::{c_int, c_uint, clockid_t, timespec, useconds_t};
 
 use crate::engine::fiber::{self, park};
-use crate::hook::futex::rayon;
+use crate::hook::futex::{rayon, waits_for_a_queue};
 use crate::hook::outcome::{Errno, plain};
 use crate::hook::self_test::Probe;
 use crate::hook::symbols::Symbol;
@@ -80,7 +80,7 @@ extern "C" fn sleep(seconds: c_uint) -> c_uint {
 
 #[unsafe(no_mangle)]
 extern "C" fn sched_yield() -> c_int {
-    if in_fiber(Probe::Yield) && !rayon::yields(sched_yield as *const ()) {
+    if in_fiber(Probe::Yield) && !rayon::yields(sched_yield as *const ()) && !waits_for_a_queue() {
         let errno = Errno::save();
         park::yield_uncancelled();
         return errno.finish(Ok(0), 0);

@@ -79,6 +79,7 @@ use crate::engine::scheduler::worker::Worker;
 
 mod channel;
 mod elf;
+mod functions;
 mod handle;
 mod node;
 mod rayon;
@@ -87,6 +88,7 @@ use channel::Numbers;
 use handle::OwnHandle;
 pub(crate) use handle::{Parking, handle_of_thread, keep_copied_handle};
 use node::Node;
+pub(crate) use node::queue_lock_functions;
 use rayon::Rayon;
 pub(crate) use rayon::{rayon_search_functions, rayon_sleep_functions};
 
@@ -172,6 +174,8 @@ struct Map {
     handle: Option<usize>,
     numbers: Numbers,
     nodes: Vec<Node>,
+    /// Addresses of the functions of [`node::QUEUE_LOCK`].
+    queue_locks: Vec<std::ops::Range<usize>>,
     rayon: Option<Rayon>,
 }
 
@@ -444,6 +448,7 @@ mod tests {
             handle: None,
             numbers: Numbers::default(),
             nodes: Vec::new(),
+            queue_locks: Vec::new(),
             rayon: None,
             ..*of_program
         };

@@ -12,6 +12,8 @@ use std::path::{Path, PathBuf};
 use std::{ptr, slice};
 
 use super::channel::{MODEL_PATH, Numbers};
+use super::functions::functions;
+use super::node::QUEUE_LOCK;
 use super::{
     CHANNELS, CRATES, FLAGS, HANDLE, KNOWN, Map, NODES, NUMBER, Node, Range, Rayon, WITHOUT_DESTRUCTOR,
 };
@@ -145,6 +147,10 @@ impl Module {
         }
         let fresh =
             ranges.iter().flat_map(|range| range.offset..range.offset + range.length).map(byte).collect();
+        let queue_locks = match nodes.is_empty() {
+            true => Vec::new(),
+            false => functions(&table, QUEUE_LOCK, self.base).map_err(unreadable)?,
+        };
         Ok(Map {
             names,
             anchor,
@@ -157,6 +163,7 @@ impl Module {
             handle,
             numbers,
             nodes,
+            queue_locks,
             rayon,
         })
     }

@@ -10,7 +10,12 @@
 //! std's destructor for the node is known from the first thread that registers it. The fiber that
 //! makes it registers it, too, and still uses the node for this one wait. That is sound: the memory
 //! remains, the destructor of the node only counts, and no other fiber gets this node.
+//!
+//! Making a node may wait for the lock of a queue. std must not find the node destroyed by another
+//! fiber after that, so a fiber keeps its worker while it waits for such a lock. Only running
+//! threads hold one, for some list operations.
 
+use std::ops::Range;
 use std::ptr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -18,6 +23,15 @@ use super::Map;
 use crate::engine::scheduler::worker::Worker;
 
 type Destroy = unsafe extern "C" fn(*mut u8);
+
+/// A part of the symbol of the function that waits for the lock of a queue.
+pub(super) const QUEUE_LOCK: &[u8] = b"8WordLock9lock_slow";
+
+/// The addresses of the functions in which `parking_lot` waits for the lock of a queue. A fiber
+/// must not leave its worker in them.
+pub(crate) fn queue_lock_functions() -> &'static [Range<usize>] {
+    Map::get().map_or(&[], |map| &map.queue_locks)
+}
 
 /// The node of each thread.
 pub(super) struct Node {
