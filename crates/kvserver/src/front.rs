@@ -19,7 +19,7 @@
 
 use std::io::{self, Read as _};
 use std::net::{Shutdown, SocketAddr};
-use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -97,6 +97,8 @@ pub(crate) struct Connection<T> {
     /// Milliseconds from `opened` to the last request, at least 1. 0 before the first one.
     active_ms: AtomicU64,
     state: AtomicU8,
+    /// It ends, and other clients do not see it any more. Relaxed: no other data depends on it.
+    has_left: AtomicBool,
     fiber: OnceLock<Fiber>,
 }
 
@@ -131,8 +133,18 @@ impl<T> Connection<T> {
         was_idle
     }
 
+    /// Marks that the connection executes no more requests.
+    pub(crate) fn leave(&self) {
+        self.has_left.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_left(&self) -> bool {
+        self.has_left.load(Ordering::Relaxed)
+    }
+
     /// Ends the connection, whatever it does.
     pub(crate) fn kill(&self) {
+        self.leave();
         if !self.close() {
             self.cancel();
         }
@@ -221,6 +233,11 @@ impl<T: Send + Sync + 'static> Front<T> {
     /// How many connections there are.
     pub(crate) fn len(&self) -> usize {
         self.connections.lock(|connections| connections.len())
+    }
+
+    /// Whether the connection with this number is open.
+    pub(crate) fn has(&self, id: u64) -> bool {
+        self.connections.lock(|connections| connections.get(&id).is_some_and(|it| !it.has_left()))
     }
 
     /// The connections, oldest first.
@@ -332,6 +349,7 @@ impl<T: Send + Sync + 'static> Front<T> {
             opened: time::now(),
             data,
             active_ms: AtomicU64::new(0),
+            has_left: AtomicBool::new(false),
             state: AtomicU8::new(IDLE),
             fiber: OnceLock::new(),
         });
@@ -361,6 +379,11 @@ impl<T: Send + Sync + 'static> Front<T> {
         });
         let _ = connection.fiber.set(served.fiber().clone());
         served.detach();
+    }
+
+    /// From now on [`Front::is_stopping`].
+    pub(crate) fn begin_stop(&self) {
+        self.stop.begin();
     }
 
     /// Stops accepting, ends idle connections, and waits for busy ones until `deadline` before it

@@ -10,6 +10,8 @@ pub mod command;
 
 pub mod config;
 
+mod value;
+
 mod keyspace;
 
 mod redis;

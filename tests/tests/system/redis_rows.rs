@@ -9,8 +9,8 @@ use moon_tests::resp::{Client, Reply};
 use crate::redis::Redis;
 
 /// Commands that Redis 7.0 does not have.
-const OWN: &[&str] =
-    &["cas", "client|no-touch", "client|read-mode", "client|setinfo", "delex", "delifeq", "once"];
+const OWN: &str = "cas client|no-touch client|read-mode client|setinfo delex delifeq hexpire hexpireat hexpiretime \
+    hpersist hpexpire hpexpireat hpexpiretime hpttl httl once";
 
 /// The fields of `COMMAND INFO` that are compared, with their places.
 const FIELDS: [(usize, &str); 7] = [
@@ -23,8 +23,16 @@ const FIELDS: [(usize, &str); 7] = [
     (8, "keys"),
 ];
 
-/// Fields that differ on purpose. As Redis 7.2, these two take a command without arguments.
-const DIFFERENT: &[(&str, &str)] = &[("command|getkeys", "arity"), ("command|getkeysandflags", "arity")];
+/// Commands, and their fields that differ on purpose.
+const DIFFERENT: &[(&str, &[&str])] = &[
+    // As in Redis 7.2: other arguments, and blocking commands in scripts.
+    ("command|getkeys command|getkeysandflags zrank zrevrank", &["arity"]),
+    ("blmove blpop brpop brpoplpush bzpopmax bzpopmin", &["flags"]),
+    // It does not read its destination.
+    ("sinterstore", &["keys"]),
+    // Every node has every channel.
+    ("spublish ssubscribe sunsubscribe", &["first key", "last key", "step", "keys"]),
+];
 
 /// Returns the fields of each command and subcommand by its name.
 fn rows(client: &mut Client) -> BTreeMap<String, Vec<Reply>> {
@@ -69,13 +77,16 @@ fn every_row_is_that_of_redis() {
         };
         for (place, field) in FIELDS {
             let (found, expected) = (text(&fields[place]), text(&expected[place]));
-            if (found != expected) != DIFFERENT.contains(&(&name, field)) {
+            let differs = |(names, fields): &(&str, &[&str])| {
+                names.split(' ').any(|own| own == name) && fields.contains(&field)
+            };
+            if (found != expected) != DIFFERENT.iter().any(differs) {
                 differences.push(format!("{name}, {field}\n  kvserver: {found}\n  Redis:    {expected}"));
             }
         }
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
-    assert_eq!(own, OWN);
+    assert_eq!(own.join(" "), OWN);
 
     for name in reference.keys() {
         let reply = ours.call(&["ACL", "SETUSER", "imported", "reset", &format!("-{name}")]).unwrap();

@@ -54,6 +54,7 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
         "kvserver",
         &[
             &["command", "durable", "logging", "runtime", "stop", "stream"],
+            &["value"],
             &["config", "metrics", "rdb"],
             &["front", "keyspace", "script", "traces"],
             &["redis"],

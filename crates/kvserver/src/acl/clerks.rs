@@ -122,7 +122,7 @@ impl Rights {
     }
 
     fn check_call(&self, database: u8, words: &[Bytes]) -> Result<(), String> {
-        if self.user.is_free() {
+        if self.user.has_all_data() && self.user.check(&words).is_ok() {
             return Ok(());
         }
         const UNKNOWN: &str = "unknown command, or wrong number of arguments";
@@ -131,6 +131,9 @@ impl Rights {
         if spec.check_reserved(database, &words).is_err() {
             // The keys of the server hold the users. Who may change these can get any right.
             return self.check("acl setuser", [&Bytes::new()]);
+        }
+        if spec.name == "records" && words.len() == 5 {
+            return self.check("restore", &words[1..4]);
         }
         if spec.name == "revision" {
             return self.check("exists", &words[1..]);
@@ -147,6 +150,7 @@ impl Rights {
         }
         self.user.check(&words).map_err(|denied| match denied {
             Denied::Command(name) => format!("this user may not run the command '{name}'"),
+            Denied::Channel(_) => format!("this user may not use one of the channels of '{}'", spec.name),
             Denied::Key(_) => format!("this user may not use one of the keys of '{}'", spec.name),
         })
     }

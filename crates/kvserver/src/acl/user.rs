@@ -7,7 +7,7 @@ use subtle::{Choice, ConstantTimeEq as _};
 
 use super::catalog::{self, Named, Rights, UNKNOWN};
 use crate::command::glob;
-use crate::redis::spec::{ACCESS, DELETE, INSERT, NO_AUTH, UPDATE};
+use crate::redis::spec::{ACCESS, DELETE, INSERT, NO_AUTH, PATTERNS, UPDATE};
 use crate::redis::{self, AsWords};
 
 /// The rights to a key.
@@ -31,6 +31,8 @@ pub(crate) enum Denied {
     Command(&'static str),
     /// One of its keys.
     Key(Bytes),
+    /// One of its channels.
+    Channel(Bytes),
 }
 
 /// See the module's documentation.
@@ -241,6 +243,11 @@ impl User {
 
     /// Whether the user may do everything.
     pub(crate) fn is_free(&self) -> bool {
+        self.has_all_data() && self.rights.has_all_channels
+    }
+
+    /// The same, but maybe for channels.
+    pub(super) fn has_all_data(&self) -> bool {
         self.rights.has_all_commands && self.rights.has_all_keys
     }
 
@@ -432,8 +439,22 @@ impl Selector {
         {
             self.check(&inner).map_err(|(place, denied)| (place + inner.1, denied))?;
         }
+        for (place, is_pattern) in spec.channels_of(words).filter(|_| !self.has_all_channels) {
+            let name = words.word(place);
+            // A pattern must be one of the rules, letter by letter.
+            if !self
+                .channels
+                .iter()
+                .any(|own| if is_pattern { own == name } else { glob::matches(own, name) })
+            {
+                return Err((place, Denied::Channel(Bytes::copy_from_slice(name))));
+            }
+        }
         if self.has_all_keys {
             return Ok(());
+        }
+        if let Some(place) = spec.has(PATTERNS).then(|| redis::first_pattern(words)).flatten() {
+            return Err((place, Denied::Key(Bytes::copy_from_slice(words.word(place)))));
         }
         for (place, uses) in spec.keys_of(words) {
             let right = |needs: u8, right: u8| if uses & needs != 0 { right } else { 0 };

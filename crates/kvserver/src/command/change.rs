@@ -25,6 +25,11 @@ pub enum Event {
         /// When it ends, in milliseconds since 1970; 0 if it does not end.
         deadline: u64,
     },
+    /// It is a hash, list, set, sorted set or stream, and was made or changed.
+    Changed {
+        /// The key.
+        key: Bytes,
+    },
     /// It was removed, or has ended.
     Removed {
         /// The key.

@@ -11,6 +11,8 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::codec::{DecodeError, Reader, put_bytes, put_optional, put_varint};
+use super::edit::{Edit, Kind};
+use super::events::Message;
 use super::program::take_database;
 use super::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES, Outcome, Session};
 
@@ -37,6 +39,14 @@ pub(crate) enum Effect {
     Flush { database: u8 },
     /// Notes the outcome of a clerk's write.
     Remember(Box<Remembered>),
+    /// Makes [edits](Edit) to a collection. An empty one does not exist.
+    Edit { database: u8, key: Bytes, kind: Kind, edits: Bytes },
+    /// Exchanges the keys of two databases that clients see.
+    Swap { one: u8, other: u8 },
+    /// Gives a message to the subscribers of all nodes.
+    Message(Message),
+    /// Gives a blocked client its encoded reply. An empty one has it ask again.
+    Served { ticket: u64, reply: Bytes },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,8 +82,20 @@ impl Effect {
             | Effect::Patch { database, key, .. }
             | Effect::Expire { database, key, .. }
             | Effect::Copy { database, key, .. }
+            | Effect::Edit { database, key, .. }
             | Effect::Remove { database, key } => Some((*database, key)),
-            Effect::Flush { .. } | Effect::Remember { .. } => None,
+            _ => None,
+        }
+    }
+
+    /// Whether it may make the data larger.
+    pub(crate) fn adds_data(&self) -> bool {
+        match self {
+            Effect::Set { .. } | Effect::Patch { .. } | Effect::Expire { .. } | Effect::Copy { .. } => true,
+            Effect::Edit { edits, .. } => {
+                Edit::all(edits).any(|edit| matches!(edit, Ok(Edit::Put { .. } | Edit::Insert { .. })))
+            }
+            _ => false,
         }
     }
 
@@ -112,6 +134,22 @@ impl Effect {
                 put_varint(out, session.sequence);
                 outcome.put(out);
                 put_optional(out, value_of.as_ref());
+            }
+            Effect::Edit { database, key, kind, edits } => {
+                begin(8, database, key, edits.len());
+                out.push(*kind as u8);
+                put_bytes(out, edits);
+            }
+            Effect::Swap { one, other } => out.extend_from_slice(&[9, *one, *other]),
+            Effect::Message(Message { is_sharded, channel, payload }) => {
+                out.extend_from_slice(&[10, u8::from(*is_sharded)]);
+                put_bytes(out, channel);
+                put_bytes(out, payload);
+            }
+            Effect::Served { ticket, reply } => {
+                out.push(11);
+                put_varint(out, *ticket);
+                put_bytes(out, reply);
             }
         }
     }
@@ -153,6 +191,19 @@ impl Effect {
                 outcome: Outcome::take(reader)?,
                 value_of: reader.optional("key", MAX_KEY_BYTES)?,
             })),
+            8 => {
+                let (database, key, kind) = (take_database(reader)?, key(reader)?, Kind::of(reader.byte()?)?);
+                let edits = reader.bytes("edits", usize::MAX)?;
+                Edit::all(&edits).try_for_each(|edit| edit.map(drop))?;
+                Effect::Edit { database, key, kind, edits }
+            }
+            9 => Effect::Swap { one: take_database(reader)?, other: take_database(reader)? },
+            10 => Effect::Message(Message {
+                is_sharded: reader.flag()?,
+                channel: reader.bytes("channel", usize::MAX)?,
+                payload: reader.bytes("message", usize::MAX)?,
+            }),
+            11 => Effect::Served { ticket: reader.varint()?, reply: reader.bytes("reply", usize::MAX)? },
             tag => return Err(DecodeError::Tag { what: "effect", tag }),
         })
     }
@@ -171,6 +222,10 @@ mod tests {
             Effect::Patch { database: 2, key: key.clone(), offset: 300, bytes: bytes.clone() },
             Effect::Expire { database: 3, key: key.clone(), deadline: 0 },
             Effect::Copy { database: 4, key: key.clone(), from_database: 15, from: bytes },
+            Effect::Edit { database: 7, key: key.clone(), kind: Kind::Set, edits: Bytes::from("\x02\x01m") },
+            Effect::Swap { one: 8, other: 9 },
+            Effect::Message(Message { is_sharded: true, channel: key.clone(), payload: key.clone() }),
+            Effect::Served { ticket: 1 << 60, reply: key.clone() },
             Effect::Remove { database: 5, key },
             Effect::Flush { database: 6 },
             Effect::Remember(Box::new(Remembered {

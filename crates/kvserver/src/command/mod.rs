@@ -30,6 +30,12 @@ pub mod change;
 
 pub(crate) mod effect;
 
+pub(crate) mod edit;
+
+pub(crate) mod events;
+
+pub(crate) mod random;
+
 pub(crate) mod stop;
 
 pub(crate) mod cursor;

@@ -34,6 +34,9 @@ pub enum Reply {
     Map(Vec<(Reply, Reply)>),
     /// An array of arrays of two, such as members with their scores. In RESP2, like a map.
     Pairs(Vec<(Reply, Reply)>),
+    /// Keys with their values, such as streams with their entries. In RESP2, an array of arrays of
+    /// two.
+    Table(Vec<(Reply, Reply)>),
     /// Replies without an order. In RESP2, an array.
     Set(Vec<Reply>),
     /// A floating-point number, as the line of text that the client gets. In RESP2, a string.
@@ -100,13 +103,14 @@ impl Reply {
             Reply::Line { text, .. } => String::from_utf8_lossy(text).len(),
             Reply::Array(replies) | Reply::Set(replies) => replies.iter().map(Reply::bytes).sum(),
             Reply::Map(pairs) | Reply::Pairs(pairs) => pairs.iter().map(|(a, b)| a.bytes() + b.bytes()).sum(),
+            Reply::Table(pairs) => pairs.iter().map(|(a, b)| 16 + a.bytes() + b.bytes()).sum(),
             Reply::Integer(_) | Reply::Boolean(_) | Reply::Null | Reply::NullArray => 0,
         }
     }
 
     /// Whether it consists of other replies.
     pub(crate) fn is_aggregate(&self) -> bool {
-        matches!(self, Reply::Array(_) | Reply::Set(_) | Reply::Map(_) | Reply::Pairs(_))
+        matches!(self, Reply::Array(_) | Reply::Set(_) | Reply::Map(_) | Reply::Pairs(_) | Reply::Table(_))
     }
 
     pub(crate) fn put(&self, out: &mut Vec<u8>, types: Types) {
@@ -135,6 +139,15 @@ impl Reply {
                 tag(7, if matches!(self, Reply::Map(_)) { 9 } else { 10 });
                 put_varint(out, pairs.len() as u64 * if types == Types::All { 1 } else { 2 });
                 pairs.iter().flat_map(|(a, b)| [a, b]).for_each(|reply| reply.put(out, types));
+            }
+            Reply::Table(pairs) => {
+                tag(7, 17);
+                put_varint(out, pairs.len() as u64);
+                for (key, value) in pairs {
+                    out.extend([7, 2].into_iter().filter(|_| types == Types::Flat));
+                    key.put(out, types);
+                    value.put(out, types);
+                }
             }
             Reply::Double(text) | Reply::BigNumber(text) => {
                 tag(4, if matches!(self, Reply::Double(_)) { 11 } else { 12 });
@@ -177,6 +190,7 @@ impl Reply {
             8 if depth > 0 => Reply::Set(reader.list(usize::MAX, inner)?),
             9 if depth > 0 => Reply::Map(reader.list(usize::MAX, pair)?),
             10 if depth > 0 => Reply::Pairs(reader.list(usize::MAX, pair)?),
+            17 if depth > 0 => Reply::Table(reader.list(usize::MAX, pair)?),
             11 => Reply::Double(bytes(reader)?),
             12 => Reply::BigNumber(bytes(reader)?),
             13 => Reply::Boolean(reader.signed()? != 0),

@@ -21,7 +21,7 @@ pub const APPLICATION_VERSION: u16 = 7;
 pub const FIRST_APPLICATION_VERSION: u16 = 1;
 
 /// The Redis whose commands and replies the server follows. Clients look for features by it.
-pub(crate) const COMPATIBLE_REDIS: &str = "7.0.15";
+pub(crate) const COMPATIBLE_REDIS: &str = "7.4.0";
 
 /// The first version that keeps functions and scripts in keys which clients do not see.
 pub(crate) const RESERVED_SINCE: u16 = 3;
@@ -42,6 +42,9 @@ pub(crate) const CORRECTED_SINCE: u16 = 6;
 
 /// The first version that reads [effects](super::effect).
 pub(crate) const EFFECTS_SINCE: u16 = 7;
+
+/// The first version that has other types than strings, blocking commands and pub/sub.
+pub(crate) const TYPES_SINCE: u16 = 7;
 
 /// The first version that reads an entry which sets the time of the log back.
 pub(crate) const SET_BACK_SINCE: u16 = 7;

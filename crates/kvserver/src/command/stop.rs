@@ -20,6 +20,8 @@ pub(crate) enum Stop {
     Replies,
     /// Lua has no room for a further value.
     Values,
+    /// A member could not read its effects.
+    Version,
 }
 
 impl Stop {
@@ -33,6 +35,7 @@ impl Stop {
             Stop::Effects => format!("the {what} changes too much at once"),
             Stop::Replies => format!("the reply of the {what} is too large"),
             Stop::Values => format!("the {what} uses too many values at once"),
+            Stop::Version => format!("the {what} needs a newer release on all nodes"),
         };
         format!("ERR {cause}. It has changed nothing.")
     }

@@ -159,6 +159,8 @@ settings! {
         "A file with the cluster secret; one a line if there are several. It is read when the node starts.";
     protected_mode: bool = "off", "on or off", switch,
         "Whether a node without a password refuses Redis clients of other machines. Conf files of 0.1.0, which do not have this key, go on working as with off.";
+    + hello_server: String = "moon", "text", text,
+        "What HELLO returns as the name of the server. Set it to redis for clients that check it, as redis-py does before it caches on the client's side.";
     tick_ms: Duration = "10", "milliseconds, 1 to 1000", milliseconds(1, 1_000),
         "The clock of the Raft core: heartbeats and election timeouts are multiples of it. Smaller costs processor time while idle, larger makes timeouts coarser.";
     heartbeat_ms: Duration = "50", "milliseconds, 1 to 10000", milliseconds(1, 10_000),
@@ -204,7 +206,7 @@ settings! {
     max_backlog_bytes: usize = "1GiB", "bytes, 1MiB to 1TiB", bytes(1 << 20, 1 << 40),
         "The same for all Redis clients of a node together.";
     max_memory: usize = "0", "bytes, 0 for no limit", bytes(0, 1 << 46),
-        "Most memory for keys and values. At the limit the leader refuses commands that may need more, and takes those that remove keys. Nothing is evicted. A node needs more memory than this: for its log, its clients, and replaced values while a snapshot is written. Equal on all nodes, because the value of the leader counts.";
+        "Most memory for keys and values. At the limit the leader refuses commands that may need more, and takes those that remove keys. Nothing is evicted unless CONFIG SET maxmemory-policy asks for it. A node needs more memory than this: for its log, its clients, and replaced values while a snapshot is written. Equal on all nodes, because the value of the leader counts.";
     max_inflight_bytes: usize = "256MiB", "bytes, 1MiB to 16GiB", bytes(1 << 20, 16 << 30),
         "Bytes of writes appended by a leader and not yet committed; beyond it writes are refused as overloaded.";
     max_frame_bytes: usize = "64MiB", "bytes, 1MiB to 1GiB", bytes(1 << 20, 1 << 30),
@@ -410,6 +412,7 @@ pub fn reference_for(nodes: usize) -> String {
         // releases.
         let (mark, value) = match key.name {
             "protected_mode" => ("", "on".to_owned()),
+            "hello_server" => ("", "redis".to_owned()),
             "cluster_secret" if nodes > 1 => ("", secret::generate()),
             _ => ("#", key.default.to_owned()),
         };

@@ -34,7 +34,7 @@ fn the_seeds_conf_file_has_three_nodes_with_four_keys_each() {
         assert_eq!(node.resp, Some(format!("127.0.0.1:{}", 21930 + id).parse().unwrap()));
         assert_eq!(node.http, Some(format!("127.0.0.1:{}", 21940 + id).parse().unwrap()));
     }
-    assert_eq!(config.settings, Settings::default());
+    assert_eq!(config.settings, parse(&format!("{NODES}hello_server=redis\n")).unwrap().settings);
 }
 
 #[test]
@@ -50,18 +50,24 @@ fn the_reference_lists_exactly_the_known_keys_with_their_defaults() {
     let given: Vec<(&str, &str)> =
         given.iter().map(|(key, (value, _))| (key.as_str(), value.as_str())).collect();
     // New files turn on what files of earlier releases do without.
-    let value = |key: &Key| if key.name == "protected_mode" { "on" } else { key.default };
+    let value = |key: &Key| match key.name {
+        "protected_mode" => "on",
+        "hello_server" => "redis",
+        _ => key.default,
+    };
     let mut known: Vec<(&str, &str)> = KEYS.iter().map(|key| (key.name, value(key))).collect();
     known.sort_unstable();
     assert_eq!(given, known);
-    let settings = Settings { protected_mode: true, ..Settings::default() };
+    let settings = parse(&format!("{NODES}protected_mode=on\nhello_server=redis\n")).unwrap().settings;
     assert_eq!(parse(&text).unwrap().settings, settings);
     assert_eq!(parse(&uncommented).unwrap().settings, settings);
 }
 
 #[test]
 fn keys_can_be_added_to_a_reference() {
-    for Key { name, default, .. } in KEYS.iter().filter(|key| key.name != "protected_mode") {
+    for Key { name, default, .. } in
+        KEYS.iter().filter(|key| !["protected_mode", "hello_server"].contains(&key.name))
+    {
         parse(&format!("{}{name}={default}\n", reference())).unwrap();
     }
     // As 0.2.0 wrote it.

@@ -7,13 +7,14 @@ use std::path::Path;
 use bytes::{Bytes, BytesMut};
 
 use super::files;
-use super::load::{Expiry, Loaded, Preflight};
+use super::load::{Expiry, Loaded, Preflight, Size};
 use super::progress::Progress;
 use crate::clerk::{BlockingClerk, Clerk, ClerkError, DumpError};
 use crate::command::Limits;
 use crate::keyspace::reserved::{self, FUNCTION, LIBRARY};
 use crate::keyspace::{Totals, USERS, is_hidden};
 use crate::resp::decode::{self, Arguments, Batch, Decoder};
+use crate::value::{self, Collection, Kind, Value};
 
 /// Bytes that are read from the file at a time.
 const READ_BYTES: usize = 1 << 20;
@@ -85,7 +86,7 @@ pub(super) fn restore(
                     preflight.key(
                         database.into(),
                         &key,
-                        Ok(value.len()),
+                        Ok(Size::of(&value)),
                         deadline.map_or(Expiry::Never, Expiry::At),
                     );
                 }
@@ -156,7 +157,7 @@ pub(super) fn is_empty(clerk: &BlockingClerk) -> Result<bool, ClerkError> {
 /// What one command of a backup writes.
 pub(super) enum Record {
     /// A key of clients. Its `deadline` is in milliseconds since 1970.
-    Key { database: u8, key: Bytes, value: Bytes, deadline: Option<u64> },
+    Key { database: u8, key: Bytes, value: Value, deadline: Option<u64> },
     /// The code of a library of functions.
     Library(Bytes),
     /// All users.
@@ -171,6 +172,8 @@ pub(super) struct Records {
     buffer: BytesMut,
     batch: Batch,
     database: u8,
+    /// The collection whose parts are being read, and its key.
+    collection: Option<(Bytes, Collection)>,
 }
 
 impl Records {
@@ -180,6 +183,7 @@ impl Records {
             buffer: BytesMut::new(),
             batch: Batch::default(),
             database: 0,
+            collection: None,
         }
     }
 
@@ -199,13 +203,30 @@ impl Records {
                 return Ok(());
             }
             for words in self.batch.iter() {
-                match (words.get(0), words.len()) {
+                let name = (words.get(0), words.len());
+                let goes_on = name == (b"RECORDS", 5) && words.get(3) != b"0";
+                if let Some((key, collection)) = self.collection.take_if(|_| !goes_on) {
+                    let deadline = (name == (b"PEXPIREAT", 3)).then(|| number(words.get(2))).transpose()?;
+                    take(Record::Key {
+                        database: self.database,
+                        key,
+                        value: Value::Collection(collection),
+                        deadline,
+                    })?;
+                }
+                match name {
+                    (b"RECORDS", 5) => {
+                        let kind = Kind::of(number(words.get(2))?).map_err(io::Error::other)?;
+                        let (_, own) =
+                            self.collection.get_or_insert_with(|| (words.bytes(1), Collection::new(kind)));
+                        own.extend(value::record::Records(words.get(4)));
+                    }
                     (b"SELECT", 2) => self.database = number(words.get(1))?,
                     (b"SET", 3) => take(record(self.database, words, None))?,
                     (b"SET", 5) if words.get(3) == b"PXAT" => {
                         take(record(self.database, words, Some(number(words.get(4))?)))?;
                     }
-                    (b"ECHO", 2) => {}
+                    (b"ECHO", 2) | (b"PEXPIREAT", 3) => {}
                     _ => {
                         return Err(io::Error::other(
                             "the backup has a command that this release does not know",
@@ -220,7 +241,7 @@ impl Records {
 fn record(database: u8, words: Arguments<'_>, deadline: Option<u64>) -> Record {
     let (key, value) = (words.bytes(1), words.bytes(2));
     if !is_hidden(database, &key) {
-        Record::Key { database, key, value, deadline }
+        Record::Key { database, key, value: Value::String(value), deadline }
     } else if key == USERS {
         Record::Users(value)
     } else if reserved::name(LIBRARY, &key).is_some() {

@@ -12,14 +12,15 @@ use fiber_runtime::FiberBuilder;
 use redis::{Value as Reply, cmd};
 
 use super::files;
-use super::load::{Expiry, Loaded, Loader, Preflight};
+use super::load::{Expiry, Loaded, Loader, Preflight, Size};
 use super::progress::Progress;
 use super::redis::{Connection, Place, STACK_BYTES, is_error, typed};
 use crate::clerk::{BlockingClerk, Clerk};
 use crate::command::Limits;
 use crate::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use crate::keyspace::Totals;
-use crate::rdb::{Part, RdbError, Reader, Value};
+use crate::rdb::{Found, Part, RdbError, Reader, payload};
+use crate::value::Value;
 
 /// Bytes that are read from a file at a time.
 const READ_BYTES: usize = 1 << 20;
@@ -42,7 +43,7 @@ const NO_AOF: &str =
 const ONE_SHARD: &str =
     "the source has a part of the keys of a Redis Cluster: import from each of its masters, with --force";
 
-/// Writes the strings of an RDB file into a cluster, and its functions.
+/// Writes the keys of an RDB file into a cluster, and its functions.
 ///
 /// # Errors
 /// Why it stopped. Nothing is written if the file is damaged, or has keys that are not to be left
@@ -64,10 +65,6 @@ pub(super) fn import_file(
         let mut loader = preflight.admit(clerk, skips_others)?;
         read(&file, |part| {
             let Part::Key { database, key, value, deadline } = part else { return Ok(()) };
-            let value = match value {
-                Value::String(value) => Ok(value.into()),
-                Value::Other(kind) => Err(kind),
-            };
             loader.key(database, key.into(), value, deadline.map_or(Expiry::Never, Expiry::At))
         })?;
         loader.finish()
@@ -78,10 +75,7 @@ pub(super) fn import_file(
 fn check_part(preflight: &mut Preflight, part: Part) -> Result<(), String> {
     match part {
         Part::Key { database, key, value, deadline } => {
-            let size = match value {
-                Value::String(value) => Ok(value.len()),
-                Value::Other(kind) => Err(kind),
-            };
+            let size = value.map(|value| Size::of(&value));
             preflight.key(database, &key, size, deadline.map_or(Expiry::Never, Expiry::At));
         }
         Part::Library(code) => preflight.library(code.into()),
@@ -115,7 +109,7 @@ fn read(mut file: &File, mut take: impl FnMut(Part) -> Result<(), String>) -> Re
     Ok(())
 }
 
-/// Writes the strings of a running Redis server into a cluster, and its functions. Keys that are
+/// Writes the keys of a running Redis server into a cluster, and its functions. Keys that are
 /// changed meanwhile may have their old value or the new one.
 ///
 /// # Errors
@@ -146,38 +140,89 @@ fn copy_server(clerk: &Clerk, place: &Place, assumed: Limits, skips_others: bool
     }
     let mut databases = info.databases();
     databases.retain(|(database, _)| place.database.is_none_or(|only| only == *database));
+    let mut collections = Vec::new();
     each_key(&mut redis, &databases, ["TYPE", "STRLEN"], |database, key, kind, length| {
         let kind: String = typed(kind)?;
         let size = match (kind.as_str(), length) {
             ("none", _) => return Ok(()),
             // Its type has changed since.
             ("string", length) if is_error(&length, "WRONGTYPE") => return Ok(()),
-            ("string", length) => Ok(usize::try_from(typed::<i64>(length)?).unwrap_or(0)),
-            ("zset", _) => Err("sorted set"),
+            ("string", length) => {
+                let bytes = usize::try_from(typed::<i64>(length)?).unwrap_or(0);
+                Ok(Size::of_string(bytes))
+            }
+            ("hash" | "list" | "set" | "zset" | "stream", _) => {
+                collections.push((database, key));
+                return Ok(());
+            }
             (kind, _) => Err(kind),
         };
         preflight.key(database, &key, size, Expiry::Never);
         Ok(())
     })?;
+    each_dump(&mut redis, &std::mem::take(&mut collections), |database, key, value, _| {
+        preflight.key(database, &key, value.map(|value| Size::of(&value)), Expiry::Never);
+        Ok(())
+    })?;
     let mut loader = preflight.admit(clerk, skips_others)?;
-    each_key(&mut redis, &databases, ["GET", "PTTL"], |database, key, value, ttl| {
+    each_key(&mut redis, &databases, ["GET", "PTTL"], |database, key, value, ttl| match value {
+        Reply::Nil => Ok(()),
+        value if is_error(&value, "WRONGTYPE") => {
+            collections.push((database, key));
+            Ok(())
+        }
+        value => {
+            copy_key(&mut loader, database, key, Ok(Value::String(typed::<Vec<u8>>(value)?.into())), ttl)
+        }
+    })?;
+    each_dump(&mut redis, &collections, |database, key, value, ttl| {
         copy_key(&mut loader, database, key, value, ttl)
     })?;
     loader.finish()
+}
+
+/// Calls `take` with the value and the TTL of each of these keys that still exists.
+fn each_dump(
+    redis: &mut Connection,
+    keys: &[(u64, Bytes)],
+    mut take: impl FnMut(u64, Bytes, Result<Value, &'static str>, Reply) -> Result<(), String>,
+) -> Result<(), String> {
+    let (mut progress, mut seen) = (Progress::new(), 0);
+    for page in keys.chunk_by(|one, next| one.0 == next.0).flat_map(|keys| keys.chunks(PAGE)) {
+        redis.select(page[0].0)?;
+        send(redis, page.iter().map(|(_, key)| &key[..]), ["DUMP", "PTTL"])?;
+        for (database, key) in page {
+            if let (Some(dump), ttl) = (typed::<Option<Vec<u8>>>(redis.reply()?)?, redis.reply()?) {
+                let value = payload::read(&dump, usize::MAX, &|_| true);
+                take(*database, key.clone(), value.map_err(|_| "with an unknown encoding"), ttl)?;
+            }
+        }
+        seen += page.len() as u64;
+        progress.keys(seen, keys.len() as u64);
+    }
+    Ok(())
+}
+
+/// Sends two commands for each key.
+fn send<'a>(
+    redis: &mut Connection,
+    keys: impl Iterator<Item = &'a [u8]>,
+    commands: [&str; 2],
+) -> Result<(), String> {
+    let mut pipeline = redis::pipe();
+    for (key, command) in keys.flat_map(|key| commands.map(|command| (key, command))) {
+        pipeline.cmd(command).arg(key);
+    }
+    redis.send(&pipeline.get_packed_pipeline())
 }
 
 fn copy_key(
     loader: &mut Loader<'_>,
     database: u64,
     key: Bytes,
-    value: Reply,
+    value: Found,
     ttl: Reply,
 ) -> Result<(), String> {
-    let value = match value {
-        Reply::Nil => return Ok(()),
-        value if is_error(&value, "WRONGTYPE") => Err("list, set, hash or another"),
-        value => Ok(typed::<Vec<u8>>(value)?.into()),
-    };
     match typed::<i64>(ttl)? {
         -1 => loader.key(database, key, value, Expiry::Never),
         ttl @ 1.. => loader.key(database, key, value, Expiry::After(ttl as u64)),
@@ -240,11 +285,7 @@ fn each_key(
             let page = redis.ask(cmd("SCAN").arg(&cursor).arg("COUNT").arg(PAGE))?;
             let keys: Vec<Vec<u8>>;
             (cursor, keys) = typed(page)?;
-            let mut pipeline = redis::pipe();
-            for (key, command) in keys.iter().flat_map(|key| commands.map(|command| (key, command))) {
-                pipeline.cmd(command).arg(key);
-            }
-            redis.send(&pipeline.get_packed_pipeline())?;
+            send(redis, keys.iter().map(Vec::as_slice), commands)?;
             seen += keys.len() as u64;
             for key in keys {
                 take(*database, key.into(), redis.reply()?, redis.reply()?)?;

@@ -15,6 +15,8 @@ use crate::command::backend::Capacity;
 use crate::command::program::{Call, DATABASES};
 use crate::command::{DatabaseCounts, Limits, Program};
 use crate::keyspace::{RESERVED_DATABASE, is_hidden};
+use crate::value::Value;
+use crate::value::record::RECORD_BYTES;
 
 /// Most commands that are sent at a time.
 const COMMANDS: usize = 1000;
@@ -25,6 +27,31 @@ const BYTES: usize = 4 << 20;
 /// What `SET key value PXAT deadline` weighs at most beside its key and its value, see
 /// [`Call::payload_bytes`].
 const SET_BYTES: usize = 51;
+
+/// What a value needs of the cluster.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Size {
+    bytes: usize,
+    /// Of the string, or of the longest element, as `max_value_bytes` counts it.
+    element: usize,
+    /// Of the string, or of the longest record: what one command must carry.
+    record: usize,
+}
+
+impl Size {
+    pub(super) fn of_string(bytes: usize) -> Size {
+        Size { bytes, element: bytes, record: bytes }
+    }
+
+    pub(super) fn of(value: &Value) -> Size {
+        let Value::Collection(all) = value else { return Size::of_string(value.len()) };
+        all.iter().fold(Size { bytes: value.len(), ..Size::default() }, |size, (field, value)| Size {
+            element: size.element.max(field.len().max(value.len()).saturating_sub(RECORD_BYTES)),
+            record: size.record.max(field.len() + value.len() + RECORD_BYTES),
+            ..size
+        })
+    }
+}
 
 /// When a key expires.
 #[derive(Clone, Copy)]
@@ -76,15 +103,15 @@ impl Preflight {
         })
     }
 
-    /// Counts a key. `value` is the length of a string, or the name of another type.
-    pub(super) fn key(&mut self, database: u64, key: &[u8], value: Result<usize, &str>, expiry: Expiry) {
+    /// Counts a key. `value` is its size, or the name of a type that the store does not have.
+    pub(super) fn key(&mut self, database: u64, key: &[u8], value: Result<Size, &str>, expiry: Expiry) {
         match (objection(&self.capacity, database, key, value), value) {
             // The second pass counts these.
             (_, Ok(_)) if has_expired(&self.capacity, expiry) => {}
             (Some(reason), _) => *self.loaded.left_out.entry(reason).or_default() += 1,
             (None, _) => {
                 self.counts.keys += 1;
-                self.counts.bytes += (key.len() + value.unwrap_or(0)) as u64;
+                self.counts.bytes += (key.len() + value.unwrap_or_default().bytes) as u64;
                 self.counts.ending += u64::from(!matches!(expiry, Expiry::Never));
             }
         }
@@ -146,7 +173,7 @@ pub(super) struct Loader<'a> {
 
 impl Loader<'_> {
     /// Writes a key, unless it has expired or is to be left out. The arguments are those of
-    /// [`Preflight::key`], with the string itself.
+    /// [`Preflight::key`], with the value itself.
     ///
     /// # Errors
     /// The cluster does not take this key, or one before it.
@@ -154,26 +181,46 @@ impl Loader<'_> {
         &mut self,
         database: u64,
         key: Bytes,
-        value: Result<Bytes, &str>,
+        value: Result<Value, &str>,
         expiry: Expiry,
     ) -> Result<(), String> {
         if value.is_ok() && has_expired(&self.capacity, expiry) {
             *self.loaded.left_out.entry("with an expired TTL".to_owned()).or_default() += 1;
             return Ok(());
         }
-        let size = value.as_ref().map(Bytes::len).map_err(|kind| *kind);
+        let size = value.as_ref().map(Size::of).map_err(|kind| *kind);
         match objection(&self.capacity, database, &key, size) {
             Some(_) if self.skips_others => return Ok(()),
             Some(reason) => return Err(partly(&format!("the source has a new key {reason}"))),
             None => self.loaded.keys += 1,
         }
-        let mut words = vec!["SET".into(), key, value.expect("other types meet an objection")];
-        match expiry {
-            Expiry::Never => {}
-            Expiry::At(time) => words.extend(["PXAT".into(), time.to_string().into()]),
-            Expiry::After(time) => words.extend(["PX".into(), time.to_string().into()]),
+        let call = |words| Call { database: database as u8, words };
+        let (option, command, time) = match expiry {
+            Expiry::Never => ("", "", None),
+            Expiry::At(time) => ("PXAT", "PEXPIREAT", Some(Bytes::from(time.to_string()))),
+            Expiry::After(time) => ("PX", "PEXPIRE", Some(Bytes::from(time.to_string()))),
+        };
+        let collection = match value.expect("other types meet an objection") {
+            Value::Collection(collection) => collection,
+            Value::String(value) => {
+                let expiry = time.into_iter().flat_map(|time| [option.into(), time]);
+                return self.add(call(["SET".into(), key, value].into_iter().chain(expiry).collect()));
+            }
+        };
+        let room = self.capacity.command_bytes.saturating_sub(key.len() + 2 * SET_BYTES);
+        let (mut rank, bytes) = (0, room.min(self.capacity.value_bytes).min(64 << 10));
+        while rank < collection.len() {
+            let ((part, next), kind) = (collection.part(rank, bytes), (collection.kind() as u8).to_string());
+            self.add(call(vec![
+                "RECORDS".into(),
+                key.clone(),
+                kind.into(),
+                rank.to_string().into(),
+                part.into(),
+            ]))?;
+            rank = next;
         }
-        self.add(Call { database: database as u8, words })
+        time.map_or(Ok(()), |time| self.add(call(vec![command.into(), key, time])))
     }
 
     /// Writes a key that clients do not see, such as a loaded script.
@@ -207,15 +254,15 @@ impl Loader<'_> {
 }
 
 /// Returns why the cluster cannot hold a key, if it cannot.
-fn objection(capacity: &Capacity, database: u64, key: &[u8], value: Result<usize, &str>) -> Option<String> {
+fn objection(capacity: &Capacity, database: u64, key: &[u8], value: Result<Size, &str>) -> Option<String> {
     let Capacity { key_bytes, value_bytes, command_bytes, .. } = *capacity;
     Some(match value {
         Err(kind) => format!("of the type {kind}"),
         _ if database >= u64::from(DATABASES) => format!("in databases from {DATABASES} on"),
         _ if is_hidden(database as u8, key) => "with names that the cluster keeps for itself".to_owned(),
         _ if key.len() > key_bytes => format!("with a name longer than {key_bytes} bytes"),
-        Ok(length) if length > value_bytes => format!("with a value longer than {value_bytes} bytes"),
-        Ok(length) if key.len() + length + SET_BYTES > command_bytes => {
+        Ok(size) if size.element > value_bytes => format!("with a value longer than {value_bytes} bytes"),
+        Ok(size) if key.len() + size.record + SET_BYTES > command_bytes => {
             format!("too large for a command of {command_bytes} bytes")
         }
         Ok(_) => return None,

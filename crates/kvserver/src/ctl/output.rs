@@ -97,6 +97,7 @@ impl Output {
                 lines.extend_from_slice(revision.to_string().as_bytes());
                 let (name, parts): (&[u8], &[&Bytes]) = match event {
                     Event::Set { key, value, .. } => (b"\tset", &[key, value]),
+                    Event::Changed { key } => (b"\tchanged", &[key]),
                     Event::Removed { key } => (b"\tremoved", &[key]),
                     Event::AllRemoved => (b"\tall removed", &[]),
                 };
@@ -459,6 +460,10 @@ fn change_json(revision: u64, event: &Event) -> Value {
                 object.insert("ends_at_ms".to_owned(), (*deadline).into());
             }
             "set"
+        }
+        Event::Changed { key } => {
+            insert_bytes(&mut object, "key", key);
+            "changed"
         }
         Event::Removed { key } => {
             insert_bytes(&mut object, "key", key);

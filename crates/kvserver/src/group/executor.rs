@@ -8,22 +8,27 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::sync::channel::{self, RecvTimeoutError, Sender};
 use fiber_runtime::{FiberBuilder, offload, time};
-use raft_core::core::EntryId;
+use raft_core::core::{EntryId, Term};
 use raft_core::replica::Appender;
 
+use super::eviction::Policy;
 use super::job::{Executed, Failure, Head, Task, answer_rounds};
 use super::operation::{Answer, Context, Operation};
-use super::{Group, MAX_WAITING, Scripts, from_read};
-use crate::command::since::EFFECTS_SINCE;
+use super::presence::{self, Presence};
+use super::{Group, MAX_WAITING, from_read};
+use crate::command::events::{EVENTS_SETTING, Events};
+use crate::command::since::{EFFECTS_SINCE, TYPES_SINCE};
 use crate::command::stop::Stop;
-use crate::command::{KvError, Program, Refusal};
+use crate::command::{DatabaseCounts, KvError, Program, Refusal, Reply};
 use crate::keyspace::draft::MAX_WORK;
-use crate::keyspace::{Bounds, Draft, Pending};
+use crate::keyspace::{Audience, Bounds, Draft, Pending, Usage};
 use crate::machine::KvMachine;
 use crate::{legacy, redis};
 
@@ -41,6 +46,9 @@ const PAUSE: Duration = Duration::from_micros(500);
 
 /// An idle executor frees the applied changes after this time.
 const IDLE: Duration = Duration::from_millis(200);
+
+/// Entries that evict keys for one operation, at most.
+const EVICTIONS: usize = 16;
 
 type Jobs = VecDeque<Box<dyn Task>>;
 
@@ -62,13 +70,17 @@ struct Executor<'a> {
     chains: u64,
     /// Memory for the entry that is being made.
     entry: Vec<u8>,
+    /// The blocked clients and the subscribers of all nodes, and the term in which they hold.
+    clients: (Presence, Audience, Option<Term>),
 }
 
 /// Executes jobs until the queue is closed.
 pub(super) fn run(group: &Group) {
     let ((rounds, executed), queue) = (channel::bounded(MAX_WAITING), &group.queue);
-    FiberBuilder::new().name("replier").spawn(move || answer_rounds(&executed)).detach();
-    let mut executor = Executor { group, rounds, chain: None, chains: 0, entry: Vec::new() };
+    let has_failed = Arc::clone(&group.has_failed);
+    FiberBuilder::new().name("replier").spawn(move || answer_rounds(&executed, &has_failed)).detach();
+    let mut executor =
+        Executor { group, rounds, chain: None, chains: 0, entry: Vec::new(), clients: Default::default() };
     let mut taken = Vec::new();
     loop {
         let received = match &executor.chain {
@@ -91,6 +103,7 @@ pub(super) fn run(group: &Group) {
                 // whole entries. So a fault in one command does not end all writes.
                 Err(panic) if panic.is::<String>() || panic.is::<&str>() => {
                     tracing::error!("a command has panicked, and has changed nothing");
+                    executor.clients = Default::default();
                     jobs.drain(..).for_each(|job| {
                         job.finish(Err(Failure::Final(KvError::refused(Refusal::Overloaded))))
                     });
@@ -124,7 +137,18 @@ impl Executor<'_> {
             // Another entry has taken the next place.
             return Ok(());
         }
+        let term = Some(chain.appender.next().term);
+        if group.has_failed.swap(false, Ordering::Relaxed) || self.clients.2 != term {
+            self.clients = (Presence::default(), Audience::default(), term);
+        }
         let result = now.map(|now| {
+            let (presence, audience, _) = &mut self.clients;
+            let events = group.store.view().setting(EVENTS_SETTING).filter(|_| version >= TYPES_SINCE);
+            audience.events = Events(events.unwrap_or(0) as u16);
+            let policy = group.policy().filter(|_| version >= TYPES_SINCE);
+            if policy.is_some_and(Policy::needs_usage) {
+                group.usage.get_or_init(|| Usage::new(now));
+            }
             let bounds = Bounds { memory_bytes: group.memory_limit(), ..group.config.bounds };
             let (full_disk, entry_bytes) =
                 (group.host.full_disk(), group.replica().config().max_command_bytes);
@@ -136,6 +160,8 @@ impl Executor<'_> {
                     &mut self.entry,
                     *time,
                 );
+                let mut draft = draft.with_audience(audience).with_usage(group.usage.get());
+                presence.check_leases(&mut draft, time::now(), |node| group.host.has_lost(node));
                 let output = Output {
                     appender,
                     rounds: &self.rounds,
@@ -149,7 +175,9 @@ impl Executor<'_> {
                 Round {
                     draft,
                     output,
-                    scripts: &group.scripts,
+                    group,
+                    presence,
+                    policy,
                     version,
                     full_disk,
                     entry_bytes,
@@ -231,7 +259,9 @@ pub(super) enum Appended {
 pub(super) struct Round<'a> {
     draft: Draft<'a>,
     output: Output<'a>,
-    scripts: &'a Scripts,
+    group: &'a Group,
+    presence: &'a mut Presence,
+    policy: Option<Policy>,
     version: u16,
     full_disk: Option<&'a str>,
     /// The longest entry.
@@ -287,12 +317,90 @@ impl Round<'_> {
         self.draft.work() + self.draft.effect_bytes()
     }
 
-    /// Executes one operation: all of it, or nothing if it passes a limit.
+    /// Executes one operation: all of it, or nothing if it passes a limit. Keys are evicted before
+    /// it, and blocked clients are served after it, in entries of their own.
     pub(super) fn execute<T: Operation>(&mut self, operation: &T, head: &Head) -> (Answer<T>, Appended) {
+        let (mut needed, mut evictions) = (DatabaseCounts::KEY_BYTES, 0);
+        let result = loop {
+            while evictions < EVICTIONS && self.evict(needed) {
+                evictions += 1;
+            }
+            let may_evict = self.policy.is_some() && needed == DatabaseCounts::KEY_BYTES;
+            match self.attempt(operation, head, may_evict) {
+                Ok(result) => break result,
+                Err(bytes) => needed += bytes,
+            }
+        };
+        self.serve_clients();
+        result
+    }
+
+    /// Makes room for `bytes`, if the policy allows that. Returns whether it has evicted keys.
+    fn evict(&mut self, bytes: u64) -> bool {
+        let Some(policy) = self.policy else { return false };
+        let (draft, limit) = (&mut self.draft, self.group.memory_limit());
+        draft.begin(self.output.next_index());
+        let excess = draft.excess_bytes(bytes);
+        // Some more, or each write would be executed twice.
+        let keys = if excess > 0 && bytes <= limit {
+            policy.evict(draft, excess + (limit / 256).min(1 << 20))
+        } else {
+            0
+        };
+        let has_evicted = keys > 0 && draft.take_stop().is_none();
+        if has_evicted {
+            self.group.evicted.fetch_add(keys as u64, Ordering::Relaxed);
+            self.append(None);
+        }
+        has_evicted
+    }
+
+    /// Serves the blocked clients whose keys have changed, as far as the log has room.
+    fn serve_clients(&mut self) {
+        while self.presence.has_ready() && self.output.has_room_for(1, self.entry_bytes.min(1 << 20)) {
+            let draft = &mut self.draft;
+            draft.begin(self.output.next_index());
+            let Some(ticket) = self.presence.serve_next(draft) else {
+                draft.pass_key();
+                continue;
+            };
+            let is_too_long = draft.entry().is_some_and(|entry| entry.len() > self.entry_bytes);
+            let error = match (draft.take_stop().or(is_too_long.then_some(Stop::Effects)), self.full_disk) {
+                (Some(stop), _) => Some(stop.error("command")),
+                (None, message) => {
+                    message.filter(|_| draft.adds_data()).map(|message| format!("ERR {message}"))
+                }
+            };
+            if let Some(error) = error {
+                draft.undo();
+                presence::serve(draft, ticket, Some(&Reply::Error(error.into())));
+            }
+            self.append(None);
+        }
+    }
+
+    /// Ends the draft's entry, and queues it or `old_entry`. Returns its place.
+    fn append(&mut self, old_entry: Option<&[u8]>) -> usize {
+        let place = self.output.push(old_entry.or(self.draft.entry()).expect("it has effects"));
+        self.presence.note_changes(&self.draft);
+        self.draft.seal();
+        *self.time = self.draft.time();
+        place
+    }
+
+    /// # Errors
+    /// With `may_evict`: it has changed nothing, and needs room for so many bytes.
+    fn attempt<T: Operation>(
+        &mut self,
+        operation: &T,
+        head: &Head,
+        may_evict: bool,
+    ) -> Result<(Answer<T>, Appended), u64> {
         let (draft, index) = (&mut self.draft, self.output.next_index());
         draft.begin(index);
         let mut context = Context {
-            scripts: self.scripts,
+            scripts: &self.group.scripts,
+            presence: Some(self.presence),
             arrived: head.arrived,
             deadline: head.deadline,
             version: self.version,
@@ -301,6 +409,9 @@ impl Round<'_> {
             has_missed: false,
         };
         let mut answer = operation.execute(draft, &mut context);
+        if may_evict && draft.stopped() == Some(Stop::Memory) {
+            return Err(draft.growth_bytes().max(1).cast_unsigned());
+        }
         let refusal = match (draft.take_stop(), self.full_disk) {
             (Some(stop), _) => Some(operation.stopped(stop)),
             (None, Some(message)) if draft.adds_data() => {
@@ -326,24 +437,27 @@ impl Round<'_> {
                 Some(command) => {
                     Some(legacy::write_entry(self.version, draft.time(), draft.bounds().value_bytes, command))
                 }
-                None if draft.changes().remembered.is_some() => return (answer, Appended::Nothing),
-                None => legacy::effects_entry(self.version, draft.time(), entry),
+                None if draft.changes().remembered.is_some() => return Ok((answer, Appended::Nothing)),
+                None => match legacy::effects_entry(self.version, draft.time(), entry) {
+                    Ok(entry) => Some(entry),
+                    Err(stop) => return Ok((operation.stopped(stop), Appended::Nothing)),
+                },
             };
             fits = old_entry.as_ref().is_some_and(|entry| entry.len() <= self.entry_bytes)
                 && draft.work() <= MAX_WORK;
         }
         if !fits {
-            return (operation.stopped(Stop::Effects), Appended::Nothing);
+            return Ok((operation.stopped(Stop::Effects), Appended::Nothing));
         }
-        let Some(entry) = draft.entry() else { return (answer, Appended::Nothing) };
-        let place = self.output.push(old_entry.as_deref().unwrap_or(entry));
-        draft.seal();
-        *self.time = draft.time();
+        if draft.entry().is_none() {
+            return Ok((answer, Appended::Nothing));
+        }
+        let place = self.append(old_entry.as_deref());
         if old_entry.is_some() && is_executed && operation.is_opaque() {
             *self.is_guess = true;
-            return (answer, Appended::Opaque(place));
+            return Ok((answer, Appended::Opaque(place)));
         }
-        (answer, Appended::Entry)
+        Ok((answer, Appended::Entry))
     }
 }
 
@@ -365,7 +479,11 @@ impl Output<'_> {
     }
 
     fn has_room(&self, head: &Head) -> bool {
-        self.appender.has_room(self.entries.len() + head.operations, self.bytes + head.payload_bytes)
+        self.has_room_for(head.operations, head.payload_bytes)
+    }
+
+    fn has_room_for(&self, entries: usize, bytes: usize) -> bool {
+        self.appender.has_room(self.entries.len() + entries, self.bytes + bytes)
     }
 
     /// Adds an entry, and returns its place. Short entries share one allocation.

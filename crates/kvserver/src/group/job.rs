@@ -188,7 +188,7 @@ pub(super) struct Executed {
 }
 
 /// Answers the jobs of each round when its entries are applied, in order, until the executor ends.
-pub(super) fn answer_rounds(rounds: &Receiver<Executed>) {
+pub(super) fn answer_rounds(rounds: &Receiver<Executed>, has_failed: &AtomicBool) {
     let mut failed_chain = None;
     while let Ok(Executed { jobs, appending, chain, term }) = rounds.recv() {
         #[cfg(test)]
@@ -206,6 +206,8 @@ pub(super) fn answer_rounds(rounds: &Receiver<Executed>) {
         };
         if end.is_err() {
             failed_chain = Some(chain);
+            // Relaxed: a job that comes again passes the queue.
+            has_failed.store(true, Ordering::Relaxed);
         }
         jobs.into_iter().for_each(|job| job.finish(end.clone()));
     }

@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering;
 
 use super::Group;
+use super::eviction::{POLICIES, POLICY_SETTING, Policy};
 use crate::command::DatabaseCounts;
 
 /// The name of the limit among the settings that the store keeps.
@@ -26,9 +27,16 @@ impl Group {
         self.own_memory_limit.store(bytes, Ordering::Relaxed);
     }
 
-    /// Whether there is no room for a further key.
+    /// `None` if nothing is evicted.
+    pub(super) fn policy(&self) -> Option<Policy> {
+        POLICIES.get(self.store.view().setting(POLICY_SETTING)? as usize)?.1
+    }
+
+    /// Whether there is no room for a further key, and none is made.
     pub(crate) fn is_beyond_memory(&self) -> bool {
         let most = self.memory_limit();
-        most > 0 && self.store.view().memory_bytes() + DatabaseCounts::KEY_BYTES > most
+        most > 0
+            && self.store.view().memory_bytes() + DatabaseCounts::KEY_BYTES > most
+            && self.policy().is_none()
     }
 }

@@ -13,9 +13,12 @@
 //!   as commands.
 //! - `reads`: batches without a write. `scripts`: what runs Lua, and stops it.
 //! - `clock`: the time by which keys expire. `expiry`: their removal.
-//! - `versions`: what all members understand. `memory`: `max_memory`.
+//! - `versions`: what all members understand. `memory`: `max_memory`; `eviction`.
+//! - `presence`: the blocked clients of all nodes.
 
 mod clock;
+
+mod eviction;
 
 mod executor;
 
@@ -26,6 +29,8 @@ mod job;
 mod memory;
 
 mod operation;
+
+mod presence;
 
 mod reads;
 
@@ -38,7 +43,7 @@ mod versions;
 #[cfg(test)]
 mod tests;
 
-use std::sync::atomic::{AtomicU16, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -48,11 +53,12 @@ use raft_core::core::{Membership, NodeId, Role, Term};
 use raft_core::replica::{ProposeError, ReadError, Replica};
 
 use crate::command::{KvError, ReadMode, Refusal};
-use crate::keyspace::{Bounds, Store};
+use crate::keyspace::{Bounds, Store, Usage};
 use crate::machine::KvMachine;
 use crate::redis::Needs;
 use crate::stop::Stop;
 use clock::Clock;
+pub(crate) use eviction::{POLICIES, POLICY_SETTING};
 use job::{Failure, Job, Task};
 pub(crate) use memory::MEMORY_SETTING;
 use operation::Chore;
@@ -73,6 +79,9 @@ pub(crate) trait Host: Send + Sync + 'static {
 
     /// The error for writes that add data, if the disk is full.
     fn full_disk(&self) -> Option<String>;
+
+    /// Whether the connection to another node is known to be broken.
+    fn has_lost(&self, node: NodeId) -> bool;
 }
 
 /// See [`Host::dates`].
@@ -118,6 +127,12 @@ pub(crate) struct Group {
     own_memory_limit: AtomicU64,
     /// See [`Group::understands`].
     known_version: AtomicU16,
+    /// Made when a policy of eviction first needs it.
+    usage: OnceLock<Usage>,
+    /// Keys that this node has evicted as the leader.
+    pub(crate) evicted: AtomicU64,
+    /// A round has failed, so the clients that it has served are not served.
+    has_failed: Arc<AtomicBool>,
 }
 
 impl Group {
@@ -137,6 +152,9 @@ impl Group {
             scripts,
             own_memory_limit: AtomicU64::new(config.bounds.memory_bytes),
             known_version: AtomicU16::new(0),
+            usage: OnceLock::new(),
+            evicted: AtomicU64::new(0),
+            has_failed: Arc::default(),
         });
         let fibers: [(_, fn(&Group)); 3] =
             [("executor", executor::run), ("keep-time", clock::keep_time), ("expiry", expiry::remove_keys)];

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 
+use super::presence::{self, Presence};
 use super::{Group, Scripts, Terms};
 use crate::command::stop::{OUT_OF_MEMORY, Stop};
 use crate::command::{Call, Command, KvError, Outcome, Program, Refusal, Reply};
@@ -75,6 +76,8 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
 /// What an operation needs beside the draft, and leaves beside its answer.
 pub(crate) struct Context<'a> {
     pub(super) scripts: &'a Scripts,
+    /// Set at the executor.
+    pub(super) presence: Option<&'a mut Presence>,
     /// When its batch came to the group.
     pub(super) arrived: Instant,
     pub(super) deadline: Instant,
@@ -105,6 +108,10 @@ impl Operation for Program {
     fn execute(&self, draft: &mut Draft<'_>, context: &mut Context<'_>) -> Answer<Program> {
         if context.has_lua && self.needs().lua {
             context.scripts.run(draft, self, context)
+        } else if let (Program::Single(call), Some(presence)) = (self, &mut context.presence)
+            && presence::takes(call)
+        {
+            Ok(presence.execute(draft, call).unwrap_or_else(Reply::from))
         } else {
             Ok(redis::run(draft, self))
         }

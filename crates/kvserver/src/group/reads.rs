@@ -13,6 +13,7 @@ use super::{Group, Terms};
 use crate::command::backend::answer_bytes;
 use crate::command::{KvError, Program, Read, ReadOutcome, Refusal, Request, Response};
 use crate::keyspace::Draft;
+use crate::redis::WRONG_TYPE;
 
 impl Group {
     /// See [`Operation::read`].
@@ -29,6 +30,7 @@ impl Group {
         let version = if has_lua { self.version() } else { 0 };
         let mut context = Context {
             scripts: &self.scripts,
+            presence: None,
             arrived,
             deadline,
             version,
@@ -38,7 +40,8 @@ impl Group {
         };
         let mut read = || {
             let (pin, summary) = self.store.view().pin_with_summary();
-            let mut draft = Draft::for_reads(&pin, &summary.databases, now, self.config.bounds);
+            let mut draft = Draft::for_reads(&pin, &summary.databases, now, self.config.bounds)
+                .with_usage(self.usage.get());
             let answers = execute(&mut draft, &mut context, batch, reply_bytes);
             (!draft.needs_time()).then_some(answers)
         };
@@ -79,6 +82,15 @@ impl Group {
         let (mut answers, mut bytes) = (Vec::with_capacity(reads.len()), 0);
         for read in reads {
             let outcome = view.read(read);
+            if let (
+                Read::Get { key } | Read::Length { key },
+                ReadOutcome::Value(None) | ReadOutcome::Length(0),
+            ) = (read, &outcome)
+                && view.value(0, key).is_some_and(|value| value.string_len().is_none())
+            {
+                answers.push(Err(KvError::Invalid { message: WRONG_TYPE.to_owned() }));
+                continue;
+            }
             let has_many = matches!(outcome, ReadOutcome::Values(_));
             let mut answer = Ok(Response::Read(outcome));
             let size = answer_bytes(&answer);

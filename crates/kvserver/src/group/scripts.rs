@@ -96,11 +96,12 @@ impl Scripts {
         Box::new(move |draft| {
             let record = draft.get_from(RESERVED_DATABASE, &Bytes::from_static(USERS));
             let users =
-                users.directory(record.and_then(|item| item.value.string().cloned()), &Password::default());
+                users.directory(record.and_then(|item| item.value.into_string()), &Password::default());
             let user = users.user(&name).map_or_else(|| Arc::new(User::without_rights()), Arc::clone);
             Box::new(move |words| {
                 user.check(&words).map_err(|denied| match denied {
                     Denied::Command(_) => "ERR The user executing the script can't run this command or subcommand",
+                    Denied::Channel(_) => "ERR The user executing the script can't publish to the channel mentioned in the command",
                     Denied::Key(_) => {
                         "ERR The user executing the script can't access at least one of the keys mentioned in the command arguments"
                     }

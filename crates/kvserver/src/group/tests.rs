@@ -49,6 +49,10 @@ impl Host for Machine {
     fn full_disk(&self) -> Option<String> {
         None
     }
+
+    fn has_lost(&self, _: NodeId) -> bool {
+        false
+    }
 }
 
 #[derive(Default)]
@@ -98,7 +102,9 @@ struct Record {
     is_refused: bool,
 }
 
-fn program(number: usize, keys: &[usize], writes: bool) -> Program {
+/// With `has_types`, a transaction adds its number to a collection of each type, and reads their
+/// lengths last.
+fn program(number: usize, keys: &[usize], writes: bool, has_types: bool) -> Program {
     let call = |words: Vec<&str>| Call {
         database: 0,
         words: words.iter().map(|word| Bytes::from(word.to_string())).collect(),
@@ -112,9 +118,14 @@ fn program(number: usize, keys: &[usize], writes: bool) -> Program {
         ));
     }
     let appends = keys.clone().filter(|_| writes).map(|key| call(vec!["APPEND", key, &mark]));
+    let additions = ["RPUSH l #", "SADD s #", "HSET h # #", "ZADD z 1 #", "XADD x * # #"];
+    let lengths = ["LLEN l", "SCARD s", "HLEN h", "ZCARD z", "XLEN x"];
+    let others = additions.into_iter().filter(|_| writes).chain(lengths).filter(|_| has_types);
+    let others =
+        others.map(|line| call(line.split(' ').map(|word| if word == "#" { &mark } else { word }).collect()));
     Program::Transaction {
         watched: Vec::new(),
-        calls: keys.map(|key| call(vec!["GET", key])).chain(appends).collect(),
+        calls: keys.map(|key| call(vec!["GET", key])).chain(appends).chain(others).collect(),
     }
 }
 
@@ -124,10 +135,13 @@ fn numbers(reply: &Reply) -> Vec<usize> {
 }
 
 /// Sends a batch of operations to a node, and records what becomes of them.
-fn send(node: &Group, history: &Mutex<Vec<Record>>, plans: Vec<(Vec<usize>, bool)>) {
+fn send(node: &Group, history: &Mutex<Vec<Record>>, plans: Vec<(Vec<usize>, bool)>, has_types: bool) {
     let (first, began) = (history.lock().unwrap().len(), time::now());
-    let batch: Vec<Program> =
-        plans.iter().zip(first..).map(|((keys, writes), number)| program(number, keys, *writes)).collect();
+    let batch: Vec<Program> = plans
+        .iter()
+        .zip(first..)
+        .map(|((keys, writes), number)| program(number, keys, *writes, has_types))
+        .collect();
     history.lock().unwrap().extend(plans.into_iter().map(|(keys, writes)| Record {
         keys,
         writes,
@@ -141,10 +155,16 @@ fn send(node: &Group, history: &Mutex<Vec<Record>>, plans: Vec<(Vec<usize>, bool
         read_mode: ReadMode::Quorum,
     };
     let answers = node.execute(&batch, terms).unwrap_or_else(|error| vec![Err(error); batch.len()]);
-    for (record, answer) in history.lock().unwrap()[first..].iter_mut().zip(answers) {
+    for ((record, answer), program) in history.lock().unwrap()[first..].iter_mut().zip(answers).zip(&batch) {
         record.is_refused = matches!(answer, Err(KvError::NotAppended { .. }));
         match answer {
             Ok(Reply::Array(replies)) => {
+                if has_types && matches!(program, Program::Transaction { .. }) {
+                    let lengths = &replies[replies.len() - 5..];
+                    let is_same =
+                        |length: &Reply| matches!(length, Reply::Integer(_)) && *length == lengths[0];
+                    assert!(lengths.iter().all(is_same), "an element is lost or doubled: {lengths:?}");
+                }
                 record.seen = Some((time::now(), replies[..record.keys.len()].iter().map(numbers).collect()))
             }
             Err(KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. }) => {}
@@ -157,11 +177,12 @@ fn send(node: &Group, history: &Mutex<Vec<Record>>, plans: Vec<(Vec<usize>, bool
 fn history(seed: u64) -> Vec<Record> {
     let (network, history, started) =
         (Arc::<Network>::default(), Arc::<Mutex<Vec<Record>>>::default(), time::now());
+    // Every fourth run has members of 0.2.0.
+    let has_types = seed % 4 != 3;
     let start = |id: u64| {
         let mut config = ReplicaConfig::new(NodeId(id), (0..3).map(NodeId).collect(), "/data");
         config.core.seed = random_u64();
-        // Every fourth run has members of 0.2.0.
-        let application = if seed % 4 == 3 { 6 } else { APPLICATION_VERSION };
+        let application = if has_types { APPLICATION_VERSION } else { 6 };
         let member = |id| {
             let mut member = Member::new(NodeId(id)).with(Standing::Voter);
             member.application = application;
@@ -193,7 +214,7 @@ fn history(seed: u64) -> Vec<Record> {
             while time::now() < end {
                 let plan =
                     |_| (Vec::from_iter((below(3)..).take(2 + below(2)).map(|key| key % 3)), below(4) > 0);
-                send(&nodes[below(3)], &history, (0..1 + below(3)).map(plan).collect());
+                send(&nodes[below(3)], &history, (0..1 + below(3)).map(plan).collect(), has_types);
                 time::sleep(millis(0, 120));
             }
         })
@@ -219,7 +240,7 @@ fn history(seed: u64) -> Vec<Record> {
     while history.lock().unwrap().last().is_none_or(|last| last.began < end || last.seen.is_none()) {
         assert!(time::now() < end + Duration::from_secs(60), "the cluster does not answer");
         time::sleep(millis(10, 20));
-        send(&nodes[below(3)], &history, vec![(vec![0, 1, 2], false)]);
+        send(&nodes[below(3)], &history, vec![(vec![0, 1, 2], false)], has_types);
     }
     for node in nodes {
         node.close();

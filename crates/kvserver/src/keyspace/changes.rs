@@ -62,6 +62,8 @@ enum Kind {
     Set,
     /// The value stands in [`Batch::large`].
     SetLarge,
+    /// A collection. Its versions are not kept.
+    Changed,
     Removed,
     AllRemoved,
 }
@@ -71,7 +73,7 @@ enum Kind {
 struct Batch {
     records: Vec<Record>,
     packed: Vec<u8>,
-    large: Vec<Bytes>,
+    large: Vec<Value>,
     large_bytes: usize,
 }
 
@@ -99,7 +101,7 @@ impl Batch {
         self.records.push(Record { revision, deadline, start, key_bytes, value_bytes, kind });
     }
 
-    fn push_large(&mut self, revision: u64, key: &[u8], deadline: u64, value: &Bytes) {
+    fn push_large(&mut self, revision: u64, key: &[u8], deadline: u64, value: &Value) {
         self.push(revision, Kind::SetLarge, key, deadline, &[]);
         if let Some(record) = self.records.last_mut() {
             record.value_bytes = self.large.len() as u32;
@@ -167,7 +169,7 @@ impl Batch {
             gathered += 32
                 + match &event {
                     Event::Set { key, value, .. } => key.len() + value.len(),
-                    Event::Removed { key } => key.len(),
+                    Event::Changed { key } | Event::Removed { key } => key.len(),
                     Event::AllRemoved => 0,
                 };
             found.push(Change { revision, event });
@@ -183,9 +185,12 @@ impl Batch {
                 let value = Bytes::copy_from_slice(&self.packed[start..start + record.value_bytes as usize]);
                 Event::Set { key, value, deadline }
             }
-            Kind::SetLarge => {
-                Event::Set { key, value: self.large[record.value_bytes as usize].clone(), deadline }
-            }
+            Kind::SetLarge => Event::Set {
+                key,
+                value: self.large[record.value_bytes as usize].string().unwrap_or_default(),
+                deadline,
+            },
+            Kind::Changed => Event::Changed { key },
             Kind::Removed => Event::Removed { key },
             Kind::AllRemoved => Event::AllRemoved,
         }
@@ -206,9 +211,10 @@ impl Fresh {
             Value::String(value) if value.len() < LARGE_BYTES => {
                 self.batch.push(revision, Kind::Set, key, item.deadline, value);
             }
-            Value::String(value) => {
-                self.batch.push_large(revision, key, item.deadline, value);
+            value if value.string_len().is_some() => {
+                self.batch.push_large(revision, key, item.deadline, value)
             }
+            _ => self.batch.push(revision, Kind::Changed, key, 0, &[]),
         }
     }
 

@@ -26,7 +26,8 @@ use fiber_runtime::sync::Spin;
 use super::changes::Changes;
 use super::database::Database;
 use super::hashes::Hashes;
-use super::page::HeldString;
+use super::notices::Notices;
+use super::page::HeldValue;
 use super::pins::{Horizon, Pins, Reach};
 use super::removals::Removals;
 use super::reserved::{self, RESERVED, RESERVED_DATABASE, USERS};
@@ -35,32 +36,10 @@ use super::versions::Versions;
 use crate::command::program::DATABASES;
 use crate::command::read::{MAX_SCAN_BYTES, MAX_SCAN_KEYS};
 use crate::command::{DatabaseCounts, KeyPage, Read, ReadOutcome, ScanPage};
+pub(crate) use crate::value::{Collection, Value};
 
 /// How often a point read is tried without a pin.
 const OPTIMISTIC_READS: usize = 4;
-
-/// The value of a key. Other types than strings become variants.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Value {
-    /// The only type so far.
-    String(Bytes),
-}
-
-impl Value {
-    /// What it adds to [`Summary::live_bytes`].
-    pub(crate) fn len(&self) -> usize {
-        match self {
-            Value::String(value) => value.len(),
-        }
-    }
-
-    /// The string; `None` for another type.
-    pub(crate) fn string(&self) -> Option<&Bytes> {
-        match self {
-            Value::String(value) => Some(value),
-        }
-    }
-}
 
 /// What a key holds, and until when.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,6 +63,40 @@ impl Item {
 
     pub(crate) fn has_ended(&self, time: u64) -> bool {
         self.deadline != 0 && self.deadline <= time
+    }
+
+    /// Whether the key or one of its fields expires after `after`, and not after `until`.
+    pub(crate) fn expires_within(&self, after: u64, until: u64) -> bool {
+        let is_within = |deadline| deadline > after && deadline <= until;
+        let fields = || self.clone().at(after).map_or(0, |item| item.value.next_expiry());
+        after < until
+            && (is_within(self.deadline)
+                || (matches!(self.value, Value::Collection(_)) && is_within(fields())))
+    }
+
+    /// Whether something is left of it at a time.
+    pub(crate) fn lasts(&self, time: u64) -> bool {
+        let is_emptied = |hash: &Collection| {
+            (1..=time).contains(&hash.next_expiry()) && hash.expired(time).count() == hash.len()
+        };
+        !self.has_ended(time) && !matches!(&self.value, Value::Collection(hash) if is_emptied(hash))
+    }
+
+    /// What is left of it at a time. Fields expire as keys do: by the clock of the log, before they
+    /// are removed.
+    pub(crate) fn at(mut self, time: u64) -> Option<Item> {
+        if self.has_ended(time) {
+            return None;
+        }
+        if let Value::Collection(hash) = &mut self.value
+            && (1..=time).contains(&hash.next_expiry())
+        {
+            hash.expire(time);
+            if hash.is_empty() {
+                return None;
+            }
+        }
+        Some(self)
     }
 }
 
@@ -198,7 +211,11 @@ impl Contents {
     /// What a key holds at a revision, unless its time has come.
     fn item(&self, database: u8, key: &Bytes, at: u64) -> Option<Item> {
         let item = self.database(database).get(key, at)?.1.item;
-        (item.deadline == 0 || !item.has_ended(self.time(at))).then_some(item)
+        if item.deadline == 0 && matches!(item.value, Value::String(_)) {
+            Some(item)
+        } else {
+            item.at(self.time(at))
+        }
     }
 
     /// Shows readers everything up to `summary.applied_index`.
@@ -257,11 +274,12 @@ impl Contents {
 pub struct Store {
     current: Arc<Spin<Arc<Contents>>>,
     changes: Arc<Changes>,
+    pub(crate) notices: Arc<Notices>,
 }
 
 impl Store {
     pub(crate) fn new(contents: Arc<Contents>) -> Store {
-        Store { current: Arc::new(Spin::new(contents)), changes: Arc::default() }
+        Store { current: Arc::new(Spin::new(contents)), changes: Arc::default(), notices: Arc::default() }
     }
 
     /// The state as it is now. It stays the same state, though not the same revision, until the
@@ -352,6 +370,9 @@ impl View {
 
     /// The value that `CONFIG SET` has given a setting.
     pub(crate) fn setting(&self, name: &str) -> Option<i64> {
+        if self.contents.database(RESERVED_DATABASE).versions() == 0 {
+            return None;
+        }
         let value = self.get_from(RESERVED_DATABASE, &reserved::key(reserved::SETTING, name.as_bytes()))?;
         std::str::from_utf8(&value).ok()?.parse().ok()
     }
@@ -384,21 +405,26 @@ impl View {
     }
 
     pub(crate) fn get_from(&self, database: u8, key: &Bytes) -> Option<Bytes> {
+        self.value(database, key)?.into_string()
+    }
+
+    /// The value of a key, of any type.
+    pub(crate) fn value(&self, database: u8, key: &Bytes) -> Option<Value> {
         for _ in 0..OPTIMISTIC_READS {
             let at = self.contents.published.load(Ordering::Acquire);
             let found = self.contents.item(database, key, at);
             fence(Ordering::Acquire);
             if self.contents.floor.load(Ordering::SeqCst) <= at {
-                return found.and_then(|item| item.value.string().cloned());
+                return found.map(|item| item.value);
             }
         }
         let pin = self.pin();
-        self.contents.item(database, key, pin.revision)?.value.string().cloned()
+        self.contents.item(database, key, pin.revision).map(|item| item.value)
     }
 
     /// The length of a key's value, 0 if there is none.
     pub(crate) fn length(&self, key: &Bytes) -> usize {
-        self.get(key).map_or(0, |value| value.len())
+        self.value(0, key).and_then(|value| value.string_len()).unwrap_or(0)
     }
 
     /// Keeps the published revision readable, and all later ones, until the pin is dropped.
@@ -416,7 +442,7 @@ impl View {
     /// whichever replica gives each page.
     pub fn scan(&self, position: u64, limit: u32) -> KeyPage {
         let pin = self.pin();
-        pin.contents.database(0).scan(position, limit, false, |key| pin.get(key).is_some())
+        pin.contents.database(0).scan(position, limit, false, |key| pin.has(key))
     }
 
     /// Whether the next entry removes some of what emptied databases have left in memory. It cannot
@@ -442,7 +468,7 @@ impl View {
         let time = pin.time();
         let ends = |key: &Bytes| {
             let found = self.contents.database(0).get(key, pin.revision);
-            found.is_some_and(|(_, Datum { item, .. })| item.has_ended(now) && !item.has_ended(time))
+            found.is_some_and(|(_, Datum { item, .. })| item.expires_within(time, now))
         };
         match read {
             Read::Get { key } | Read::Length { key } => ends(key),
@@ -513,7 +539,12 @@ impl Pin {
 
     /// The value of a key at this revision.
     pub fn get(&self, key: &Bytes) -> Option<Bytes> {
-        self.contents.item(0, key, self.revision)?.value.string().cloned()
+        self.contents.item(0, key, self.revision)?.value.into_string()
+    }
+
+    /// Whether a key exists, with any type.
+    fn has(&self, key: &Bytes) -> bool {
+        self.contents.item(0, key, self.revision).is_some()
     }
 
     /// Answers one read at this revision; `None` for [`Read::Count`], which is known for the
@@ -523,7 +554,7 @@ impl Pin {
             Read::Get { key } => ReadOutcome::Value(self.get(key)),
             Read::MultiGet { keys } => ReadOutcome::Values(keys.iter().map(|key| self.get(key)).collect()),
             Read::Exists { keys } => {
-                ReadOutcome::Count(keys.iter().filter(|key| self.get(key).is_some()).count() as u64)
+                ReadOutcome::Count(keys.iter().filter(|key| self.has(key)).count() as u64)
             }
             Read::Length { key } => ReadOutcome::Length(self.get(key).map_or(0, |value| value.len() as u64)),
             Read::Count => return None,
@@ -547,15 +578,12 @@ impl Pin {
             if !key.starts_with(prefix) {
                 return false;
             }
-            let item = string.datum().item;
-            if item.has_ended(time) {
-                return true;
-            }
+            let Some(item) = Some(string.datum().item).filter(|item| item.lasts(time)) else { return true };
             if page.entries.len() >= limit || bytes >= MAX_SCAN_BYTES {
                 page.more = true;
                 return false;
             }
-            let value = values.then(|| item.value.string().cloned().unwrap_or_default());
+            let value = if values { item.value.into_string() } else { None };
             bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
             page.entries.push((Bytes::copy_from_slice(key), value));
             true
@@ -579,7 +607,7 @@ impl Pin {
         let mut found = Vec::new();
         let mut gathered = 0;
         self.visit_after(database, after, |key, revision, string| {
-            gathered += key.len() + string.value.len() + 32;
+            gathered += key.len() + string.bytes() + 32;
             found.push((Bytes::copy_from_slice(key), revision, string.datum().item));
             gathered < bytes
         });
@@ -591,7 +619,7 @@ impl Pin {
         &self,
         database: u8,
         after: Option<&Bytes>,
-        visit: impl FnMut(&[u8], u64, HeldString<'_>) -> bool,
+        visit: impl FnMut(&[u8], u64, HeldValue<'_>) -> bool,
     ) {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         self.contents.database(database).visit(from, self.revision, visit);

@@ -21,7 +21,7 @@ use fiber_runtime::sync::Spin;
 
 use super::contents::Datum;
 use super::keyset::{KeySet, Keys};
-use super::page::{HeldString, Version};
+use super::page::{HeldValue, Version};
 use super::past::Past;
 use super::pins::Horizon;
 use super::recent::{Moved, Recent};
@@ -71,6 +71,9 @@ pub(crate) struct Replaced {
 pub(crate) struct Share {
     pub(crate) bytes: u64,
     pub(crate) deadline: u64,
+    /// See [`HeldValue::due`].
+    pub(crate) due: u64,
+    pub(crate) is_collection: bool,
     pub(crate) hash: u64,
 }
 
@@ -86,7 +89,7 @@ impl Load {
     }
 
     /// Adds a key with its `share` of the state hash.
-    pub(crate) fn push(&mut self, key: &[u8], revision: u64, string: HeldString<'_>, share: u64) {
+    pub(crate) fn push(&mut self, key: &[u8], revision: u64, string: HeldValue<'_>, share: u64) {
         self.newest.push(hash(key), key, revision, string, share);
         self.keys.push(key);
     }
@@ -151,7 +154,7 @@ impl Database {
         hash: u64,
         key: &[u8],
         at: u64,
-        read: impl FnOnce(u64, HeldString<'_>) -> T,
+        read: impl FnOnce(u64, HeldValue<'_>) -> T,
     ) -> Option<T> {
         // Without a record the key has no past either that could still be read.
         self.newest.read(hash, key, |newest| {
@@ -160,7 +163,7 @@ impl Database {
                 (newest.revision, newest.string?)
             } else {
                 older = self.recent.newest(hash, key, at).or_else(|| self.past.newest(hash, key, at))?;
-                (older.0, HeldString::of(older.1.as_ref()?))
+                (older.0, HeldValue::of(older.1.as_ref()?))
             };
             (revision >= self.emptied(at)).then(|| read(revision, string))
         })?
@@ -184,7 +187,7 @@ impl Database {
         &self,
         from: Bound<&Bytes>,
         at: u64,
-        mut visit: impl FnMut(&[u8], u64, HeldString<'_>) -> bool,
+        mut visit: impl FnMut(&[u8], u64, HeldValue<'_>) -> bool,
     ) {
         let mut visit_all = |gathered: &mut Gathered| {
             self.newest.prefetch(&gathered.hashes);
@@ -212,7 +215,7 @@ impl Database {
         &self,
         key: &[u8],
         version: Version,
-        share: impl FnOnce(u64, HeldString<'_>) -> Share,
+        share: impl FnOnce(u64, HeldValue<'_>) -> Share,
     ) -> Replaced {
         let (hash, revision) = (hash(key), version.0);
         let found = self.newest.put(hash, key, version, |held| {

@@ -12,16 +12,19 @@
 mod changed;
 mod listing;
 mod meter;
+mod values;
 
 use std::cell::{Cell, RefCell};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::contents::{Contents, Item, Pin, Value};
+use super::notices::Notice;
 use super::page::own;
 use super::pending::{Growth, Pending};
 use super::reserved::is_hidden;
 use super::sessions::SessionRecord;
+use super::{Audience, Usage};
 use crate::command::effect::{self, Effect, Remembered};
 use crate::command::program::{DATABASES, Rules};
 use crate::command::stop::Stop;
@@ -57,6 +60,8 @@ pub(crate) struct Draft<'a> {
     old_rules: Option<Rules>,
     /// Set at the executor.
     writer: Option<Writer<'a>>,
+    /// Set if eviction needs it.
+    usage: Option<&'a Usage>,
     /// Changed keys for `SCAN`, from its first use on.
     by_position: RefCell<Option<listing::ByPosition>>,
     meter: meter::Meter,
@@ -73,6 +78,8 @@ pub(crate) struct Changes {
     /// A bit for each database of which nothing stays but what is in `keys`.
     emptied: u16,
     pub(crate) remembered: Option<Box<(Session, Outcome)>>,
+    /// Only in the state machine.
+    pub(crate) notices: Vec<Notice>,
 }
 
 impl Changes {
@@ -113,6 +120,7 @@ impl Bounds {
 /// The executor's side of a draft.
 struct Writer<'a> {
     pending: &'a mut Pending,
+    audience: Option<&'a mut Audience>,
     /// The entry so far.
     entry: &'a mut Vec<u8>,
     /// Where its effects begin.
@@ -140,6 +148,7 @@ impl<'a> Draft<'a> {
             bounds: Bounds::WIDEST,
             old_rules: None,
             writer: None,
+            usage: None,
             by_position: RefCell::new(None),
             meter: meter::Meter::default(),
             needs_time: Cell::new(false),
@@ -173,10 +182,65 @@ impl<'a> Draft<'a> {
         logged_time: u64,
     ) -> Draft<'a> {
         pending.advance(self.revision);
-        let writer =
-            Writer { pending, entry, start: 0, growth: Growth::new(), adds_data: false, is_claimed: false };
+        let writer = Writer {
+            pending,
+            audience: None,
+            entry,
+            start: 0,
+            growth: Growth::new(),
+            adds_data: false,
+            is_claimed: false,
+        };
         let time = self.now.max(logged_time);
         Draft { time, now: time, logged_time, writer: Some(writer), ..self }
+    }
+
+    /// Lets the executor's commands see the subscribers, and publish notifications.
+    pub(crate) fn with_audience(mut self, audience: &'a mut Audience) -> Draft<'a> {
+        self.writer.as_mut().expect("only the executor has them").audience = Some(audience);
+        self
+    }
+
+    pub(crate) fn audience(&self) -> Option<&Audience> {
+        self.writer.as_ref()?.audience.as_deref()
+    }
+
+    pub(crate) fn audience_mut(&mut self) -> Option<&mut Audience> {
+        self.writer.as_mut()?.audience.as_deref_mut()
+    }
+
+    /// Whether keyspace notifications of the class with this letter are on.
+    pub(crate) fn notifies(&self, class: u8) -> bool {
+        self.audience().is_some_and(|audience| audience.events.has(class))
+    }
+
+    /// Publishes a keyspace notification, if its class is on.
+    pub(crate) fn notify(&mut self, class: u8, event: &'static str, key: &Bytes) {
+        if let Some(audience) =
+            self.audience().filter(|it| it.events.has(class) && !is_hidden(self.database, key))
+        {
+            let messages = audience.events.messages(class, event, self.database, key);
+            messages.into_iter().for_each(|message| self.apply(Effect::Message(message)));
+        }
+    }
+
+    /// Lets commands note which keys they use.
+    pub(crate) fn with_usage(self, usage: Option<&'a Usage>) -> Draft<'a> {
+        Draft { usage, ..self }
+    }
+
+    pub(crate) fn usage(&self) -> Option<&'a Usage> {
+        self.usage
+    }
+
+    /// See [`Usage::of`].
+    pub(crate) fn usage_of(&self, key: &[u8]) -> Option<(u64, u64)> {
+        Some(self.usage?.of(self.database, key, self.now))
+    }
+
+    /// The counts without the changes that are not applied yet.
+    pub(crate) fn stored_counts(&self) -> &'a Counts {
+        self.counts
     }
 
     /// Begins entry `index`, in place of one that was not [sealed](Draft::seal).
@@ -332,10 +396,10 @@ impl<'a> Draft<'a> {
             Some((index, item)) => (index, item?.clone()),
             None => self.stored(database, key)?,
         };
-        if item.has_ended(self.now) && !item.has_ended(self.logged_time) {
+        if item.expires_within(self.logged_time, self.now) {
             self.needs_time.set(true);
         }
-        (!item.has_ended(self.time)).then_some((revision, item))
+        Some((revision, item.at(self.time)?))
     }
 
     /// The same in the store, whether it has expired or not.
@@ -376,19 +440,26 @@ impl<'a> Draft<'a> {
         if value_bytes > self.bounds.value_bytes { Err(CommandError::ValueTooLarge) } else { Ok(()) }
     }
 
-    /// Makes a change. A deadline that has passed removes the key.
-    pub(crate) fn apply(&mut self, effect: Effect) {
-        // The entry is stopped already. Effects may be far longer than the words of their command.
+    /// Adds an effect to the entry. Returns false if that is stopped already: effects may be far
+    /// longer than the words of their command.
+    fn log(&mut self, effect: &Effect) -> bool {
         if self.effect_bytes() > self.bounds.effect_bytes {
-            return;
+            return false;
         }
         if let Some(writer) = &mut self.writer {
             effect.put(writer.entry);
-            writer.adds_data |=
-                !matches!(effect, Effect::Remove { .. } | Effect::Flush { .. } | Effect::Remember { .. });
+            writer.adds_data |= effect.adds_data();
             if self.effect_bytes() > self.bounds.effect_bytes {
                 self.stop(Stop::Effects);
             }
+        }
+        true
+    }
+
+    /// Makes a change. A deadline that has passed removes the key.
+    pub(crate) fn apply(&mut self, effect: Effect) {
+        if !self.log(&effect) {
+            return;
         }
         match effect {
             Effect::Set { database, key, value, deadline } => {
@@ -407,11 +478,16 @@ impl<'a> Draft<'a> {
             }
             Effect::Remove { database, key } => self.put(database, key, None),
             Effect::Flush { database } => self.empty(database),
+            Effect::Edit { database, key, kind, edits } => self.edit(database, key, kind, &edits),
+            Effect::Swap { one, other } => self.swap(one, other),
+            Effect::Message(_) | Effect::Served { .. } if self.writer.is_some() => {}
+            Effect::Message(message) => self.changes.notices.push(Notice::Message(message)),
+            Effect::Served { ticket, reply } => self.changes.notices.push(Notice::Served { ticket, reply }),
             Effect::Remember(remembered) => {
                 let Remembered { session, mut outcome, value_of } = *remembered;
                 if let Some(value) = outcome.value_mut() {
                     *value = match value_of {
-                        Some(key) => self.before(0, &key).and_then(|(_, item)| item.value.string().cloned()),
+                        Some(key) => self.before(0, &key).and_then(|(_, item)| item.value.into_string()),
                         // A slice would keep the whole frame of its entry in memory.
                         None => value.as_deref().map(Bytes::copy_from_slice),
                     };
@@ -425,7 +501,7 @@ impl<'a> Draft<'a> {
         if let Some(by_position) = self.by_position.get_mut().as_mut().filter(|_| item.is_some()) {
             by_position.insert(database, &key);
         }
-        let item = item.filter(|item| !item.has_ended(self.time));
+        let item = item.and_then(|item| item.at(self.time));
         if self.counts_memory() {
             let bytes = |item: &Item| item.memory_bytes(&key) as i64;
             self.grow(
@@ -434,28 +510,6 @@ impl<'a> Draft<'a> {
             );
         }
         self.changes.keys.insert(database, key, item);
-    }
-
-    fn patch(&mut self, database: u8, key: Bytes, offset: usize, bytes: &[u8]) {
-        let end = offset + bytes.len();
-        // The commands of a transaction that change the same long value copy it once.
-        if let Some(Some(Item { value: Value::String(value), .. })) =
-            self.changes.keys.get_mut(database, &key)
-            && end <= value.len()
-        {
-            let copied = if value.is_unique() { 0 } else { value.len() };
-            let mut own = BytesMut::from(std::mem::take(value));
-            own[offset..end].copy_from_slice(bytes);
-            *value = own.freeze();
-            return self.count_work(if self.is_old() { 0 } else { copied });
-        }
-        let Item { value: Value::String(old), deadline } =
-            self.get_from(database, &key).unwrap_or(Item::lasting(Bytes::new()));
-        let mut value = Vec::with_capacity(end.max(old.len()));
-        value.extend_from_slice(&old);
-        value.resize(end.max(old.len()), 0);
-        value[offset..end].copy_from_slice(bytes);
-        self.put(database, key, Some(Item { value: Value::String(value.into()), deadline }));
     }
 
     fn empty(&mut self, database: u8) {
@@ -495,8 +549,9 @@ impl<'a> Draft<'a> {
         if self.changes.has_emptied(database) || self.changed(database, key).is_some() {
             return u64::MAX;
         }
-        if let Some((revision, _)) = self.before(database, key) {
-            return revision;
+        if let Some((revision, item)) = self.before(database, key) {
+            // A field that has expired is a change, also before it is removed.
+            return revision ^ (item.value.next_expiry() << 20 & (ABSENT - 1));
         }
         let pending = self.pending().and_then(|pending| pending.get(database, key));
         let stored = || self.contents.removals.last(database, key, self.revision.min(ABSENT - 1));

@@ -3,13 +3,15 @@
 //! ```text
 //!   SELECT database        before the first key of a database, but for database 0
 //!   SET key value [PXAT deadline]
+//!   RECORDS key type rank records, ..., [PEXPIREAT key deadline]      a collection, since version 2
 //!   ...
 //!   ECHO "kvserver backup 1: 12 keys, crc32c 0a1b2c3d"
 //! ```
 //!
-//! The checksum is that of all bytes before the last command. Redis takes such a file, too.
+//! The checksum is that of all bytes before the last command. A file without collections has
+//! version 1, and Redis takes it, too.
 
-use std::fmt::Write as _;
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 
@@ -30,7 +32,7 @@ const LAST_COMMAND: u64 = 256;
 
 /// How the last command begins, and how its text does.
 const LAST_BEGINS: &[u8] = b"*2\r\n$4\r\nECHO\r\n";
-const TITLE: &str = "kvserver backup 1: ";
+const TITLE: &str = "kvserver backup ";
 
 /// Gives the commands in parts. Values that are replaced meanwhile stay in memory until the dump is
 /// dropped.
@@ -38,6 +40,9 @@ pub(crate) struct Dump {
     pin: Pin,
     database: u8,
     after: Option<Bytes>,
+    /// The next keys, and the next rank of the first one.
+    gathered: VecDeque<(Bytes, u64, Item)>,
+    rank: usize,
     selected: u8,
     totals: Totals,
     is_complete: bool,
@@ -48,6 +53,7 @@ pub(crate) struct Dump {
 pub(crate) struct Totals {
     pub(crate) keys: u64,
     checksum: u32,
+    has_collections: bool,
 }
 
 impl Totals {
@@ -58,8 +64,8 @@ impl Totals {
 
     /// The last command.
     fn command(&self) -> Vec<u8> {
-        let mut text = TITLE.to_owned();
-        let _ = write!(text, "{} keys, crc32c {:08x}", self.keys, self.checksum);
+        let version = 1 + u8::from(self.has_collections);
+        let text = format!("{TITLE}{version}: {} keys, crc32c {:08x}", self.keys, self.checksum);
         let mut command = Vec::new();
         put(&mut command, &[b"ECHO", text.as_bytes()]);
         command
@@ -69,8 +75,9 @@ impl Totals {
     /// of the bytes that were counted.
     pub(crate) fn confirmed_by(&self, command: &[u8]) -> Option<u64> {
         let text = std::str::from_utf8(command.strip_prefix(LAST_BEGINS)?).ok()?;
-        let keys = text.split_once(TITLE)?.1.split_once(' ')?.0.parse().ok()?;
-        (Totals { keys, ..*self }.command() == command).then_some(keys)
+        let (version, rest) = text.split_once(TITLE)?.1.split_once(": ")?;
+        let keys = rest.split_once(' ')?.0.parse().ok()?;
+        (Totals { keys, has_collections: version == "2", ..*self }.command() == command).then_some(keys)
     }
 
     /// Reads a file, and returns what its last command says. `None` if it is no complete backup.
@@ -109,7 +116,16 @@ impl Totals {
 
 impl Dump {
     pub(crate) fn new(pin: Pin) -> Dump {
-        Dump { pin, database: 0, after: None, selected: 0, totals: Totals::default(), is_complete: false }
+        Dump {
+            pin,
+            database: 0,
+            after: None,
+            gathered: VecDeque::new(),
+            rank: 0,
+            selected: 0,
+            totals: Totals::default(),
+            is_complete: false,
+        }
     }
 
     /// The keys of clients in the parts so far.
@@ -123,26 +139,28 @@ impl Iterator for Dump {
 
     fn next(&mut self) -> Option<Vec<u8>> {
         let mut commands = Vec::new();
-        while self.database < DATABASES && commands.is_empty() {
-            let records = self.pin.data_after(self.database, self.after.as_ref(), PART_BYTES);
-            let Some((last, ..)) = records.last() else {
-                (self.database, self.after) = (self.database + 1, None);
+        while self.database < DATABASES && commands.len() < PART_BYTES {
+            let Some((key, _, item)) = self.gathered.front() else {
+                self.gathered = self.pin.data_after(self.database, self.after.as_ref(), PART_BYTES).into();
+                self.after = self.gathered.back().map(|(last, ..)| last.clone());
+                self.database += u8::from(self.after.is_none());
                 continue;
             };
-            self.after = Some(last.clone());
-            for (key, _, item) in &records {
-                if item.has_ended(self.pin.time()) || !is_data(self.database, key) {
-                    continue;
-                }
+            if !item.has_ended(self.pin.time()) && is_data(self.database, key) {
                 if self.selected != self.database {
                     self.selected = self.database;
                     put(&mut commands, &[b"SELECT", self.database.to_string().as_bytes()]);
                 }
-                put_key(&mut commands, key, item);
+                self.totals.has_collections |= item.value.string_len().is_none();
+                self.rank = put_key(&mut commands, key, item, self.rank);
+                if self.rank > 0 {
+                    continue;
+                }
                 // The number is compared with that of DBSIZE, which counts neither functions nor
                 // users.
                 self.totals.keys += u64::from(!is_hidden(self.database, key));
             }
+            self.gathered.pop_front();
         }
         if commands.is_empty() {
             let is_last = !std::mem::replace(&mut self.is_complete, true);
@@ -153,12 +171,25 @@ impl Iterator for Dump {
     }
 }
 
-fn put_key(commands: &mut Vec<u8>, key: &Bytes, Item { value: Value::String(value), deadline }: &Item) {
-    if *deadline == 0 {
-        put(commands, &[b"SET", key, value]);
-    } else {
-        put(commands, &[b"SET", key, value, b"PXAT", deadline.to_string().as_bytes()]);
+/// Adds a string, or the part of a collection from `rank` on. Returns the next rank; 0 at the end.
+fn put_key(commands: &mut Vec<u8>, key: &Bytes, Item { value, deadline }: &Item, rank: usize) -> usize {
+    let until = if *deadline == 0 { String::new() } else { deadline.to_string() };
+    match (value.string(), value) {
+        (Some(value), _) if *deadline == 0 => put(commands, &[b"SET", key, &value]),
+        (Some(value), _) => put(commands, &[b"SET", key, &value, b"PXAT", until.as_bytes()]),
+        (None, Value::Collection(collection)) => {
+            let ((part, next), kind) =
+                (collection.part(rank, PART_BYTES), (collection.kind() as u8).to_string());
+            put(commands, &[b"RECORDS", key, kind.as_bytes(), rank.to_string().as_bytes(), &part]);
+            if next < collection.len() {
+                return next;
+            } else if *deadline != 0 {
+                put(commands, &[b"PEXPIREAT", key, until.as_bytes()]);
+            }
+        }
+        (None, Value::String(_)) => unreachable!("a string has its bytes"),
     }
+    0
 }
 
 fn put(commands: &mut Vec<u8>, words: &[&[u8]]) {

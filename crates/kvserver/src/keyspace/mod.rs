@@ -47,6 +47,13 @@ pub(crate) mod changes;
 
 pub(crate) mod sessions;
 
+pub(crate) mod notices;
+
+mod audience;
+
+mod usage;
+
+pub(crate) use audience::Audience;
 pub(crate) use changes::{Compacted, Place};
 pub use contents::{Pin, Store, Summary, View};
 pub(crate) use draft::{Bounds, Draft};
@@ -54,3 +61,4 @@ pub(crate) use dump::{Dump, Totals};
 pub(crate) use pending::Pending;
 pub(crate) use reserved::{RESERVED, RESERVED_DATABASE, USERS, is_hidden};
 pub use sessions::{MAX_SESSION_BYTES, MAX_SESSIONS};
+pub(crate) use usage::Usage;

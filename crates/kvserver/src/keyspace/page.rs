@@ -7,8 +7,8 @@
 //!
 //! Records lie in the order of their places and, at the same place, of their keys. A search looks
 //! at the heads, which are close together, and then at one body. A key with a large value has no
-//! body but its own allocation, so that neither a change nor a read copies the value. Values of
-//! other types than strings can be kept in the same way.
+//! body but its own allocation, so that neither a change nor a read copies the value. So has a
+//! large collection. A packed one is kept as a string is, with its type in the high half of `kind`.
 
 mod loose;
 
@@ -20,6 +20,7 @@ use fiber_runtime::cache::prefetch;
 
 use super::contents::{Datum, Item, Value};
 use super::keyset::varint;
+use crate::value::{Collection, Kind};
 
 pub(crate) use loose::Loose;
 
@@ -60,12 +61,15 @@ pub(crate) struct Held<'a> {
     /// Since when it holds that.
     pub(crate) revision: u64,
     /// `None` if it was removed then.
-    pub(crate) string: Option<HeldString<'a>>,
+    pub(crate) string: Option<HeldValue<'a>>,
 }
 
-/// A string, where it lies.
+/// A value, where it lies.
 #[derive(Clone, Copy)]
-pub(crate) struct HeldString<'a> {
+pub(crate) struct HeldValue<'a> {
+    /// `None` for a string.
+    pub(crate) kind: Option<Kind>,
+    /// The string, or the packed collection. Empty for a large collection.
     pub(crate) value: &'a [u8],
     /// See [`Item::deadline`].
     pub(crate) deadline: u64,
@@ -83,16 +87,47 @@ impl Held<'_> {
     }
 }
 
-impl<'a> HeldString<'a> {
-    pub(crate) fn of(datum: &'a Datum) -> HeldString<'a> {
-        let Item { value: Value::String(value), deadline } = &datum.item;
-        HeldString { value, deadline: *deadline, hash: datum.hash, datum: Some(datum) }
+impl<'a> HeldValue<'a> {
+    pub(crate) fn of(datum: &'a Datum) -> HeldValue<'a> {
+        let (kind, value) = match &datum.item.value {
+            Value::String(value) => (None, &value[..]),
+            Value::Collection(collection) => {
+                (Some(collection.kind()), collection.packed().unwrap_or_default())
+            }
+        };
+        HeldValue { kind, value, deadline: datum.item.deadline, hash: datum.hash, datum: Some(datum) }
+    }
+
+    /// The collection, if it is not packed.
+    pub(crate) fn large(&self) -> Option<&'a Collection> {
+        match &self.datum?.item.value {
+            Value::Collection(collection) if collection.packed().is_none() => Some(collection),
+            _ => None,
+        }
+    }
+
+    /// See [`Value::len`].
+    pub(crate) fn bytes(&self) -> usize {
+        self.large().map_or(self.value.len(), Collection::bytes)
+    }
+
+    /// The first deadline of the key and its fields; 0 if there is none.
+    pub(crate) fn due(&self) -> u64 {
+        let Some(kind) = self.kind else { return self.deadline };
+        let fields = self
+            .large()
+            .map_or_else(|| Collection::next_packed_expiry(kind, self.value), Collection::next_expiry);
+        [self.deadline, fields].into_iter().filter(|deadline| *deadline > 0).min().unwrap_or(0)
     }
 
     /// A copy that lasts.
     pub(crate) fn datum(&self) -> Datum {
         self.datum.cloned().unwrap_or_else(|| {
-            let value = Value::String(Bytes::copy_from_slice(self.value));
+            let bytes = Bytes::copy_from_slice(self.value);
+            let value = match self.kind {
+                None => Value::String(bytes),
+                Some(kind) => Value::Collection(Collection::from_packed(kind, bytes)),
+            };
             Datum { item: Item { value, deadline: self.deadline }, hash: self.hash }
         })
     }
@@ -177,7 +212,7 @@ impl<'a> Body<'a> {
         let (deadline, at) = varint(bytes, at);
         let kind = bytes[0];
         let (hash, rest) = match bytes[at..].split_first_chunk() {
-            Some((hash, rest)) if kind == HASHED_STRING => (Some(u64::from_le_bytes(*hash)), rest),
+            Some((hash, rest)) if kind & 0xf == HASHED_STRING => (Some(u64::from_le_bytes(*hash)), rest),
             _ => (None, &bytes[at..]),
         };
         let (key, value) = rest.split_at(key);
@@ -197,19 +232,19 @@ struct Record<'a> {
 }
 
 impl<'a> Record<'a> {
-    fn new(place: u64, key: &'a [u8], revision: u64, string: Option<HeldString<'a>>) -> Record<'a> {
+    fn new(place: u64, key: &'a [u8], revision: u64, string: Option<HeldValue<'a>>) -> Record<'a> {
         let prefix = [0; MAX_PREFIX_BYTES];
         let hash = string.and_then(|string| string.hash.filter(|_| string.value.len() > MAX_REHASHED_BYTES));
         let (kind, deadline, value) = match string {
             None => (REMOVED, 0, &[][..]),
-            Some(HeldString { value, deadline, .. }) if hash.is_some() => (HASHED_STRING, deadline, value),
-            Some(HeldString { value, deadline, .. }) => (STRING, deadline, value),
+            Some(HeldValue { value, deadline, .. }) if hash.is_some() => (HASHED_STRING, deadline, value),
+            Some(HeldValue { value, deadline, .. }) => (STRING, deadline, value),
         };
-        if key.len() + value.len() > MAX_PACKED_BYTES {
+        if key.len() + value.len() > MAX_PACKED_BYTES || string.is_some_and(|it| it.large().is_some()) {
             return Record { place, prefix, prefix_bytes: 0, key: &[], value: &[] };
         }
         let mut record = Record { place, prefix, prefix_bytes: 0, key, value };
-        record.push(kind);
+        record.push(kind | string.and_then(|it| it.kind).map_or(0, |kind| (kind as u8) << 4));
         [key.len() as u64, revision, deadline].into_iter().for_each(|number| record.push_varint(number));
         if let Some(hash) = hash {
             hash.to_le_bytes().into_iter().for_each(|byte| record.push(byte));
@@ -269,10 +304,12 @@ impl Page {
         let head = self.heads[spot.index];
         if head.is_large() {
             let Large { revision, datum, .. } = &self.large[spot.large];
-            return Held { revision: *revision, string: datum.as_ref().map(HeldString::of) };
+            return Held { revision: *revision, string: datum.as_ref().map(HeldValue::of) };
         }
         let Body { kind, revision, deadline, hash, value, .. } = self.body(head, spot.body);
-        let string = (kind != REMOVED).then_some(HeldString { value, deadline, hash, datum: None });
+        let (exists, kind) =
+            (kind != REMOVED, (kind >> 4 > 0).then(|| Kind::of(kind >> 4).expect("it was written so")));
+        let string = exists.then_some(HeldValue { kind, value, deadline, hash, datum: None });
         Held { revision, string }
     }
 
@@ -288,7 +325,7 @@ impl Page {
         (revision, datum): Version,
         keep: impl FnOnce(Held<'_>) -> T,
     ) -> Option<T> {
-        let record = Record::new(place, key, revision, datum.as_ref().map(HeldString::of));
+        let record = Record::new(place, key, revision, datum.as_ref().map(HeldValue::of));
         let (spot, kept) = match self.find(place, key) {
             Ok(spot) => {
                 let kept = keep(self.held(spot));

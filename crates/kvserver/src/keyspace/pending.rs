@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use foldhash::HashMap;
 
-use super::contents::Item;
+use super::contents::{Item, Value};
 use super::draft::Changes;
 use super::sessions::SessionRecord;
 use crate::command::program::DATABASES;
@@ -77,7 +77,11 @@ impl Pending {
         }
         for (database, key, item) in changes.keys.drain() {
             self.added.0 += 1;
-            self.added.1 += item.as_ref().map_or(0, |item| item.value.len());
+            self.added.1 += match item.as_ref().map(|item| &item.value) {
+                // The versions of a collection share most of their memory.
+                Some(Value::Collection(collection)) => collection.bytes().min(4 << 10),
+                value => value.map_or(0, Value::len),
+            };
             self.keys[usize::from(database)].insert(key, (index, item));
         }
         if let Some((session, outcome)) = changes.remembered.take().map(|boxed| *boxed) {

@@ -7,12 +7,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 
-use super::contents::{Datum, Item, Value};
-use super::page::{Held, Version};
+use super::contents::Datum;
+use super::page::{Held, HeldValue, Version};
 use super::pins::Horizon;
+use crate::value::Kind;
 
 /// More versions than this are not searched one by one.
 const MAX_VERSIONS: usize = 4096;
@@ -50,6 +50,7 @@ struct Old {
 enum Content {
     Removed,
     Small {
+        kind: Option<Kind>,
         deadline: u64,
     },
     /// The place in [`Olds::large`].
@@ -73,9 +74,9 @@ impl Olds {
     fn version(&self, old: &Old) -> Version {
         let datum = match &old.content {
             Content::Removed => None,
-            Content::Small { deadline } => {
-                let value = Bytes::copy_from_slice(&self.bytes[old.value as usize..old.end as usize]);
-                Some(Datum { item: Item { value: Value::String(value), deadline: *deadline }, hash: None })
+            Content::Small { kind, deadline } => {
+                let value = &self.bytes[old.value as usize..old.end as usize];
+                Some(HeldValue { kind: *kind, value, deadline: *deadline, hash: None, datum: None }.datum())
             }
             Content::Large(place) => Some(self.large[*place as usize].clone()),
         };
@@ -110,7 +111,7 @@ impl Recent {
                     }
                     None => {
                         bytes.extend_from_slice(string.value);
-                        Content::Small { deadline: string.deadline }
+                        Content::Small { kind: string.kind, deadline: string.deadline }
                     }
                 },
             };
@@ -161,8 +162,10 @@ impl Recent {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
-    use crate::keyspace::page::HeldString;
+    use crate::keyspace::contents::{Item, Value};
     use crate::machine::tests::Random;
 
     /// Three keys have each hash, and some values have their own allocations.
@@ -175,7 +178,7 @@ mod tests {
             let (hash, key) = (number / 3, number.to_string());
             let value = Bytes::from(replaced_at.to_string());
             let datum = Datum { item: Item { value: Value::String(value), deadline: number }, hash: Some(7) };
-            let mut string = HeldString::of(&datum);
+            let mut string = HeldValue::of(&datum);
             string.datum = string.datum.filter(|_| replaced_at % 4 == 0);
             let held = Held { revision: replaced_at - 1, string: (replaced_at % 5 > 0).then_some(string) };
             assert!(recent.push(hash, key.as_bytes(), held, replaced_at));

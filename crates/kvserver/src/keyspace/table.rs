@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use fiber_runtime::cache::prefetch;
 use fiber_runtime::sync::Spin;
 
-use super::page::{Held, HeldString, Loose, Page, Version};
+use super::page::{Held, HeldValue, Loose, Page, Version};
 
 const SHARD_BITS: u32 = 8;
 const PLACE_BITS: u32 = 48;
@@ -57,7 +57,7 @@ impl Records {
     }
 
     /// Adds a key, see [`Loose::push`].
-    pub(super) fn push(&mut self, hash: u64, key: &[u8], revision: u64, string: HeldString<'_>, share: u64) {
+    pub(super) fn push(&mut self, hash: u64, key: &[u8], revision: u64, string: HeldValue<'_>, share: u64) {
         self.shards[shard_index(hash)].push(place(hash), key, revision, string, share);
     }
 }
@@ -345,7 +345,7 @@ mod tests {
                 let mut records = Records::new();
                 for ((hash, key), (revision, item)) in &model {
                     let datum = Datum { item: item.clone().unwrap(), hash: None };
-                    records.push(*hash, key, *revision, HeldString::of(&datum), 0);
+                    records.push(*hash, key, *revision, HeldValue::of(&datum), 0);
                 }
                 table.fill(records);
                 assert_equal(&table, &model, 0);

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use crate::command::effect::Effect;
 use crate::command::program::{self, Body, Entry, MAX_CALLS, MAX_SHORT_CALLS, Rules};
 use crate::command::since::LONG_TRANSACTIONS_SINCE;
+use crate::command::stop::Stop;
 use crate::command::write::MAX_VALUE_BYTES;
 use crate::command::{Call, Command, Program, Write};
 
@@ -24,23 +25,27 @@ pub(crate) fn write_entry(version: u16, time: u64, value_bytes: usize, command: 
     }
 }
 
-/// The entry that has the same effects as `entry`. `None` if those members could not read it.
-pub(crate) fn effects_entry(version: u16, time: u64, entry: &[u8]) -> Option<Bytes> {
+/// The entry that has the same effects as `entry`.
+///
+/// # Errors
+/// Those members could not read it.
+pub(crate) fn effects_entry(version: u16, time: u64, entry: &[u8]) -> Result<Bytes, Stop> {
     let Ok(Entry { body: Body::Effects(effects), .. }) = Entry::decode(Bytes::copy_from_slice(entry)) else {
         unreachable!("the executor has made an entry that cannot be read");
     };
     if effects.is_empty() {
-        return Some(write_entry(version, time, 0, &Write::Delete { keys: Vec::new() }.into()));
+        return Ok(write_entry(version, time, 0, &Write::Delete { keys: Vec::new() }.into()));
     }
     let most = if version >= LONG_TRANSACTIONS_SINCE { MAX_CALLS } else { MAX_SHORT_CALLS };
-    (effects.len() <= most).then(|| {
-        let transaction =
-            Program::Transaction { watched: Vec::new(), calls: effects.into_iter().map(call).collect() };
-        program::entry_with(Rules::of_version(version), time, MAX_VALUE_BYTES, usize::MAX, &[transaction])
-    })
+    if effects.len() > most {
+        return Err(Stop::Effects);
+    }
+    let calls = effects.into_iter().map(call).collect::<Result<_, _>>()?;
+    let transaction = Program::Transaction { watched: Vec::new(), calls };
+    Ok(program::entry_with(Rules::of_version(version), time, MAX_VALUE_BYTES, usize::MAX, &[transaction]))
 }
 
-fn call(effect: Effect) -> Call {
+fn call(effect: Effect) -> Result<Call, Stop> {
     let word = |text: &'static str| Bytes::from(text);
     let number = |number: u64| Bytes::from(number.to_string());
     let (database, words) = match effect {
@@ -66,6 +71,9 @@ fn call(effect: Effect) -> Call {
         Effect::Remove { database, key } => (database, vec![word("DEL"), key]),
         Effect::Flush { database } => (database, vec![word("FLUSHDB")]),
         Effect::Remember(_) => unreachable!("a write with a session is appended as it is"),
+        Effect::Edit { .. } | Effect::Swap { .. } | Effect::Message(_) | Effect::Served { .. } => {
+            return Err(Stop::Version);
+        }
     };
-    Call { database, words }
+    Ok(Call { database, words })
 }

@@ -35,10 +35,11 @@ use crate::keyspace::contents::{Contents, Datum, Item, Pin, Store, Summary, Valu
 use crate::keyspace::database::{Load, Share};
 use crate::keyspace::deadlines::{Deadlines, Ending};
 use crate::keyspace::draft::{Changes, Counts, Draft};
-use crate::keyspace::hashes;
-use crate::keyspace::page::{self, HeldString};
+use crate::keyspace::notices::Notice;
+use crate::keyspace::page::{self, HeldValue};
 use crate::keyspace::pins::Horizon;
 use crate::keyspace::sessions::SessionTable;
+use crate::keyspace::{hashes, is_hidden};
 use ahead::Ahead;
 use garbage::{Garbage, Version};
 pub use snapshot::{Frozen, SnapshotError};
@@ -88,6 +89,8 @@ pub struct KvMachine {
     sweeps: VecDeque<Sweep>,
     /// What watches will be told.
     fresh: Fresh,
+    /// What the clients of this node will be told, each with its entry.
+    notices: Vec<(u64, Notice)>,
     ahead: Ahead,
 }
 
@@ -97,6 +100,8 @@ struct Totals {
     counts: DatabaseCounts,
     /// Sum of the hashes of its keys.
     hash: u64,
+    collections: u64,
+    /// Each key under its [first deadline](HeldValue::due).
     deadlines: Deadlines,
 }
 
@@ -136,6 +141,7 @@ impl KvMachine {
             ended_keys: 0,
             sweeps: VecDeque::new(),
             fresh: Fresh::default(),
+            notices: Vec::new(),
             ahead: Ahead::default(),
         }
     }
@@ -145,6 +151,7 @@ impl KvMachine {
         let machine = KvMachine::new();
         store.replace(Arc::clone(&machine.contents));
         store.changes().restart(0);
+        store.notices.publish(0, &mut vec![(0, Notice::Gap)]);
         KvMachine { store, ..machine }
     }
 
@@ -233,11 +240,15 @@ impl KvMachine {
         if let Some((session, outcome)) = changes.remembered.map(|boxed| *boxed) {
             self.remember(index, session, outcome);
         }
+        self.notices.extend(changes.notices.into_iter().map(|notice| (index, notice)));
     }
 
     fn store_key(&mut self, index: u64, database: u8, key: &[u8], item: Option<Item>, notes_vanishing: bool) {
         if notes_vanishing && self.may_vanish(database, key, item.as_ref()) {
             self.contents.removals.note_key(database, key, index);
+        }
+        if let Some(ended) = self.expired(database, key).filter(|_| self.store.notices.is_wanted()) {
+            self.note_expiry(index, database, key, &ended);
         }
         match item {
             Some(item) => self.set(index, database, key, item),
@@ -257,7 +268,8 @@ impl KvMachine {
     fn may_vanish(&self, database: u8, key: &[u8], item: Option<&Item>) -> bool {
         let Some(item) = item else { return true };
         let is_noted = |(_, old): (u64, Datum)| old.item.deadline > self.time;
-        item.deadline != 0 && !self.contents.database(database).get(key, u64::MAX).is_some_and(is_noted)
+        (item.deadline != 0 || item.value.next_expiry() != 0)
+            && !self.contents.database(database).get(key, u64::MAX).is_some_and(is_noted)
     }
 
     /// Whether keys have ended and wait to be removed.
@@ -280,15 +292,42 @@ impl KvMachine {
             while left > 0
                 && let Some(key) = self.databases[usize::from(database)].deadlines.reached(self.time)
             {
-                self.unset(index, database, &key);
-                self.ended_keys += 1;
+                let item = self.expired(database, &key).expect("a deadline has its key");
+                match self.note_expiry(index, database, &key, &item) {
+                    Some(rest) => self.set(index, database, &key, rest),
+                    None => drop(self.unset(index, database, &key)),
+                }
+                self.ended_keys += u64::from(item.has_ended(self.time));
                 left -= 1;
             }
         }
     }
 
+    /// What a key holds, if it or one of its fields has expired and was not removed yet.
+    fn expired(&self, database: u8, key: &[u8]) -> Option<Item> {
+        if self.databases[usize::from(database)].deadlines.first() > self.time {
+            return None;
+        }
+        let (_, old) = self.contents.database(database).get(key, u64::MAX)?;
+        (1..=self.time).contains(&HeldValue::of(&old).due()).then_some(old.item)
+    }
+
+    /// Tells the clients of this node about such a key. Returns what is left of it.
+    fn note_expiry(&mut self, index: u64, database: u8, key: &[u8], item: &Item) -> Option<Item> {
+        let (rest, has_fields) = (item.clone().at(self.time), !item.has_ended(self.time));
+        if self.store.notices.is_wanted() {
+            let key = Bytes::copy_from_slice(key);
+            self.notices
+                .push((index, Notice::Expired { database, key, has_fields, is_gone: rest.is_none() }));
+        }
+        rest
+    }
+
     /// Removes all keys of a database, in constant time.
     fn empty(&mut self, index: u64, database: u8) {
+        if self.store.notices.wants_changes() && !matches!(self.notices.last(), Some((_, Notice::Flushed))) {
+            self.notices.push((index, Notice::Flushed));
+        }
         let totals = &mut self.databases[usize::from(database)];
         if totals.counts.keys == 0 {
             return;
@@ -328,6 +367,7 @@ impl KvMachine {
         self.replaced_bytes = 0;
         self.contents.publish(self.summary());
         self.store.changes().publish(self.index, &mut self.fresh);
+        self.store.notices.publish(self.index, &mut self.notices);
         let horizon = self.contents.advance_horizon();
         (0..DATABASES).for_each(|database| self.settle(database, &horizon));
         let horizon = horizon.revision;
@@ -391,7 +431,13 @@ impl KvMachine {
 
     /// The state as it is now, in constant time; it can be written out while entries are applied.
     pub fn frozen(&self) -> Frozen {
-        Frozen::new(Pin::at(&self.contents, self.index), self.summary(), self.contents.removals.all())
+        let has_collections = self.databases.iter().any(|totals| totals.collections > 0);
+        Frozen::new(
+            Pin::at(&self.contents, self.index),
+            self.summary(),
+            self.contents.removals.all(),
+            has_collections,
+        )
     }
 
     /// Replaces the state by what [`Frozen::write`] wrote. Readers see the old state or the new
@@ -426,6 +472,7 @@ impl KvMachine {
         fresh.contents.publish(fresh.summary());
         self.store.replace(Arc::clone(&fresh.contents));
         self.store.changes().restart(fresh.index);
+        self.store.notices.publish(fresh.index, &mut vec![(fresh.index, Notice::Gap)]);
         fresh.store = self.store.clone();
         *self = fresh;
         Ok(())
@@ -438,13 +485,13 @@ impl KvMachine {
             loads.push((database, Load::new(), Ending::default()));
         }
         let (_, load, ending) = loads.last_mut().expect("there is one for each database");
-        if string.deadline != 0 {
-            ending.push(string.deadline, key);
+        let share = share(database, key, revision, string);
+        if share.due != 0 {
+            ending.push(share.due, key);
             if ending.is_full() {
                 self.databases[usize::from(database)].deadlines.insert_all(std::mem::take(ending));
             }
         }
-        let share = share(database, key, revision, string);
         self.count(database, &share);
         load.push(key, revision, string, share.hash);
     }
@@ -452,23 +499,13 @@ impl KvMachine {
     /// Sets a key. An entry sets a key at most once.
     fn set(&mut self, index: u64, database: u8, key: &[u8], item: Item) {
         if database == 0 {
-            if self.has_ended(key) {
+            if self.expired(0, key).is_some_and(|old| old.has_ended(self.time)) {
                 self.fresh.note_removed(index, key);
             }
             self.fresh.note_set(index, key, &item);
         }
         self.insert(database, key, index, item);
         self.revision = index;
-    }
-
-    /// Whether a key of the first database has ended and was not removed yet.
-    fn has_ended(&self, key: &[u8]) -> bool {
-        self.databases[0].deadlines.first() <= self.time
-            && self
-                .contents
-                .database(0)
-                .get(key, u64::MAX)
-                .is_some_and(|(_, old)| old.item.has_ended(self.time))
     }
 
     /// Removes a key and gives its value, if it was there and had not ended.
@@ -484,24 +521,27 @@ impl KvMachine {
         }
         self.tombstones.push((database, key.into(), index));
         self.revision = index;
-        if old.item.has_ended(self.time) { None } else { old.item.value.string().cloned() }
+        if old.item.has_ended(self.time) { None } else { old.item.value.into_string() }
     }
 
     /// Adds a value to the state, the counts and the hash.
     fn insert(&mut self, database: u8, key: &[u8], revision: u64, item: Item) {
         let datum = datum(database, key, item, revision);
-        let added = share(database, key, revision, HeldString::of(&datum));
+        let added = share(database, key, revision, HeldValue::of(&datum));
         // First, because the value before may have the same deadline.
         self.put(database, key, (revision, Some(datum)));
         self.count(database, &added);
-        if added.deadline != 0 {
-            self.databases[usize::from(database)].deadlines.insert(added.deadline, key);
+        if added.due != 0 {
+            self.databases[usize::from(database)].deadlines.insert(added.due, key);
         }
     }
 
     /// Replaces what a key holds, and takes that out of the counts and the hash.
     fn put(&mut self, database: u8, key: &[u8], version: page::Version) {
-        let share = |revision, old: HeldString<'_>| share(database, key, revision, old);
+        if self.store.notices.wants_changes() && !is_hidden(database, key) {
+            self.notices.push((version.0, Notice::Changed(Bytes::copy_from_slice(key))));
+        }
+        let share = |revision, old: HeldValue<'_>| share(database, key, revision, old);
         let replaced = self.contents.database(database).put(key, version, share);
         self.discount(database, key, replaced.share);
         if replaced.must_settle {
@@ -517,26 +557,29 @@ impl KvMachine {
     }
 
     /// Adds a version to the counts and the hash.
-    fn count(&mut self, database: u8, Share { bytes, deadline, hash: share }: &Share) {
-        let Totals { counts, hash, .. } = &mut self.databases[usize::from(database)];
+    fn count(&mut self, database: u8, share: &Share) {
+        let Totals { counts, hash, collections, .. } = &mut self.databases[usize::from(database)];
         counts.keys += 1;
-        counts.bytes += bytes;
-        counts.ending += u64::from(*deadline != 0);
-        *hash = hash.wrapping_add(*share);
+        counts.bytes += share.bytes;
+        counts.ending += u64::from(share.deadline != 0);
+        *collections += u64::from(share.is_collection);
+        *hash = hash.wrapping_add(share.hash);
     }
 
     /// Takes a version that is not live any more out of the counts and the hash.
     fn discount(&mut self, database: u8, key: &[u8], share: Option<Share>) {
-        let Some(Share { bytes, deadline, hash: share }) = share else { return };
-        let Totals { counts, hash, deadlines } = &mut self.databases[usize::from(database)];
+        let Some(share) = share else { return };
+        let Totals { counts, hash, collections, deadlines } = &mut self.databases[usize::from(database)];
         counts.keys -= 1;
-        counts.bytes -= bytes;
-        self.replaced_bytes += bytes;
-        if deadline != 0 {
-            counts.ending -= 1;
-            deadlines.remove(deadline, key);
+        counts.bytes -= share.bytes;
+        counts.ending -= u64::from(share.deadline != 0);
+        *collections -= u64::from(share.is_collection);
+        // The versions of a collection share most of their memory.
+        self.replaced_bytes += if share.is_collection { share.bytes.min(16 << 10) } else { share.bytes };
+        if share.due != 0 {
+            deadlines.remove(share.due, key);
         }
-        *hash = hash.wrapping_sub(share);
+        *hash = hash.wrapping_sub(share.hash);
     }
 }
 
@@ -585,25 +628,32 @@ impl FrozenState for Frozen {
 
 /// What a key holds, with its share in the state hash.
 fn datum(database: u8, key: &[u8], item: Item, revision: u64) -> Datum {
-    let Value::String(value) = &item.value;
-    let hash = Some(hash_string(database, key, value, item.deadline, revision));
-    Datum { item, hash }
+    let datum = Datum { item, hash: None };
+    Datum { hash: Some(hash_key(database, key, revision, HeldValue::of(&datum))), ..datum }
 }
 
 /// What a version of a key adds to the counts and the hash.
-fn share(
-    database: u8,
-    key: &[u8],
-    revision: u64,
-    HeldString { value, deadline, hash, .. }: HeldString<'_>,
-) -> Share {
-    let hash = hash.unwrap_or_else(|| hash_string(database, key, value, deadline, revision));
-    Share { bytes: (key.len() + value.len()) as u64, deadline, hash }
+fn share(database: u8, key: &[u8], revision: u64, held: HeldValue<'_>) -> Share {
+    Share {
+        bytes: (key.len() + held.bytes()) as u64,
+        deadline: held.deadline,
+        due: held.due(),
+        is_collection: held.kind.is_some(),
+        hash: held.hash.unwrap_or_else(|| hash_key(database, key, revision, held)),
+    }
 }
 
 /// The share of one key in the state hash.
-fn hash_string(database: u8, key: &[u8], value: &[u8], deadline: u64, revision: u64) -> u64 {
-    let hash = xxh3_64_with_seed(value, xxh3_64_with_seed(key, revision));
+fn hash_key(
+    database: u8,
+    key: &[u8],
+    revision: u64,
+    held @ HeldValue { deadline, .. }: HeldValue<'_>,
+) -> u64 {
+    let mut hash = xxh3_64_with_seed(held.value, xxh3_64_with_seed(key, revision));
+    if let Some(kind) = held.kind {
+        hash = xxh3_64_with_seed(&[kind as u8], hash ^ held.large().map_or(0, |large| large.sum()));
+    }
     if database == 0 && deadline == 0 {
         // As in the first release, so that its nodes agree.
         return hash;

@@ -149,7 +149,7 @@ impl KvMachine {
         if item.has_ended(self.time) {
             return None;
         }
-        item.value.string().map(|value| (value.clone(), item.deadline))
+        item.value.string().map(|value| (value, item.deadline))
     }
 }
 

@@ -9,12 +9,15 @@
 //!     kind 6  removals  the index in each place of the table    (version 2, the second block)
 //!     kind 2  data      key, revision, value              ascending keys
 //!     kind 5  keys      database u8, then type u8, key, revision, deadline, value    ascending keys
+//!     kind 7  part      type u8, records of the large collection in the next key (version 3)
 //!     kind 3  sessions  client_id, sequence, used, outcome ascending clients
 //!     kind 4  trailer   keys, live_bytes, sessions, state_hash   (the last block)
 //! ```
 //!
 //! Version 2 has kind 6, and kind 5 in place of kind 2. A state without a time, which is one
 //! without databases and deadlines, is written in version 1, which the first release reads.
+//! Version 3 is written if there are collections. The value of a packed one is its records, and
+//! that of a large one is empty.
 //!
 //! A block's checksum is verified before its payload is looked at, and the trailer must agree with
 //! what was read: a snapshot that is cut, damaged or from a state that does not hash to the same
@@ -28,10 +31,12 @@ use crate::command::Outcome;
 use crate::command::codec::{DecodeError, Reader, put_bytes, put_varint, take_byte, take_bytes, take_varint};
 use crate::command::program::DATABASES;
 use crate::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
-use crate::keyspace::contents::{Pin, Summary};
-use crate::keyspace::page::HeldString;
+use crate::keyspace::contents::{Datum, Item, Pin, Summary};
+use crate::keyspace::page::HeldValue;
 use crate::keyspace::removals::PLACES;
 use crate::keyspace::sessions::SessionRecord;
+use crate::value::record::Records;
+use crate::value::{Collection, Kind, Value};
 
 /// First bytes of a snapshot, with the version of the format.
 const MAGIC: [u8; 8] = *b"MOONKV\x01\0";
@@ -39,7 +44,10 @@ const MAGIC: [u8; 8] = *b"MOONKV\x01\0";
 /// The same for a state with a time.
 const MAGIC_2: [u8; 8] = *b"MOONKV\x02\0";
 
-/// Type of a value.
+/// The same for one with collections.
+const MAGIC_3: [u8; 8] = *b"MOONKV\x03\0";
+
+/// Type of a value that is no [`Kind`].
 const TYPE_STRING: u8 = 1;
 
 /// A block ends after about so many bytes. It is gathered in one go, which must not take long.
@@ -49,7 +57,7 @@ const BLOCK_BYTES: usize = 8 << 10;
 const BLOCK_SESSIONS: usize = 1024;
 
 /// No block is longer: one record beyond [`BLOCK_BYTES`], or a block of sessions.
-const MAX_BLOCK_BYTES: usize = MAX_VALUE_BYTES + crate::keyspace::MAX_SESSION_BYTES + (1 << 20);
+const MAX_BLOCK_BYTES: usize = 2 * MAX_VALUE_BYTES + crate::keyspace::MAX_SESSION_BYTES + (1 << 20);
 
 /// Most bytes read in one step: a damaged length does not make the reader take its word for memory.
 const READ_STEP: usize = 64 << 10;
@@ -60,6 +68,7 @@ const KIND_SESSIONS: u8 = 3;
 const KIND_TRAILER: u8 = 4;
 const KIND_KEYS: u8 = 5;
 const KIND_REMOVALS: u8 = 6;
+const KIND_PART: u8 = 7;
 
 /// Why a snapshot was refused.
 #[derive(Debug, thiserror::Error)]
@@ -95,11 +104,12 @@ pub struct Frozen {
     summary: Summary,
     /// See [`Removals`](crate::keyspace::removals::Removals).
     removals: Vec<u64>,
+    has_collections: bool,
 }
 
 impl Frozen {
-    pub(super) fn new(pin: Pin, summary: Summary, removals: Vec<u64>) -> Frozen {
-        Frozen { pin, summary, removals }
+    pub(super) fn new(pin: Pin, summary: Summary, removals: Vec<u64>, has_collections: bool) -> Frozen {
+        Frozen { pin, summary, removals, has_collections }
     }
 
     /// The counts at that moment.
@@ -113,7 +123,11 @@ impl Frozen {
     /// Those of `sink`.
     pub fn write(&self, sink: &mut dyn io::Write) -> io::Result<()> {
         let time = self.pin.time();
-        sink.write_all(if time == 0 { &MAGIC } else { &MAGIC_2 })?;
+        sink.write_all(match time {
+            0 => &MAGIC,
+            _ if self.has_collections => &MAGIC_3,
+            _ => &MAGIC_2,
+        })?;
         let mut block = vec![KIND_HEADER];
         put_varint(&mut block, self.summary.applied_index);
         put_varint(&mut block, self.summary.revision);
@@ -161,19 +175,28 @@ impl Frozen {
         let mut block = if has_time { vec![KIND_KEYS, database] } else { vec![KIND_DATA] };
         let (empty, mut after) = (block.len(), None);
         loop {
-            self.pin.visit_after(database, after.take().as_ref(), |key, revision, string| {
+            let mut large = None;
+            self.pin.visit_after(database, after.take().as_ref(), |key, revision, held| {
+                large = held.large().map(|collection| (collection.clone(), block.len()));
                 if has_time {
-                    block.push(TYPE_STRING);
+                    block.push(held.kind.map_or(TYPE_STRING, |kind| kind as u8));
                 }
                 put_bytes(&mut block, key);
                 put_varint(&mut block, revision);
                 if has_time {
-                    put_varint(&mut block, string.deadline);
+                    put_varint(&mut block, held.deadline);
                 }
-                put_bytes(&mut block, string.value);
-                after = (block.len() >= BLOCK_BYTES).then(|| Bytes::copy_from_slice(key));
+                put_bytes(&mut block, held.value);
+                after = (block.len() >= BLOCK_BYTES || large.is_some()).then(|| Bytes::copy_from_slice(key));
                 after.is_none()
             });
+            if let Some((collection, start)) = large {
+                if start > empty {
+                    write_block(sink, &block[..start])?;
+                }
+                block.drain(empty..start);
+                write_parts(sink, &collection)?;
+            }
             if block.len() > empty {
                 write_block(sink, &block)?;
             }
@@ -183,6 +206,16 @@ impl Frozen {
             block.truncate(empty);
         }
     }
+}
+
+fn write_parts(sink: &mut dyn io::Write, collection: &Collection) -> io::Result<()> {
+    let mut rank = 0;
+    while rank < collection.len() {
+        let part;
+        (part, rank) = collection.part(rank, BLOCK_BYTES);
+        write_block(sink, &[&[KIND_PART, collection.kind() as u8][..], &part].concat())?;
+    }
+    Ok(())
 }
 
 /// What the trailer states.
@@ -211,7 +244,7 @@ pub(super) struct StoredKey<'a> {
     pub(super) database: u8,
     pub(super) key: &'a [u8],
     pub(super) revision: u64,
-    pub(super) string: HeldString<'a>,
+    pub(super) string: HeldValue<'a>,
 }
 
 /// The records of one block that are not keys.
@@ -230,6 +263,8 @@ pub(super) struct SnapshotReader<'a> {
     block: u64,
     last_key: Option<(u8, Vec<u8>)>,
     last_client: Option<u128>,
+    /// The parts that wait for their key.
+    large: Option<Collection>,
 }
 
 impl<'a> SnapshotReader<'a> {
@@ -237,19 +272,26 @@ impl<'a> SnapshotReader<'a> {
     pub(super) fn open(source: &'a mut dyn io::Read) -> Result<SnapshotReader<'a>, SnapshotError> {
         let mut magic = [0; 8];
         source.read_exact(&mut magic)?;
-        if magic != MAGIC && magic != MAGIC_2 {
+        if ![MAGIC, MAGIC_2, MAGIC_3].contains(&magic) {
             return Err(SnapshotError::Foreign(magic));
         }
         let header = Header { applied_index: 0, revision: 0, time: 0 };
-        let mut reader =
-            SnapshotReader { source, header, trailer: None, block: 0, last_key: None, last_client: None };
+        let mut reader = SnapshotReader {
+            source,
+            header,
+            trailer: None,
+            block: 0,
+            last_key: None,
+            last_client: None,
+            large: None,
+        };
         let (kind, mut payload) = reader.payload()?;
         if kind != KIND_HEADER {
             return Err(reader.damaged(format!("kind {kind} where the header should be")));
         }
         let header = (|| {
             let (applied_index, revision) = (payload.varint()?, payload.varint()?);
-            let time = if magic == MAGIC_2 { payload.varint()? } else { 0 };
+            let time = if magic == MAGIC { 0 } else { payload.varint()? };
             Ok(Header { applied_index, revision, time })
         })();
         let header = header.map_err(|error: DecodeError| reader.damaged(error))?;
@@ -294,6 +336,10 @@ impl<'a> SnapshotReader<'a> {
                 if block.removals.len() != PLACES || last > self.header.applied_index {
                     return Err(self.damaged("the table of removals is not one of this state"));
                 }
+            }
+            KIND_PART => {
+                let kind = payload.byte().and_then(Kind::of).map_err(|error| self.damaged(error))?;
+                self.large.get_or_insert_with(|| Collection::large(kind)).extend(Records(payload.rest()));
             }
             KIND_SESSIONS => {
                 while payload.remaining() > 0 {
@@ -373,7 +419,13 @@ impl<'a> SnapshotReader<'a> {
                 return Err(self.damaged("keys are not in ascending order"));
             }
             last = Some((database, stored.key));
-            load(stored);
+            match self.large.take() {
+                None => load(stored),
+                Some(large) => {
+                    let item = Item { value: Value::Collection(large), deadline: stored.string.deadline };
+                    load(StoredKey { string: HeldValue::of(&Datum { item, hash: None }), ..stored });
+                }
+            }
         }
         self.last_key = last.map(|(database, key)| (database, key.to_vec()));
         Ok(())
@@ -398,14 +450,17 @@ impl<'a> SnapshotReader<'a> {
 /// Takes a record of a block of this kind.
 fn take_key<'a>(kind: u8, database: u8, rest: &mut &'a [u8]) -> Result<StoredKey<'a>, DecodeError> {
     let tag = if kind == KIND_KEYS { take_byte(rest)? } else { TYPE_STRING };
-    if tag != TYPE_STRING {
-        return Err(DecodeError::Tag { what: "type", tag });
-    }
+    let value_kind = (tag != TYPE_STRING).then(|| Kind::of(tag)).transpose()?;
     let key = take_bytes(rest, "key", MAX_KEY_BYTES)?;
     let revision = take_varint(rest)?;
     let deadline = if kind == KIND_KEYS { take_varint(rest)? } else { 0 };
     let value = take_bytes(rest, "value", MAX_VALUE_BYTES)?;
-    Ok(StoredKey { database, key, revision, string: HeldString { value, deadline, hash: None, datum: None } })
+    Ok(StoredKey {
+        database,
+        key,
+        revision,
+        string: HeldValue { kind: value_kind, value, deadline, hash: None, datum: None },
+    })
 }
 
 fn take_session(payload: &mut Reader) -> Result<(u128, SessionRecord), DecodeError> {

@@ -27,7 +27,7 @@ use super::process::{NodeError, Options};
 use super::running::Running;
 use super::surroundings::ClockService;
 use super::vanished::leave_vanished_leaders;
-use super::watches::tell_watches;
+use super::watches::{link, tell_watches};
 use super::{Node, certificates, directory};
 use crate::clerk::Credentials;
 use crate::command::Backend;
@@ -255,6 +255,7 @@ fn open_resp(
     let backend: Arc<dyn Backend> = Arc::clone(node) as Arc<dyn Backend>;
     let server = resp::Server::bind(address, config, backend, &node.metrics)
         .map_err(|source| NodeError::Listen { door: "resp", address, source })?;
+    let server = server.link(link(node));
     let password = load_password(settings)?;
     // A certificate that every client must show is as good as a password.
     let is_protected = settings.protected_mode && !shows_certificates(settings);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Instant, UNIX_EPOCH};
 
-use fiber_rpc::{CallContext, Status};
+use fiber_rpc::{CallContext, ChannelState, Status};
 use raft_core::core::{Membership, NodeId};
 use raft_core::replica::RpcTransport;
 
@@ -59,6 +59,14 @@ impl Host for Surroundings {
 
     fn full_disk(&self) -> Option<String> {
         self.space.refusal(self.id)
+    }
+
+    fn has_lost(&self, node: NodeId) -> bool {
+        node != self.id
+            && self
+                .transport
+                .channel(node)
+                .is_some_and(|channel| channel.state() == ChannelState::Disconnected)
     }
 }
 

@@ -1,5 +1,6 @@
-//! Wakes the watches of this node, see [`Changes`](crate::keyspace::Changes).
+//! What clients learn from this node's own log: watches, and the notices for Redis clients.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -7,8 +8,10 @@ use fiber_runtime::time;
 use raft_core::core::Role;
 
 use super::Node;
+use crate::command::since::TYPES_SINCE;
 use crate::command::{KvError, Refusal};
 use crate::config::LeaseUse;
+use crate::resp::Link;
 
 /// Changes within this time are sent together.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -47,4 +50,18 @@ pub(super) fn tell_watches(node: &Node) {
     }
     // They end.
     node.group.store.changes().wake_all();
+}
+
+/// Returns what the listener for Redis clients needs of a node.
+pub(super) fn link(node: &Arc<Node>) -> Link {
+    let [one, two, three] = [(); 3].map(|()| Arc::clone(node));
+    Link {
+        node: node.id.0,
+        notices: Arc::clone(&node.group.store.notices),
+        // Without a leader there is no read under a lease.
+        announce: Box::new(move |index| drop(one.await_leader(index))),
+        has_types: Box::new(move || two.group.understands(TYPES_SINCE)),
+        evicted_keys: Box::new(move || three.group.evicted.load(Ordering::Relaxed)),
+        server_name: node.config.settings.later().hello_server.clone(),
+    }
 }

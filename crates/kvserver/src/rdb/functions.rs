@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 
-use super::{Part, Reader, checksum, mark};
+use super::{Part, Reader, mark, payload};
 
 /// The version that Redis 7.0 writes.
 const VERSION: u16 = 10;
@@ -23,9 +23,7 @@ pub(crate) fn write(codes: impl Iterator<Item = Bytes>) -> Vec<u8> {
         out.extend((code.len() as u32).to_be_bytes());
         out.extend_from_slice(&code);
     }
-    out.extend(VERSION.to_le_bytes());
-    out.extend(checksum(0, &out).to_le_bytes());
-    out
+    payload::seal(out, VERSION)
 }
 
 /// Returns the codes in a payload of any version.
@@ -34,11 +32,7 @@ pub(crate) fn write(codes: impl Iterator<Item = Bytes>) -> Vec<u8> {
 /// The error for the client, in the words of Redis.
 pub(crate) fn read(payload: &[u8]) -> Result<Vec<Vec<u8>>, &'static str> {
     const DAMAGED: &str = "ERR DUMP payload version or checksum are wrong";
-    let (rest, sum) = payload.split_last_chunk::<8>().ok_or(DAMAGED)?;
-    let (records, _version) = rest.split_last_chunk::<2>().ok_or(DAMAGED)?;
-    if checksum(0, rest) != u64::from_le_bytes(*sum) {
-        return Err(DAMAGED);
-    }
+    let (records, _version) = payload::open(payload)?;
     let mut reader = Reader::of_records(records, MAX_BYTES as u64);
     let (mut codes, mut bytes) = (Vec::new(), 0);
     while let Some(kind) = records.get(reader.position() as usize) {
@@ -77,10 +71,7 @@ mod tests {
 
     #[test]
     fn a_payload_is_refused_for_a_record_and_never_for_its_version() {
-        let payload = |records: &[u8], version: u16| {
-            let rest = [records, &version.to_le_bytes()].concat();
-            [&rest[..], &checksum(0, &rest).to_le_bytes()].concat()
-        };
+        let payload = |records: &[u8], version: u16| payload::seal(records.to_vec(), version);
         for version in [10, 11, 14, 80, u16::MAX] {
             assert_eq!(
                 read(&payload(b"\xf5\x01a\xf5\x01b", version)),

@@ -1,4 +1,5 @@
-//! RDB, the file format of Redis: its reader, its writer, and the payload of `FUNCTION DUMP`.
+//! RDB, the file format of Redis: its reader, its writer, and the payloads of `DUMP` and
+//! `FUNCTION DUMP`.
 //!
 //! ```text
 //!   "REDIS" version (4 digits), or "VALKEY" version (3 digits)
@@ -16,8 +17,8 @@
 //!
 //! The reader takes every version, and refuses a record that it does not know: a new version adds
 //! records and changes none. Redis and Valkey give the types from 22 on and the record 243
-//! different meanings, so the first word of the file decides. The store has strings only. Values of
-//! other types are skipped and named.
+//! different meanings, so the first word of the file decides. Arrays and the values of modules
+//! are skipped and named.
 
 mod checksum;
 
@@ -25,18 +26,25 @@ mod lzf;
 
 mod read;
 
-mod skip;
+mod values;
+
+mod compact;
+
+mod streams;
 
 mod write;
 
 pub(crate) mod functions;
+
+pub(crate) mod payload;
 
 #[cfg(test)]
 mod tests;
 
 use checksum::checksum;
 use lzf::expand;
-pub(crate) use read::{Part, RdbError, Reader, Value};
+pub(crate) use read::{Part, RdbError, Reader};
+pub(crate) use values::Found;
 pub(crate) use write::Writer;
 
 /// The bytes that begin a record.

@@ -2,7 +2,9 @@
 
 use std::io::{self, BufRead, Read};
 
-use super::{checksum, expand, mark, skip};
+use super::values::{self, Found};
+use super::{checksum, expand, mark};
+use crate::value::Value;
 
 /// The longest string that Redis takes unless it is told otherwise.
 const MAX_STRING_BYTES: u64 = 512 << 20;
@@ -49,15 +51,6 @@ pub(crate) enum RdbError {
     Commands,
 }
 
-/// What the value of a key is.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Value {
-    /// A string.
-    String(Vec<u8>),
-    /// A value of this type, which was skipped.
-    Other(&'static str),
-}
-
 /// A record that holds data, or says that the file has only a part of the data.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Part {
@@ -68,7 +61,7 @@ pub(crate) enum Part {
         /// Its name.
         key: Vec<u8>,
         /// What it holds.
-        value: Value,
+        value: Found,
         /// When it expires, in milliseconds since 1970.
         deadline: Option<u64>,
     },
@@ -92,7 +85,7 @@ pub(crate) struct Reader<R> {
     source: R,
     position: u64,
     checksum: u64,
-    dialect: Dialect,
+    pub(super) dialect: Dialect,
     has_checksum: bool,
     /// Longer strings are refused.
     longest_bytes: u64,
@@ -176,27 +169,32 @@ impl<R: BufRead> Reader<R> {
                     return self.each(|range| range.skip_lengths(2)).map(|()| Some(Part::Slot));
                 }
                 mark::KEY_METADATA => {
-                    self.each(|class| class.skip(4).and_then(|()| skip::module_data(class)))?
+                    self.each(|class| class.skip(4).and_then(|()| values::module_data(class)))?
                 }
                 mark::SIZES => self.skip_lengths(2)?,
                 mark::IDLE | mark::LAST_USE => self.skip_lengths(1)?,
                 mark::FREQUENCY => self.skip(1)?,
-                mark::MODULE => self.skip_lengths(3).and_then(|()| skip::module_data(self))?,
+                mark::MODULE => self.skip_lengths(3).and_then(|()| values::module_data(self))?,
                 mark::EARLY_LIBRARY => {
                     return Err(self.unknown("functions of a release candidate of Redis 7.0"));
                 }
-                kind => return self.key(kind).map(Some),
+                kind => match self.key(kind)? {
+                    // Old releases have written such keys, and Redis skips them, too.
+                    Part::Key { value: Ok(Value::Collection(own)), .. } if own.is_empty() => {}
+                    key => return Ok(Some(key)),
+                },
             }
         }
     }
 
     fn key(&mut self, kind: u8) -> Result<Part> {
-        let (key, value) = match (kind, skip::layout(self.dialect, kind)) {
-            (0, _) => (self.string()?, Value::String(self.string()?)),
-            (_, Some((name, skip))) => (self.string()?, skip(self).map(|()| Value::Other(name))?),
+        let (key, value) = match kind {
+            _ if values::is_known(self.dialect, kind) => {
+                (self.string()?, values::read(self, kind, &|_| true)?)
+            }
             // Only the module itself knows where such a value ends.
-            (6, None) => return Err(self.unknown("a value of a module of a release candidate of Redis 4.0")),
-            (_, None) => return Err(self.unknown(format!("a record of the type {kind}"))),
+            6 => return Err(self.unknown("a value of a module of a release candidate of Redis 4.0")),
+            _ => return Err(self.unknown(format!("a record of the type {kind}"))),
         };
         Ok(Part::Key { database: self.database, key, value, deadline: self.deadline.take() })
     }
@@ -248,7 +246,7 @@ impl<R: BufRead> Reader<R> {
         Ok(())
     }
 
-    fn string(&mut self) -> Result<Vec<u8>> {
+    pub(super) fn string(&mut self) -> Result<Vec<u8>> {
         let number = match self.length_or_form()? {
             Ok(length) => return self.take(length),
             Err(0) => i32::from(i8::from_le_bytes(self.array()?)),
@@ -292,14 +290,14 @@ impl<R: BufRead> Reader<R> {
         self.array().map(|[byte]| byte)
     }
 
-    fn array<const LENGTH: usize>(&mut self) -> Result<[u8; LENGTH]> {
+    pub(super) fn array<const LENGTH: usize>(&mut self) -> Result<[u8; LENGTH]> {
         let mut bytes = [0; LENGTH];
         self.source.read_exact(&mut bytes).map_err(|error| self.unreadable(error))?;
         self.note(&bytes);
         Ok(bytes)
     }
 
-    fn take(&mut self, length: u64) -> Result<Vec<u8>> {
+    pub(super) fn take(&mut self, length: u64) -> Result<Vec<u8>> {
         if length > self.longest_bytes {
             return Err(self.damaged(format!("a string of {length} bytes is longer than Redis allows")));
         }
@@ -340,6 +338,10 @@ impl<R: BufRead> Reader<R> {
 
     pub(super) fn unknown(&self, record: impl Into<String>) -> RdbError {
         RdbError::Unknown { at: self.position, record: record.into() }
+    }
+
+    pub(super) fn malformed(&self) -> RdbError {
+        self.damaged("a value does not fit its encoding")
     }
 
     fn damaged(&self, problem: impl Into<String>) -> RdbError {

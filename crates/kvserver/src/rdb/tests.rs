@@ -3,6 +3,9 @@
 mod samples;
 
 use super::*;
+use crate::value::record::{from_score, with_deadline};
+use crate::value::stream::{Consumer, Facts, Group, Id, Pending, StreamEditor};
+use crate::value::{Collection, Editor, Kind, Value};
 
 /// Written by Redis 7.0.15, with a value of each type.
 const OF_REDIS: &[u8] = include_bytes!("tests/redis-7.0.rdb");
@@ -16,12 +19,68 @@ fn parts(file: &[u8]) -> Result<Vec<Part>, String> {
     Ok(parts)
 }
 
-fn key(database: u64, key: &[u8], value: Value, deadline: Option<u64>) -> Part {
+fn key(database: u64, key: &[u8], value: Found, deadline: Option<u64>) -> Part {
     Part::Key { database, key: key.to_vec(), value, deadline }
 }
 
-fn string(value: &[u8]) -> Value {
-    Value::String(value.to_vec())
+fn string(value: &[u8]) -> Found {
+    Ok(Value::String(value.to_vec().into()))
+}
+
+/// The names of the keys, each with its type.
+fn types(parts: &[Part]) -> Vec<(&[u8], &str)> {
+    let keys = parts
+        .iter()
+        .filter_map(|part| if let Part::Key { key, value, .. } = part { Some((key, value)) } else { None });
+    keys.map(|(key, value)| (&key[..], value.as_ref().map_or_else(|name| *name, Value::type_name))).collect()
+}
+
+/// A value of each type, in each encoding that is written.
+fn values() -> Vec<Value> {
+    let filled = |kind, count: u64, value: fn(u64) -> Vec<u8>| {
+        let mut collection = Collection::new(kind);
+        (0..count)
+            .for_each(|number| collection.extend([(format!("e{number}").as_bytes(), &value(number)[..])]));
+        collection
+    };
+    let mut editor = Editor::new(Collection::new(Kind::Stream));
+    let mut stream = StreamEditor(&mut editor);
+    for number in 1..250 {
+        stream.add(
+            Id::new(number << 40, 300 - number),
+            [(&b"field"[..], &vec![b'v'; number as usize * 40][..])],
+        );
+    }
+    stream.set_facts(Facts { last: Id::MAX, last_deleted: Id::new(1, 1), added: 300 });
+    stream.set_group(b"group", Group { last_delivered: Id::new(5, 5), read: None });
+    stream.set_consumer(b"group", b"one", Consumer { seen: 7, active: 7 });
+    stream.assign(
+        b"group",
+        Id::new(4, 4),
+        &Pending { consumer: b"one".to_vec(), delivered: 6, deliveries: 2 },
+    );
+    let collections = [
+        filled(Kind::List, 300, |_| Vec::new()),
+        filled(Kind::Set, 3, |_| Vec::new()),
+        filled(Kind::SortedSet, 200, |number| from_score(number as f64 / 3.0 - 9.0).to_vec()),
+        filled(Kind::Hash, 3, |_| with_deadline(0, b"value")),
+        filled(Kind::Hash, 600, |number| with_deadline(number << 30, b"")),
+        editor.collection,
+    ];
+    collections.map(Value::Collection).into_iter().chain([Value::String("text".into())]).collect()
+}
+
+#[test]
+fn a_payload_is_read_as_written_and_a_cut_one_is_refused() {
+    for value in values() {
+        let whole = payload::write(&value, &|| ());
+        assert_eq!(payload::read(&whole, usize::MAX, &|_| true), Ok(value));
+        let (body, version) = payload::open(&whole).unwrap();
+        for end in (0..body.len().min(5000)).step_by(body.len() / 20 + 1) {
+            let cut = payload::seal(body[..end].to_vec(), version);
+            assert_eq!(payload::read(&cut, usize::MAX, &|_| true), Err("ERR Bad data format"));
+        }
+    }
 }
 
 /// A part without a checksum behind it.
@@ -34,10 +93,10 @@ fn file(header: &[u8], parts: &[&[u8]]) -> Vec<u8> {
 }
 
 #[test]
-fn a_file_of_redis_is_read_and_other_types_are_named() {
+fn a_file_of_redis_is_read() {
     let found = parts(OF_REDIS).unwrap();
     let code = b"#!lua name=lib\nredis.register_function(\"f\", function() return 1 end)";
-    let mut expected = vec![
+    let expected = vec![
         Part::Library(code.to_vec()),
         key(0, b"int8", string(b"-7"), None),
         key(0, b"int16", string(b"-300"), None),
@@ -53,17 +112,17 @@ fn a_file_of_redis_is_read_and_other_types_are_named() {
         ("list", "list"),
         ("intset", "set"),
         ("set", "set"),
-        ("zset", "sorted set"),
-        ("large-zset", "sorted set"),
+        ("zset", "zset"),
+        ("large-zset", "zset"),
         ("hash", "hash"),
         ("large-hash", "hash"),
         ("stream", "stream"),
     ];
-    expected.extend(others.map(|(name, kind)| key(0, name.as_bytes(), Value::Other(kind), None)));
+    assert!(others.iter().all(|(name, kind)| types(&found).contains(&(name.as_bytes(), kind))));
     for part in &expected {
         assert!(found.contains(part), "{part:?} is missing");
     }
-    assert_eq!(found.len(), expected.len());
+    assert_eq!(found.len(), expected.len() + others.len());
 }
 
 #[test]
@@ -85,30 +144,28 @@ fn earlier_and_later_forms_are_read() {
     let old = file(b"REDIS0002", &[&[mark::DATABASE, 1, mark::ENDS_AT, 10, 0, 0, 0, 0, 1, b'k', 1, b'v']]);
     assert_eq!(parts(&old), Ok(vec![key(1, b"k", string(b"v"), Some(10_000))]));
 
-    let string_of = |kind: u8| vec![kind, 1, b'k', 2, b'x', b'y'];
-    let with_expiry = [vec![24, 1, b'k'], vec![0; 8], vec![1, 5, 1, b'f', 1, b'v']].concat();
-    let listpack_with_expiry = [vec![25, 1, b'k'], vec![0; 8], vec![1, b'l']].concat();
-    let score = vec![3, 1, b'k', 2, 1, b'a', 253, 1, b'b', 3, b'1', b'.', b'5'];
+    let packed = |start: &[u8], body: &[u8]| [start, &[body.len() as u8], body].concat();
+    let ziplist = [&[0; 10][..], &[0, 1, b'f', 3, 0xf2, 0xff]].concat();
+    let listpack = [&[0; 6][..], &[0x81, b'f', 2, 0x81, b'v', 2, 5, 1, 0xff]].concat();
     let module = vec![7, 1, b'k', 0x81, 1, 2, 3, 4, 5, 6, 7, 8, 1, 9, 5, 1, b's', 3, 0, 0, 0, 0, 0];
     for (part, kind) in [
-        (string_of(9), "hash"),
-        (string_of(10), "list"),
-        (string_of(12), "sorted set"),
-        (string_of(13), "hash"),
-        (string_of(20), "set"),
-        (vec![14, 1, b'k', 1, 1, b'z'], "list"),
-        (with_expiry, "hash"),
-        (listpack_with_expiry, "hash"),
+        (packed(&[9, 1, b'k'], &[1, 1, b'f', 1, 1, b'v', 0, 0xff]), "hash"),
+        (packed(&[10, 1, b'k'], &ziplist), "list"),
+        (packed(&[12, 1, b'k'], &ziplist), "zset"),
+        (packed(&[13, 1, b'k'], &ziplist), "hash"),
+        (packed(&[20, 1, b'k'], &listpack), "set"),
+        (packed(&[14, 1, b'k', 1], &ziplist), "list"),
+        ([vec![24, 1, b'k'], vec![0; 8], vec![1, 5, 1, b'f', 1, b'v']].concat(), "hash"),
+        (packed(&[25, 1, b'k', 0, 0, 0, 0, 0, 0, 0, 0], &listpack), "hash"),
         (vec![22, 1, b'k', 1, 0, 1, b'f', 1, b'v'], "hash"),
-        (string_of(23), "hash"),
+        (packed(&[23, 1, b'k'], &listpack), "hash"),
         // No entries and no groups; one producer with one message.
         ([&[26, 1, b'k'][..], &[0; 10], &[9, 9, 1, 1, b'p', 1, 1, b'm', 1, 1, 1, 0]].concat(), "stream"),
-        (score, "sorted set"),
+        (vec![3, 1, b'k', 2, 1, b'a', 254, 1, b'b', 3, b'1', b'.', b'5'], "zset"),
         (module, "value of a module"),
     ] {
-        let found = parts(&file(b"REDIS0012", &[&part, &[0, 1, b'n', 0]]));
-        let expected = vec![key(0, b"k", Value::Other(kind), None), key(0, b"n", string(b""), None)];
-        assert_eq!(found, Ok(expected), "{part:?}");
+        let found = parts(&file(b"REDIS0012", &[&part, &[0, 1, b'n', 0]])).unwrap();
+        assert_eq!(types(&found), [(&b"k"[..], kind), (b"n", "string")], "{part:?}");
     }
     let hash = [vec![22, 1, b'k', 1, 1, b'f', 1, b'v'], vec![255; 8]].concat();
     let valkey = file(b"VALKEY080", &[&hash, &[0, 1, b'n', 0]]);
@@ -120,7 +177,7 @@ fn the_types_of_redis_8_8_are_named() {
     let found = parts(include_bytes!("tests/redis-8.8.rdb")).unwrap();
     let expected = [("arr", "array"), ("ins", "array"), ("s", "stream"), ("v", "value of a module")];
     for (name, kind) in expected {
-        assert!(found.contains(&key(0, name.as_bytes(), Value::Other(kind), None)), "{name}: {found:?}");
+        assert!(types(&found).contains(&(name.as_bytes(), kind)), "{name}: {found:?}");
     }
     assert_eq!(found.len(), expected.len());
 }
@@ -180,8 +237,8 @@ fn a_written_file_is_read_again() {
     let mut writer = Writer::new(Vec::new()).unwrap();
     let long = vec![7; 70_000];
     writer.library(b"code").unwrap();
-    writer.key(0, b"short", b"\0\xff", None).unwrap();
-    writer.key(15, b"long", &long, Some(1)).unwrap();
+    writer.key(0, b"short", &string(b"\0\xff").unwrap(), None).unwrap();
+    writer.key(15, b"long", &string(&long).unwrap(), Some(1)).unwrap();
     let file = writer.finish().unwrap();
     let expected = vec![
         Part::Library(b"code".to_vec()),

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::spec::*;
 use super::strings::{patch, window};
-use super::{AsWords, Draft, Options, Reply, Result, SYNTAX, Words, number, string};
+use super::{AsWords, Draft, Options, Reply, Result, SYNTAX, Words, long_string, number};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -168,7 +168,7 @@ fn bitfield_ro(draft: &Draft<'_>, words: Words<'_>) -> Result {
     if actions.iter().any(|(_, action, _)| !matches!(action, Action::Get)) {
         return Err("ERR BITFIELD_RO only supports the GET subcommand".into());
     }
-    string(draft, key)?;
+    long_string(draft, key)?;
     for (field, ..) in actions {
         let Some((bytes, field)) = load(draft, key, field)? else { break };
         replies.push(Reply::Integer(field.get(&bytes)));
@@ -206,6 +206,7 @@ fn bitfield(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
         if let Some(new) = new {
             field.set(&mut bytes, new);
             patch(draft, key, first, bytes.into())?;
+            draft.notify(b'$', "setbit", key);
         }
         replies.push(reply.map_or(Reply::Null, Reply::Integer));
     }

@@ -1,10 +1,8 @@
 //! Commands on the bits of a string. Bit 0 is the highest one of the first byte.
 
-use bytes::Bytes;
-
 use super::spec::*;
 use super::strings::{patch, window};
-use super::{Draft, Reply, Result, SYNTAX, Words, count, flag, number, put, remove, string};
+use super::{Draft, Reply, Result, SYNTAX, Words, count, delete, flag, long_string, number, put_as, string};
 use crate::command::CommandError;
 
 #[rustfmt::skip]
@@ -43,13 +41,13 @@ fn setbit(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let byte = window(draft, words.get(1), place..place + 1)?[0];
     let before = byte & mask != 0;
     patch(draft, words.get(1), place, vec![if is_set { byte | mask } else { byte & !mask }].into())?;
+    draft.notify(b'$', "setbit", words.get(1));
     Ok(flag(before))
 }
 
 fn getbit(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let offset = offset(words.get(2))?;
-    let value = string(draft, words.get(1))?.unwrap_or_default().0;
-    Ok(flag(value.get(offset / 8).is_some_and(|byte| byte & (0x80 >> (offset % 8)) != 0)))
+    Ok(flag(window(draft, words.get(1), offset / 8..offset / 8 + 1)?[0] & (0x80 >> (offset % 8)) != 0))
 }
 
 /// The part of a value that `start end [BYTE | BIT]` names, in bits.
@@ -141,12 +139,10 @@ fn bitop(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
         _ => return Err(SYNTAX),
     };
     let is_not = words.is(1, "not");
-    let sources: Result<Vec<Bytes>> =
-        words.tail(3).iter().map(|key| Ok(string(draft, key)?.unwrap_or_default().0)).collect();
-    let sources = sources?;
-    let length = sources.iter().map(Bytes::len).max().unwrap_or(0);
+    let sources = words.tail(3).iter().map(|key| long_string(draft, key)).collect::<Result<Vec<_>>>()?;
+    let length = sources.iter().map(|(_, length)| *length).max().unwrap_or(0);
     if length == 0 {
-        remove(draft, words.get(2));
+        delete(draft, words.get(2));
         return Ok(Reply::Integer(0));
     }
     if length > draft.bounds().value_bytes {
@@ -157,15 +153,16 @@ fn bitop(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     }
     draft.count_work(length);
     let mut result = Vec::with_capacity(length);
-    result.extend_from_slice(&sources[0]);
+    let mut sources = sources.into_iter().map(|(value, _)| value.into_string().unwrap_or_default());
+    result.extend_from_slice(&sources.next().unwrap_or_default());
     result.resize(length, 0);
     if is_not {
         combine(&mut result, &[]);
     }
-    for source in &sources[1..] {
+    for source in sources {
         draft.count_work(length);
-        combine(&mut result, source);
+        combine(&mut result, &source);
     }
-    put(draft, words.get(2), &result.into(), 0)?;
+    put_as(draft, "set", words.get(2), &result.into(), 0)?;
     Ok(count(length))
 }

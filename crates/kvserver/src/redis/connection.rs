@@ -2,19 +2,23 @@
 
 use super::server::{Acl, Cluster, Config, Slowlog};
 use super::spec::*;
-use super::{Reply, Result, SYNTAX, Words, ok, wrong_arguments};
+use super::{Reply, Result, SYNTAX, Words, wrong_arguments};
+use crate::command::events::Topic;
 
 /// A command that needs the state of the connection or the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[rustfmt::skip]
 pub(crate) enum Local {
     Auth, Hello, Quit, Reset, Select, Http, Multi, Discard, Unwatch, Info, Monitor, Role, Time, Lastsave, Wait,
-    Client(Client), Acl(Acl), Cluster(Cluster), Config(Config), Slowlog(Slowlog),
+    Subscribe(Topic), Unsubscribe(Topic), Client(Client), Acl(Acl), Cluster(Cluster), Config(Config), Slowlog(Slowlog),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[rustfmt::skip]
-pub(crate) enum Client { Id, Info, GetName, SetName, SetInfo, List, Kill, ReadMode, Reply, TrackingInfo }
+pub(crate) enum Client {
+    Id, Info, GetName, SetName, SetInfo, List, Kill, ReadMode, Reply, Tracking, Caching, GetRedir, TrackingInfo,
+    Unblock, Pause, Unpause,
+}
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -48,17 +52,19 @@ pub(super) fn rows() -> Vec<Spec> {
             .differs("Not in Redis: see [Faster reads with leases](operating.md#faster-reads-with-leases)."),
         client("client|reply (ON|OFF|SKIP)", Client::Reply).not_in_multi("ERR CLIENT REPLY is not allowed in transactions")
             .doc("Turns replies on or off.").differs("Refused in transactions."),
-        client("client|trackinginfo", Client::TrackingInfo).doc("Reports that client-side caching is off.")
-            .differs("Returns -1 in RESP2. `CLIENT TRACKING` is refused."),
-        plain("client|tracking (ON|OFF) [option...]", |_| Err("ERR client-side caching is not supported".into()))
-            .flags(OWN | UNLISTED),
-        plain("client|getredir", |_| Ok(Reply::Integer(-1))).flags(OWN).doc("Returns -1: client-side caching is off."),
-        plain("client|unblock id [TIMEOUT|ERROR]", unblock).flags(OWN | ADMIN)
-            .doc("Returns 0: no command blocks."),
+        client("client|tracking (ON|OFF) [REDIRECT client-id] [PREFIX prefix...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", Client::Tracking)
+            .doc("Turns invalidations for client-side caching on or off. Writes at any node cause them.")
+            .differs("`REDIRECT` needs a connection to the same node. `NOLOOP` has no effect. Of a script, the keys that it declares are tracked."),
+        client("client|caching (YES|NO)", Client::Caching).doc("Says whether the keys of the next command are tracked."),
+        client("client|getredir", Client::GetRedir).doc("Returns the connection that gets the invalidations."),
+        client("client|trackinginfo", Client::TrackingInfo).doc("Describes the tracking of the connection."),
+        client("client|unblock id [TIMEOUT|ERROR]", Client::Unblock).flags(ADMIN).doc("Ends the blocking command of a connection of this node."),
+        client("client|pause timeout [WRITE|ALL]", Client::Pause).flags(ADMIN).doc("Holds the commands of this node's clients.")
+            .differs("Other nodes go on, and keys expire."),
+        client("client|unpause", Client::Unpause).flags(ADMIN).doc("Ends CLIENT PAUSE."),
         plain("client|no-evict (ON|OFF)", on_or_off).flags(OWN | ADMIN).doc("Accepted: no client is evicted."),
-        plain("client|no-touch (ON|OFF)", on_or_off).flags(OWN).doc("Accepted: no key has a time of last use.")
+        plain("client|no-touch (ON|OFF)", on_or_off).flags(OWN).doc("Accepted, without effect.")
             .differs("As in Redis 7.2."),
-        plain("client|unpause", ok).flags(OWN | ADMIN).doc("Accepted: no client is paused."),
     ])
 }
 
@@ -68,10 +74,6 @@ fn ping(words: Words<'_>) -> Result {
         [message] => Ok(Reply::Bulk(message.clone())),
         _ => Err(wrong_arguments("ping")),
     }
-}
-
-fn unblock(words: Words<'_>) -> Result {
-    if words.len() > 4 { Err(super::too_many_arguments(&words.0)) } else { Ok(Reply::Integer(0)) }
 }
 
 fn on_or_off(words: Words<'_>) -> Result {

@@ -4,13 +4,13 @@
 //! Times are milliseconds since 1970 by the clock of the log. A relative time counts from there.
 
 use super::spec::*;
-use super::{Draft, Failure, Options, Reply, Result, Words, flag, set_deadline};
+use super::{Draft, Failure, Options, Reply, Result, Words, expire_at, flag};
 use crate::keyspace::contents::Item;
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     let sets = |line, run| write(line, run).key(1, RW | UPDATE).flags(FAST);
-    let gets = |line, run| read(line, run).key(1, RO | ACCESS).flags(FAST);
+    let gets = |line, run| read(line, run).key(1, RO | ACCESS).flags(FAST | NO_TOUCH);
     family("generic", "keyspace", 2, [
         sets("expire key seconds [NX|XX|GT|LT]", |draft, words| expire(draft, words, 1000, false)).doc("Sets the TTL of a key."),
         sets("pexpire key milliseconds [NX|XX|GT|LT]", |draft, words| expire(draft, words, 1, false)).doc("Sets the TTL of a key."),
@@ -124,7 +124,7 @@ fn expire(draft: &mut Draft<'_>, words: Words<'_>, unit: i64, is_absolute: bool)
     }
     // One that has passed removes the key.
     let deadline = u64::try_from(when).unwrap_or(0).max(1);
-    set_deadline(draft, words.get(1), deadline);
+    expire_at(draft, words.get(1), deadline);
     Ok(flag(true))
 }
 
@@ -150,7 +150,7 @@ fn tell(item: Option<Item>, unit: u64, time: impl Fn(u64) -> u64) -> Reply {
 fn persist(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     match draft.get(words.get(1)) {
         Some(item) if item.deadline != 0 => {
-            set_deadline(draft, words.get(1), 0);
+            expire_at(draft, words.get(1), 0);
             Ok(flag(true))
         }
         _ => Ok(flag(false)),

@@ -52,7 +52,7 @@ fn function_key(name: &str) -> Bytes {
 
 /// The value of a reserved key.
 pub(super) fn kept(draft: &Draft<'_>, key: &Bytes) -> Option<Bytes> {
-    draft.get_from(RESERVED_DATABASE, key)?.value.string().cloned()
+    draft.get_from(RESERVED_DATABASE, key)?.value.into_string()
 }
 
 /// Sets or removes such a key.

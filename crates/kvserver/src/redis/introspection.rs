@@ -74,7 +74,7 @@ fn describe(row: &Spec) -> Reply {
     // The three numbers cover the keys whose places are fixed.
     let mut ranges = row.key_specs.iter().filter_map(|keys| match keys.places {
         Places::Range { first, last, step } => Some([first as i64, last as i64, step as i64]),
-        Places::Counted { .. } => None,
+        Places::Counted { .. } | Places::Found { .. } => None,
     });
     let [first, last, step] = ranges.next().unwrap_or_default();
     let last = ranges.next_back().map_or(last, |[_, last, _]| last);
@@ -98,21 +98,26 @@ fn describe_keys(keys: &KeySpec) -> Reply {
         let numbers = numbers.iter().map(|(name, number)| (*name, Reply::Integer(*number as i64)));
         Reply::fields([("type", Reply::text(method)), ("spec", Reply::fields(numbers))])
     };
-    let (index, others) = match keys.places {
+    let at = |index: usize| search("index", &[("index", index as isize)]);
+    let (begin, others) = match keys.places {
+        Places::Found { keyword: ("", _), .. } => (search("unknown", &[]), search("unknown", &[])),
+        Places::Found { keyword: (word, from), .. } => {
+            let spec = Reply::fields([("keyword", Reply::text(word)), ("startfrom", count(from))]);
+            // Half of the words after `STREAMS` are keys.
+            let (last, limit) = if word == "STREAMS" { (-1, 2) } else { (0, 0) };
+            let others = search("range", &[("lastkey", last), ("keystep", 1), ("limit", limit)]);
+            (Reply::fields([("type", Reply::text("keyword")), ("spec", spec)]), others)
+        }
         Places::Range { first, last, step } => {
             let last = if last < 0 { last } else { last - first as isize };
-            (first, search("range", &[("lastkey", last), ("keystep", step as isize), ("limit", 0)]))
+            (at(first), search("range", &[("lastkey", last), ("keystep", step as isize), ("limit", 0)]))
         }
         Places::Counted { place } => {
-            (place, search("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)]))
+            (at(place), search("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)]))
         }
     };
     let flags = set(use_names(keys.uses).chain(keys.narrow.map(|_| "variable_flags")));
-    Reply::fields([
-        ("flags", flags),
-        ("begin_search", search("index", &[("index", index as isize)])),
-        ("find_keys", others),
-    ])
+    Reply::fields([("flags", flags), ("begin_search", begin), ("find_keys", others)])
 }
 
 fn docs(words: Words<'_>) -> Result {

@@ -1,8 +1,11 @@
 //! `KeySpec`: where the keys of a request are, and what the command does with them. Rights, slots
 //! and `COMMAND GETKEYS` follow from it.
 
+use std::ops::Range;
+
 use super::spec::OTHER_DATABASE;
 use super::{AsWords, Spec, parse_integer};
+use crate::command::events::Topic;
 use crate::keyspace::{RESERVED, RESERVED_DATABASE};
 
 /// The command reads the key, changes it, overwrites it, or removes it.
@@ -38,6 +41,8 @@ pub(super) enum Places {
     Range { first: usize, last: isize, step: usize },
     /// The number of keys is at `place`, and they follow it.
     Counted { place: usize },
+    /// See [`Spec::found_keys`].
+    Found { keyword: (&'static str, usize), find: fn(&dyn AsWords) -> Range<usize> },
 }
 
 impl Places {
@@ -47,6 +52,10 @@ impl Places {
         let (first, end, step) = match self {
             Places::Range { first, last: last @ 0.., step } => (first, last as usize + 1, step),
             Places::Range { first, last, step } => (first, count.saturating_add_signed(last + 1), step),
+            Places::Found { find, .. } => {
+                let Range { start, end } = find(words);
+                (start, end, 1)
+            }
             Places::Counted { place } => {
                 let keys = if place < count { parse_integer(words.word(place)) } else { None };
                 let keys =
@@ -65,6 +74,12 @@ impl Spec {
             let uses = keys.narrow.and_then(|narrow| narrow(words)).unwrap_or(keys.uses);
             keys.places.of(words).map(move |place| (place, uses))
         })
+    }
+
+    /// Returns the place of each channel of a request, and whether it is a pattern.
+    pub(crate) fn channels_of(&self, words: &impl AsWords) -> impl Iterator<Item = (usize, bool)> {
+        let (last, topic) = self.channels.unwrap_or((0, Topic::Channel));
+        (1..=last).take(words.count().saturating_sub(1)).map(move |place| (place, topic == Topic::Pattern))
     }
 
     /// Refuses the keys in which the server keeps functions and users.

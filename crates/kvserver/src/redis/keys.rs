@@ -1,29 +1,31 @@
 //! Commands on keys of any type, and on whole databases.
 
-use std::hash::{BuildHasher as _, RandomState};
-
 use bytes::Bytes;
 
 use super::spec::*;
 use super::{
-    Draft, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, flag, number, ok, remove, string,
+    Draft, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, delete, flag, note_new, number, ok,
+    remove,
 };
 use crate::command::effect::Effect;
 use crate::command::position::{POSITION_BITS, hash};
 use crate::command::program::DATABASES;
 use crate::command::read::MAX_SCAN_KEYS;
-use crate::command::{cursor, glob};
+use crate::command::since::TYPES_SINCE;
+use crate::command::{cursor, glob, random};
 use crate::keyspace::contents::Item;
+use crate::keyspace::draft::KEY_WORK;
 use crate::keyspace::is_hidden;
+use crate::value::{Kind, Value};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     let generic = family("generic", "keyspace", 2, [
         write("del key...", del).keys(1, -1, 1, RM | DELETE).doc("Removes keys and counts those that were there."),
         write("unlink key...", del).keys(1, -1, 1, RM | DELETE).flags(FAST).doc("Removes keys and counts those that were there."),
-        read("exists key...", exists).keys(1, -1, 1, RO).flags(FAST).doc("Counts the keys that exist."),
+        read("exists key...", exists).keys(1, -1, 1, RO).flags(FAST | NO_TOUCH).doc("Counts the keys that exist."),
         read("touch key...", exists).keys(1, -1, 1, RO).flags(FAST).doc("Counts the keys that exist."),
-        read("type key", type_of).key(1, RO).flags(FAST).doc("Returns the type of a key's value: string or none."),
+        read("type key", type_of).key(1, RO).flags(FAST | NO_TOUCH).doc("Returns the type of a key's value."),
         write("rename key newkey", rename).key(1, RW | ACCESS | DELETE).key(2, OW | UPDATE).doc("Renames a key."),
         write("renamenx key newkey", renamenx).key(1, RW | ACCESS | DELETE).key(2, OW | INSERT).flags(FAST)
             .doc("Renames a key if the new name is free."),
@@ -38,16 +40,19 @@ pub(super) fn rows() -> Vec<Spec> {
             .differs("A cursor works at every node, and after a restart. Other numbers than cursors are refused."),
 
         container("object").doc("Describes how a value is stored."),
-        read("object|encoding key", encoding).key(2, RO).doc("Returns the encoding that Redis would use.")
-            .differs("It is that of a value that was set as a whole."),
-        read("object|freq key", |draft, words| object(draft, words, Err(NO_FREQUENCY.into()))).key(2, RO)
-            .doc("Fails: accesses are not counted."),
-        read("object|idletime key", |draft, words| object(draft, words, Ok(0))).key(2, RO).doc("Returns 0."),
+        read("object|encoding key", encoding).key(2, RO).flags(NO_TOUCH).doc("Returns Redis' name for the form of a value.")
+            .differs("The limits of the packed forms are fixed."),
+        read("object|freq key", |draft, words| object(draft, words, usage(draft, words).map(|it| it.1).ok_or(NO_FREQUENCY.into())))
+            .key(2, RO).flags(NO_TOUCH).doc("Returns the logarithmic count of a key's uses.").differs("Needs an LRU or LFU policy."),
+        read("object|idletime key", |draft, words| object(draft, words, Ok(usage(draft, words).map_or(0, |it| it.0 / 1000))))
+            .key(2, RO).flags(NO_TOUCH).doc("Returns the seconds since a key was used.").differs("0 without an LRU or LFU policy."),
         read("object|refcount key", |draft, words| object(draft, words, Ok(1))).key(2, RO).doc("Returns 1."),
         plain("object|help", |_| lines(OBJECT_HELP)).flags(ALWAYS).doc("Lists the subcommands."),
     ]);
     let databases = family("server", "keyspace", 2, [
         read("dbsize", dbsize).flags(FAST).doc("Counts the keys."),
+        write("swapdb index1 index2", swapdb).since(TYPES_SINCE).flags(FAST).categories("dangerous").doc("Exchanges two databases.")
+            .differs("Takes time for each key, and is refused beyond a million keys."),
         write("flushdb [ASYNC|SYNC]", flushdb).categories("dangerous").doc("Removes all keys of the database."),
         write("flushall [ASYNC|SYNC]", flushall).categories("dangerous").doc("Removes all keys of all databases."),
     ]);
@@ -106,7 +111,7 @@ const STEP_WORK: usize = 8;
 fn del(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let was_there = |key: &&Bytes| {
         draft.pass_key();
-        remove(draft, key)
+        delete(draft, key)
     };
     Ok(count(words.tail(1).iter().filter(was_there).count()))
 }
@@ -120,7 +125,7 @@ fn exists(draft: &Draft<'_>, words: Words<'_>) -> Result {
 }
 
 fn type_of(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let name = if draft.get(words.get(1)).is_some() { "string" } else { "none" };
+    let name = draft.get(words.get(1)).map_or("none", |item| item.value.type_name());
     Ok(Reply::Status(name.into()))
 }
 
@@ -143,7 +148,7 @@ pub(super) fn matches(draft: &Draft<'_>, pattern: &[u8], key: &[u8]) -> bool {
 fn scan(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let position = std::str::from_utf8(words.get(1)).ok().and_then(|text| text.parse().ok());
     let position = position.and_then(cursor::position).ok_or("ERR invalid cursor")?;
-    let (mut limit, mut pattern, mut is_wanted) = (10, None, true);
+    let (mut limit, mut pattern, mut kind) = (10, None, None);
     let mut options = Options::new(words, 2);
     while let Some(option) = options.next() {
         let place = options.value()?;
@@ -153,13 +158,17 @@ fn scan(draft: &Draft<'_>, words: Words<'_>) -> Result {
                 ..=0 => return Err(SYNTAX),
                 count => limit = u32::try_from(count).unwrap_or(u32::MAX).min(MAX_SCAN_KEYS),
             },
-            "type" => is_wanted = words.is(place, "string"),
+            "type" => kind = Some(place),
             _ => return Err(SYNTAX),
         }
     }
     let page = draft.scan(position, limit);
     let chosen = page.keys.into_iter();
-    let chosen = chosen.filter(|key| is_wanted && pattern.is_none_or(|pattern| matches(draft, pattern, key)));
+    let is_wanted = |key: &Bytes| {
+        kind.is_none_or(|kind| draft.get(key).is_some_and(|item| words.is(kind, item.value.type_name())))
+    };
+    let chosen =
+        chosen.filter(|key| is_wanted(key) && pattern.is_none_or(|pattern| matches(draft, pattern, key)));
     let next = page.next.map_or(0, cursor::from_position);
     Ok(Reply::Array(vec![
         Reply::Bulk(next.to_string().into()),
@@ -169,8 +178,7 @@ fn scan(draft: &Draft<'_>, words: Words<'_>) -> Result {
 
 /// Returns a key of the page at a random position. In an old entry the time chooses it.
 fn randomkey(draft: &Draft<'_>, _: Words<'_>) -> Result {
-    let random =
-        if draft.is_old() { hash(&draft.now().to_be_bytes()) } else { RandomState::new().hash_one(()) };
+    let random = if draft.is_old() { hash(&draft.now().to_be_bytes()) } else { random::any() };
     let place = random >> (64 - POSITION_BITS);
     // In a small database the first key would seldom be chosen among the few after the position.
     let enough = if draft.is_old() { 1 } else { 16 };
@@ -194,6 +202,8 @@ fn rename(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     if words.get(1) != words.get(2) {
         copy_to(draft, words.get(1), draft.database(), words.get(2))?;
         remove(draft, words.get(1));
+        draft.notify(b'g', "rename_from", words.get(1));
+        draft.notify(b'g', "rename_to", words.get(2));
     }
     Ok(Reply::OK)
 }
@@ -211,8 +221,9 @@ fn copy_to(draft: &mut Draft<'_>, from: &Bytes, database: u8, key: &Bytes) -> Re
     draft.check(key, 0)?;
     if !draft.is_old() {
         // Members of 0.2.0 get a COPY, which counts this.
-        draft.count_work(draft.get(from).map_or(0, |item| item.value.len()));
+        draft.count_work(draft.get(from).map_or(0, |item| item.value.string_len().unwrap_or(0)));
     }
+    draft.within(database, |draft| note_new(draft, key));
     draft.apply(Effect::Copy {
         database,
         key: key.clone(),
@@ -242,6 +253,7 @@ fn copy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     }
     draft.count_work(if draft.is_old() { item.value.len() } else { 0 });
     copy_to(draft, source, database, destination)?;
+    draft.within(database, |draft| draft.notify(b'g', "copy_to", destination));
     Ok(flag(true))
 }
 
@@ -254,8 +266,25 @@ fn move_to(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     if moves {
         copy_to(draft, key, database, key)?;
         remove(draft, key);
+        draft.notify(b'g', "move_from", key);
+        draft.within(database, |draft| draft.notify(b'g', "move_to", key));
     }
     Ok(flag(moves))
+}
+
+fn swapdb(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    words.integer(1).map_err(|_| "ERR invalid first DB index")?;
+    words.integer(2).map_err(|_| "ERR invalid second DB index")?;
+    let (one, other) = (database_of(words, 1)?, database_of(words, 2)?);
+    let keys: u64 = [one, other].map(|database| draft.within(database, |draft| draft.len())).iter().sum();
+    if one != other && draft.affords(keys as usize * 2 * KEY_WORK) {
+        if draft.would_hide(one, other) || draft.would_hide(other, one) {
+            return Err("ERR a key has a name that the last database keeps for the server".into());
+        }
+        draft.count_work(keys as usize * KEY_WORK);
+        draft.apply(Effect::Swap { one, other });
+    }
+    Ok(Reply::OK)
 }
 
 fn database_of(words: Words<'_>, place: usize) -> Result<u8> {
@@ -264,18 +293,41 @@ fn database_of(words: Words<'_>, place: usize) -> Result<u8> {
     database.ok_or_else(|| NO_SUCH_DATABASE.into())
 }
 
-/// Returns what Redis would say of a string that was set as a whole.
 fn encoding(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    Ok(string(draft, words.get(2))?.map_or(Reply::Null, |(value, _)| {
-        Reply::text(match value.len() {
-            _ if number::parse_integer(&value).is_some() => "int",
-            ..=EMBEDDED_BYTES => "embstr",
-            _ => "raw",
-        })
+    let Some(item) = draft.get(words.get(2)) else { return Ok(Reply::Null) };
+    Ok(Reply::text(match item.value {
+        Value::String(value) if number::parse_integer(&value).is_some() => "int",
+        Value::String(value) => {
+            if value.len() <= EMBEDDED_BYTES {
+                "embstr"
+            } else {
+                "raw"
+            }
+        }
+        Value::Collection(own) if own.has_only_integers() => "intset",
+        Value::Collection(own) if own.packed().is_some() => {
+            if own.next_expiry() == 0 {
+                "listpack"
+            } else {
+                "listpackex"
+            }
+        }
+        Value::Collection(own) => match own.kind() {
+            Kind::Hash | Kind::Set => "hashtable",
+            Kind::List => "quicklist",
+            Kind::SortedSet => "skiplist",
+            Kind::Stream => "stream",
+            Kind::Pieces => "raw",
+        },
     }))
 }
 
-/// Answers a question of `OBJECT` that has the same answer for all keys.
+/// See [`Draft::usage_of`].
+fn usage(draft: &Draft<'_>, words: Words<'_>) -> Option<(i64, i64)> {
+    draft.usage_of(words.get(2)).map(|(idle, count)| (idle as i64, count as i64))
+}
+
+/// Answers a question of `OBJECT`, if the key exists.
 fn object(draft: &Draft<'_>, words: Words<'_>, answer: Result<i64>) -> Result {
     draft.get(words.get(2)).map_or(Ok(Reply::Null), |_| answer.map(Reply::Integer))
 }

@@ -10,7 +10,7 @@ const INTRODUCTION: &str = "\
 
 <!-- Made from crates/kvserver/src/redis. Run: MOON_WRITE_DOCS=1 cargo test -p kvserver --lib manual -->
 
-Every node takes every command. Replies and errors are those of Redis 7.0, in RESP2 and RESP3, except where the last column or the
+Every node takes every command. Replies and errors are those of Redis 7.4, in RESP2 and RESP3, except where the last column or the
 list at the end says something else. `redis-cli` shows the arguments as hints. A command with subcommands also has `HELP`.
 ";
 
@@ -24,8 +24,8 @@ const CLOSING: &str = "
 - Client libraries repeat a command by themselves when a connection breaks. `INCR` and `APPEND` can then take effect twice, as with Redis.
   `ONCE` prevents that: `ONCE request:5f3a 3600 INCR counter` adds one, and gives the same reply for an hour however often it is sent. Each
   request needs a key of its own. Scripts and transactions cannot stand behind `ONCE`.
-- Values are strings. There are no lists, hashes, sets, sorted sets and streams, and no publish and subscribe.
-- A value has at most `max_value_bytes`, a key `max_key_bytes`, a request `max_command_bytes` (`conf/reference.conf`).
+- [Coming from Redis](from-redis.md) has the differences of collections, blocking commands, messages, caches and eviction.
+- A string or an element has at most `max_value_bytes`, a key `max_key_bytes`, a request `max_command_bytes` (`conf/reference.conf`).
 
 ## Keys that end
 

@@ -12,7 +12,9 @@
 
 pub(crate) mod spec;
 
+pub(crate) mod blocking;
 mod catalog;
+mod collections;
 mod key_specs;
 #[cfg(test)]
 mod manual;
@@ -28,14 +30,24 @@ mod evaluated;
 mod expiry;
 mod float;
 mod functions;
+mod geo;
+mod hashes;
+mod hyperloglog;
 mod introspection;
 mod keys;
 mod lcs;
+mod lists;
 mod missing;
 mod number;
 mod once;
+mod payloads;
+mod pubsub;
 mod scripts;
 mod server;
+mod sets;
+mod sort;
+mod sorted_sets;
+mod streams;
 mod strings;
 mod transactions;
 
@@ -49,17 +61,26 @@ use crate::command::program::Reply;
 use crate::command::since::EFFECTS_SINCE;
 use crate::keyspace::contents::Item;
 use crate::keyspace::{Draft, is_hidden};
+use crate::value::Value;
 pub(crate) use catalog::{MAX_ROWS, command, commands, find, rows};
 pub(crate) use connection::{Client, Local};
 pub(crate) use evaluated::keep_scripts;
 pub(crate) use number::parse_integer;
 pub(crate) use programs::{Needs, choose, name_of, name_of_program, needs, only_reads, run, runs_scripts};
 pub(crate) use server::{Acl, Cluster, Config, Slowlog};
+pub(crate) use sort::first_pattern;
 pub(crate) use spec::{Run, Spec};
 pub(crate) use strings::range;
 
 pub(crate) const SYNTAX: Failure = Failure(Cow::Borrowed("ERR syntax error"));
 const NOT_AN_INTEGER: Failure = Failure(Cow::Borrowed("ERR value is not an integer or out of range"));
+
+/// Also the message of a clerk's error.
+pub(crate) const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
+
+fn wrong_type() -> Failure {
+    WRONG_TYPE.into()
+}
 
 /// Why a command has changed nothing: the error line, with its code.
 #[derive(Debug)]
@@ -115,6 +136,10 @@ impl Spec {
             Run::Watch => transactions::watch(draft, Words(words)),
             Run::Local(_) | Run::Exec | Run::Nothing => unreachable!("{} has no function", self.name),
         };
+        if let Some(usage) = draft.usage().filter(|_| !self.has(spec::NO_TOUCH)) {
+            self.keys_of(&words)
+                .for_each(|(place, _)| usage.touch(draft.database(), &words[place], draft.now()));
+        }
         // Users and settings can be changed as long as the node can write.
         if self.has(spec::DENYOOM)
             && draft.effect_bytes() > effect_bytes
@@ -241,16 +266,68 @@ impl<'a> Options<'a> {
 /// The value of a key that must be a string if it exists, with its deadline.
 fn string(draft: &Draft<'_>, key: &Bytes) -> Result<Option<(Bytes, u64)>> {
     let Some(Item { value, deadline }) = draft.get(key) else { return Ok(None) };
-    let value =
-        value.string().cloned().ok_or("WRONGTYPE Operation against a key holding the wrong kind of value")?;
-    Ok(Some((value, deadline)))
+    if let Some(copied) = value.string_len().filter(|_| !matches!(value, Value::String(_))) {
+        if !draft.affords(copied) {
+            return Ok(None);
+        }
+        draft.count_work(copied);
+    }
+    Ok(Some((value.into_string().ok_or_else(wrong_type)?, deadline)))
+}
+
+/// The same for a command that needs a part of it at most. An empty one if there is no key.
+fn long_string(draft: &Draft<'_>, key: &Bytes) -> Result<(Value, usize)> {
+    let value = draft.get(key).map_or(Value::String(Bytes::new()), |item| item.value);
+    let length = value.string_len().ok_or_else(wrong_type)?;
+    Ok((value, length))
 }
 
 /// Sets a key to a string, if the lengths are within the limits.
 fn put(draft: &mut Draft<'_>, key: &Bytes, value: &Bytes, deadline: u64) -> Result<()> {
     draft.check(key, value.len())?;
+    note_new(draft, key);
     draft.apply(Effect::Set { database: draft.database(), key: key.clone(), value: value.clone(), deadline });
     Ok(())
+}
+
+/// Publishes the notification for a key that is about to be set, if it does not exist.
+fn note_new(draft: &mut Draft<'_>, key: &Bytes) {
+    if draft.notifies(b'n') && draft.get(key).is_none() {
+        draft.notify(b'n', "new", key);
+    }
+}
+
+/// The same as [`put`], with the notification `event`.
+fn put_as(
+    draft: &mut Draft<'_>,
+    event: &'static str,
+    key: &Bytes,
+    value: &Bytes,
+    deadline: u64,
+) -> Result<()> {
+    put(draft, key, value, deadline).map(|()| draft.notify(b'$', event, key))
+}
+
+/// The same as [`remove`], with its notification.
+fn delete(draft: &mut Draft<'_>, key: &Bytes) -> bool {
+    let exists = remove(draft, key);
+    if exists {
+        draft.notify(b'g', "del", key);
+    }
+    exists
+}
+
+/// The same as [`set_deadline`], with its notification.
+fn expire_at(draft: &mut Draft<'_>, key: &Bytes, deadline: u64) {
+    set_deadline(draft, key, deadline);
+    let event = if deadline == 0 {
+        "persist"
+    } else if deadline <= draft.time() {
+        "del"
+    } else {
+        "expire"
+    };
+    draft.notify(b'g', event, key);
 }
 
 /// Changes the deadline of a key that exists.

@@ -85,7 +85,7 @@ fn is_sendable(reply: &Reply) -> bool {
             !text.contains(&b'\r') && !text.contains(&b'\n')
         }
         Reply::Array(replies) | Reply::Set(replies) => replies.iter().all(is_sendable),
-        Reply::Map(pairs) | Reply::Pairs(pairs) => {
+        Reply::Map(pairs) | Reply::Pairs(pairs) | Reply::Table(pairs) => {
             pairs.iter().all(|(a, b)| is_sendable(a) && is_sendable(b))
         }
         _ => true,

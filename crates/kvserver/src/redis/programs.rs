@@ -178,13 +178,13 @@ pub(crate) fn choose(draft: &mut Draft<'_>, choice: &Choice) -> Reply {
 
 fn holds(draft: &mut Draft<'_>, Compare { database, key, test }: &Compare) -> bool {
     let item = draft.get_from(*database, key);
-    let value: Option<&Bytes> = item.as_ref().and_then(|item| item.value.string());
+    let value = || item.as_ref().and_then(|item| item.value.string());
     match test {
         Test::Exists => item.is_some(),
         Test::Missing => item.is_none(),
-        Test::Value(relation, given) => value.is_some_and(|found| relation.holds(found, given)),
+        Test::Value(relation, given) => value().is_some_and(|found| relation.holds(&found, given)),
         Test::Number(relation, given) => {
-            value.and_then(|found| parse_integer(found)).is_some_and(|found| relation.holds(&found, given))
+            value().and_then(|found| parse_integer(&found)).is_some_and(|found| relation.holds(&found, given))
         }
         Test::Revision(relation, given) => {
             relation.holds(&draft.within(*database, |draft| draft.set_at(key)), given)

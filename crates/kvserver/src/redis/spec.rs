@@ -15,6 +15,7 @@ pub(crate) use super::key_specs::{ACCESS, DELETE, INSERT, OW, RM, RO, RW, UPDATE
 use super::key_specs::{KeySpec, Places};
 use super::{AsWords, Draft, Local, Result, Words, syntax};
 use crate::command::Program;
+use crate::command::events::Topic;
 
 /// Gives each flag a bit, and lists the names of those that `COMMAND` shows.
 macro_rules! flags {
@@ -35,8 +36,11 @@ flags! {
     DENYOOM "denyoom",
     /// `MONITOR` does not show it.
     ADMIN "admin",
+    PUBSUB "pubsub",
     /// Scripts cannot call it.
     NOSCRIPT "noscript",
+    /// Its client may wait, see [`blocking`](super::blocking).
+    BLOCKING "blocking",
     LOADING "loading",
     STALE "stale",
     SKIP_MONITOR "skip_monitor",
@@ -57,6 +61,10 @@ flags! {
     LUA,
     /// Its values count as hits and misses in `INFO`.
     LOOKUP,
+    /// It does not count as a use of its keys, for eviction.
+    NO_TOUCH,
+    /// It reads the keys that [a pattern](super::first_pattern) names.
+    PATTERNS,
     /// It may reach keys of another database than the selected one.
     OTHER_DATABASE,
     /// It reports why a node is behind, so it does not wait for the newest users.
@@ -119,6 +127,8 @@ pub(crate) struct Spec {
     /// One bit for each of [`CATEGORIES`].
     pub(super) categories: u32,
     pub(super) key_specs: Vec<KeySpec>,
+    /// The place of the last channel. The first has the place 1.
+    pub(super) channels: Option<(usize, Topic)>,
     /// Where a command begins that this one executes.
     pub(super) inner: Option<usize>,
     /// The first version of the application that has it.
@@ -182,6 +192,7 @@ pub(super) fn row(line: &'static str, run: Run) -> Spec {
         flags: 0,
         categories: 0,
         key_specs: Vec::new(),
+        channels: None,
         inner: None,
         since: Program::SINCE,
         group: "",
@@ -233,6 +244,23 @@ impl Spec {
     pub(super) fn counted_keys(mut self, place: usize, uses: u8) -> Spec {
         self.key_specs.push(KeySpec { places: Places::Counted { place }, uses, narrow: None });
         self.flags(MOVABLEKEYS)
+    }
+
+    /// Adds the keys that a function finds. `keyword` is the word before them and where the search
+    /// for it begins, for `COMMAND INFO`; it is empty if there is none.
+    pub(super) fn found_keys(
+        mut self,
+        keyword: (&'static str, usize),
+        find: fn(&dyn AsWords) -> Range<usize>,
+        uses: u8,
+    ) -> Spec {
+        self.key_specs.push(KeySpec { places: Places::Found { keyword, find }, uses, narrow: None });
+        self.flags(MOVABLEKEYS)
+    }
+
+    /// Says that the words from 1 to `last` are channels, for which a user needs the right.
+    pub(super) fn channels(self, last: usize, topic: Topic) -> Spec {
+        Spec { channels: Some((last, topic)), ..self }
     }
 
     /// Lets the options of a request narrow the uses of the keys that were added last.
@@ -310,6 +338,8 @@ impl Spec {
             (self.has(WRITE), "write"),
             (self.has(READONLY) && !self.has(LUA), "read"),
             (self.has(ADMIN), "admin dangerous"),
+            (self.has(PUBSUB), "pubsub"),
+            (self.has(BLOCKING), "blocking"),
             (self.has(FAST), "fast"),
             (!self.has(FAST), "slow"),
         ];

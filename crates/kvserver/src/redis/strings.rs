@@ -5,8 +5,8 @@ use bytes::Bytes;
 use super::expiry::Deadline;
 use super::spec::*;
 use super::{
-    AsWords, Draft, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, flag, number, optional,
-    put, remove, set_deadline, string, wrong_arguments,
+    AsWords, Draft, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, delete, expire_at, flag,
+    long_string, note_new, number, optional, put_as, string, wrong_arguments,
 };
 use crate::command::CommandError;
 use crate::command::effect::Effect;
@@ -117,11 +117,20 @@ fn set(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let before = if needs_string { string(draft, key)?.map(|(value, _)| value) } else { None };
     let needs_current = !matches!(condition, Condition::Always) || deadline == Deadline::Kept;
     let current = if needs_current { draft.get(key) } else { None };
-    let exists = current.as_ref().and_then(|item| item.value.string());
-    let is_set = condition.holds(words, exists);
+    // Only `IFEQ` and `IFNE` look at the value.
+    let exists = current.as_ref().map(|_| before.clone().unwrap_or_default());
+    let is_set = condition.holds(words, exists.as_ref());
     if is_set {
-        let deadline = deadline_of(current.as_ref().map_or(0, |item| item.deadline))?;
-        put(draft, key, words.get(2), deadline)?;
+        put_as(
+            draft,
+            "set",
+            key,
+            words.get(2),
+            deadline_of(current.as_ref().map_or(0, |item| item.deadline))?,
+        )?;
+        if matches!(deadline, Deadline::At { .. }) {
+            draft.notify(b'g', "expire", key);
+        }
     }
     Ok(match (returns_old, is_set) {
         (true, _) => optional(before),
@@ -133,7 +142,7 @@ fn set(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 fn setnx(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let is_set = draft.get(words.get(1)).is_none();
     if is_set {
-        put(draft, words.get(1), words.get(2), 0)?;
+        put_as(draft, "set", words.get(1), words.get(2), 0)?;
     }
     Ok(flag(is_set))
 }
@@ -141,19 +150,20 @@ fn setnx(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 fn set_until(draft: &mut Draft<'_>, words: Words<'_>, unit: i64, command: &str) -> Result {
     let deadline = Deadline::At { place: 2, unit, is_absolute: false };
     let deadline = deadline.resolve(words, draft.time(), 0, command)?;
-    put(draft, words.get(1), words.get(3), deadline)?;
+    put_as(draft, "set", words.get(1), words.get(3), deadline)?;
+    draft.notify(b'g', "expire", words.get(1));
     Ok(Reply::OK)
 }
 
 fn getset(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let before = string(draft, words.get(1))?;
-    put(draft, words.get(1), words.get(2), 0)?;
+    put_as(draft, "set", words.get(1), words.get(2), 0)?;
     Ok(optional(before.map(|(value, _)| value)))
 }
 
 fn getdel(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let before = string(draft, words.get(1))?;
-    remove(draft, words.get(1));
+    delete(draft, words.get(1));
     Ok(optional(before.map(|(value, _)| value)))
 }
 
@@ -169,18 +179,20 @@ fn getex(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let Some((value, current)) = string(draft, words.get(1))? else { return Ok(Reply::Null) };
     let until = deadline.resolve(words, draft.time(), current, "getex")?;
     if deadline != Deadline::Unsaid && until != current {
-        set_deadline(draft, words.get(1), until);
+        expire_at(draft, words.get(1), until);
     }
     Ok(Reply::Bulk(value))
 }
 
 fn append(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let (key, bytes) = (words.get(1), words.get(2).clone());
-    let offset = length(draft, key)?;
+    let (value, offset) = long_string(draft, key)?;
     let length = offset + bytes.len();
-    draft.count_work(length);
+    draft.count_work(value.patch_cost(length));
     draft.check(key, length)?;
+    note_new(draft, key);
     draft.apply(Effect::Patch { database: draft.database(), key: key.clone(), offset, bytes });
+    draft.notify(b'$', "append", key);
     Ok(count(length))
 }
 
@@ -189,15 +201,13 @@ fn strlen(draft: &Draft<'_>, words: Words<'_>) -> Result {
 }
 
 fn length(draft: &Draft<'_>, key: &Bytes) -> Result<usize> {
-    Ok(string(draft, key)?.map_or(0, |(value, _)| value.len()))
+    Ok(long_string(draft, key)?.1)
 }
 
 fn getrange(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let (start, end) = (words.integer(2)?, words.integer(3)?);
-    let value = string(draft, words.get(1))?.unwrap_or_default().0;
-    let part = value.slice(range(value.len(), start, end));
-    // A short part must not keep a long value in memory that a later command replaces.
-    Ok(Reply::Bulk(if part.len() < value.len() / 2 { Bytes::copy_from_slice(&part) } else { part }))
+    let (value, length) = long_string(draft, words.get(1))?;
+    Ok(Reply::Bulk(value.part(range(length, start, end))))
 }
 
 /// Offsets as Redis reads them: both ends count, negative ones from the end, beyond is cut.
@@ -220,29 +230,33 @@ fn setrange(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     if offset.saturating_add(part.len()) > draft.bounds().value_bytes {
         return Err("ERR string exceeds maximum allowed size (proto-max-bulk-len)".into());
     }
-    patch(draft, words.get(1), offset, part.clone()).map(count)
+    let length = patch(draft, words.get(1), offset, part.clone())?;
+    draft.notify(b'$', "setrange", words.get(1));
+    Ok(count(length))
 }
 
 /// Overwrites a part of a string, if it stays within the limits. Returns its length.
 pub(super) fn patch(draft: &mut Draft<'_>, key: &Bytes, offset: usize, bytes: Bytes) -> Result<usize> {
-    let before = length(draft, key)?;
+    let (value, before) = long_string(draft, key)?;
     let length = before.max(offset + bytes.len());
     if length > draft.bounds().value_bytes {
         return Err(CommandError::ValueTooLarge.into());
     }
-    // An entry copies a value once, unless it grows.
-    if length > before || !draft.has_set(key) {
-        draft.count_work(length);
+    // An old entry copies a value once, unless it grows.
+    if !draft.is_old() || length > before || !draft.has_set(key) {
+        draft.count_work(value.patch_cost(length));
     }
     draft.check(key, length)?;
+    note_new(draft, key);
     draft.apply(Effect::Patch { database: draft.database(), key: key.clone(), offset, bytes });
     Ok(length)
 }
 
 /// Returns a copy of a part of a string. Bytes after its end are 0.
 pub(super) fn window(draft: &Draft<'_>, key: &Bytes, part: std::ops::Range<usize>) -> Result<Vec<u8>> {
-    let value = string(draft, key)?.unwrap_or_default().0;
-    Ok(part.map(|place| value.get(place).copied().unwrap_or(0)).collect())
+    let mut window = long_string(draft, key)?.0.part(part.clone()).to_vec();
+    window.resize(part.len(), 0);
+    Ok(window)
 }
 
 fn mget(draft: &Draft<'_>, words: Words<'_>) -> Result {
@@ -279,7 +293,7 @@ fn put_pairs(draft: &mut Draft<'_>, words: Words<'_>) -> Result<()> {
     }
     for place in (1..words.len()).step_by(2) {
         draft.pass_key();
-        put(draft, words.get(place), words.get(place + 1), 0)?;
+        put_as(draft, "set", words.get(place), words.get(place + 1), 0)?;
     }
     Ok(())
 }
@@ -297,14 +311,14 @@ fn add(draft: &mut Draft<'_>, words: Words<'_>, delta: i64) -> Result {
     let (value, deadline) = string(draft, words.get(1))?.unwrap_or((Bytes::from_static(b"0"), 0));
     let current = number::parse_integer(&value).ok_or(NOT_AN_INTEGER)?;
     let sum = current.checked_add(delta).ok_or(CommandError::Overflow)?;
-    put(draft, words.get(1), &sum.to_string().into(), deadline)?;
+    put_as(draft, "incrby", words.get(1), &sum.to_string().into(), deadline)?;
     Ok(Reply::Integer(sum))
 }
 
 fn incrbyfloat(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let (value, deadline) = string(draft, words.get(1))?.unwrap_or((Bytes::from_static(b"0"), 0));
     let sum = Bytes::from(number::add(&value, words.get(2))?);
-    put(draft, words.get(1), &sum, deadline)?;
+    put_as(draft, "incrbyfloat", words.get(1), &sum, deadline)?;
     Ok(Reply::Bulk(sum))
 }
 
@@ -312,7 +326,7 @@ fn cas(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let is_set =
         Condition::Equal(2).holds(words, string(draft, words.get(1))?.as_ref().map(|(value, _)| value));
     if is_set {
-        put(draft, words.get(1), words.get(3), 0)?;
+        put_as(draft, "set", words.get(1), words.get(3), 0)?;
     }
     Ok(flag(is_set))
 }
@@ -333,12 +347,12 @@ fn delex(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 
 fn remove_if(draft: &mut Draft<'_>, words: Words<'_>, condition: &Condition) -> Result {
     if matches!(condition, Condition::Always) {
-        return Ok(flag(remove(draft, words.get(1))));
+        return Ok(flag(delete(draft, words.get(1))));
     }
     let current = string(draft, words.get(1))?.map(|(value, _)| value);
     let is_removed = current.is_some() && condition.holds(words, current.as_ref());
     if is_removed {
-        remove(draft, words.get(1));
+        delete(draft, words.get(1));
     }
     Ok(flag(is_removed))
 }

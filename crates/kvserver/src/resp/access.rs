@@ -178,11 +178,11 @@ impl Login {
 
     /// Whether newer users end the right to see what others do: the user is gone or has lost it, or
     /// the password was wrong.
-    fn has_lost_monitor(&self, users: &Directory) -> bool {
+    fn has_lost(&self, users: &Directory, request: &[Bytes]) -> bool {
         let keeps = |user: &Arc<User>| {
             user.is(&self.user)
                 && (!self.is_provisional || user.still_admits(&self.user))
-                && user.check(&&[Bytes::from_static(b"monitor")][..]).is_ok()
+                && user.check(&request).is_ok()
         };
         users.is_since(&self.users) && !users.user(&self.name).is_some_and(keeps)
     }
@@ -206,6 +206,9 @@ impl Login {
 pub(super) fn refusal(denied: &Denied) -> String {
     match denied {
         Denied::Command(name) => format!("NOPERM this user has no permissions to run the '{name}' command"),
+        Denied::Channel(_) => {
+            "NOPERM this user has no permissions to access one of the channels used as arguments".to_owned()
+        }
         Denied::Key(_) => {
             "NOPERM this user has no permissions to access one of the keys used as arguments".to_owned()
         }
@@ -290,13 +293,14 @@ impl Door {
         answer.expect("each program has an answer")
     }
 
-    /// Ends the connections whose user is gone, or has lost the right to monitor others and does
-    /// so, but for the one with the number `except`.
+    /// Ends the connections whose user is gone, or has lost the right to what they monitor, wait
+    /// for or subscribe to, but for the one with the number `except`.
     pub(super) fn end_gone(&self, users: &Directory, except: Option<u64>) {
         for connection in self.front.list() {
-            let is_monitor = connection.data.is_monitor();
-            let is_over =
-                |login: Login| login.is_gone(users) || (is_monitor && login.has_lost_monitor(users));
+            let lasting = connection.data.lasting_requests();
+            let is_over = |login: Login| {
+                login.is_gone(users) || lasting.iter().any(|request| login.has_lost(users, request))
+            };
             if Some(connection.id) != except && connection.data.login().is_some_and(is_over) {
                 connection.kill();
             }

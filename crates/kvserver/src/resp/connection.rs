@@ -12,6 +12,10 @@ mod execute;
 
 mod send;
 
+mod subscribe;
+
+mod wait;
+
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -22,8 +26,8 @@ use super::access::{self, Login};
 use super::backlog::{self, Backlog};
 use super::decode::{Batch, Decoder};
 use super::encode::Output;
+use super::feed::Feeding;
 use super::local::{Client, Replies, Session};
-use super::monitor::Monitoring;
 use super::server::Door;
 use crate::front::Connection;
 use crate::stream::Stream;
@@ -70,7 +74,8 @@ pub(super) fn serve(door: &Arc<Door>, stream: &Stream, connection: &Connection<C
         session: Session::new(login),
         has_newest_users: false,
         backlog: None,
-        monitoring: None,
+        feeding: None,
+        is_monitoring: false,
     };
     if let Err(refusal) = door.admit(connection.peer.ip()) {
         client.output.error(refusal);
@@ -99,8 +104,16 @@ struct Serving<'a> {
     has_newest_users: bool,
     /// There while the client does not take its replies. The connection counts as busy then.
     backlog: Option<Backlog>,
-    /// There while the client is shown the commands of others.
-    monitoring: Option<Monitoring>,
+    /// There since the client has first asked for more than replies.
+    feeding: Option<Feeding>,
+    /// Whether its feed gets the commands of others.
+    is_monitoring: bool,
+}
+
+impl Drop for Serving<'_> {
+    fn drop(&mut self) {
+        self.session.end_pushes(self.door, self.connection);
+    }
 }
 
 impl Serving<'_> {
@@ -190,7 +203,7 @@ impl Serving<'_> {
         let config = &self.door.config;
         let deadline = if self.buffer.is_empty() && !self.decoder.is_in_request() {
             self.partial = None;
-            let timeout = config.idle_timeout.filter(|_| self.monitoring.is_none());
+            let timeout = config.idle_timeout.filter(|_| !self.is_monitoring && !self.session.is_subscribed);
             timeout.map(|timeout| time::now() + timeout)
         } else {
             let arrived = self.buffer.len();

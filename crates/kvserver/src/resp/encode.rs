@@ -51,6 +51,9 @@ const CODES: &[&str] = &[
     "UNKILLABLE",
     "READONLY",
     "NOPROTO",
+    "NOGROUP",
+    "BUSYGROUP",
+    "UNBLOCKED",
 ];
 
 /// Stands for the codes that scripts make up: they may contain anything.
@@ -205,6 +208,12 @@ impl Output {
         self.header(kind, length);
     }
 
+    /// The head of something that the client has not asked for; its `length` parts follow. RESP2
+    /// gets an array.
+    pub(crate) fn push(&mut self, length: usize, version: Version) {
+        self.header(if version == Version::Three { b'>' } else { b'*' }, length);
+    }
+
     /// A longer text for a person. RESP3 marks it as such, so that redis-cli prints it as it is.
     pub fn verbatim(&mut self, text: &str, version: Version) {
         self.formatted(*b"txt", text.as_bytes(), version);
@@ -248,8 +257,12 @@ impl Output {
                 self.header(if is_set { b'~' } else { b'*' }, replies.len());
                 replies.iter().for_each(|reply| self.reply(reply, version));
             }
-            Reply::Map(pairs) | Reply::Pairs(pairs) => {
-                let is_nested = is_typed && matches!(reply, Reply::Pairs(_));
+            Reply::Map(pairs) | Reply::Pairs(pairs) | Reply::Table(pairs) => {
+                let is_nested = if is_typed {
+                    matches!(reply, Reply::Pairs(_))
+                } else {
+                    matches!(reply, Reply::Table(_))
+                };
                 if is_nested {
                     self.array(pairs.len())
                 } else {
@@ -302,6 +315,13 @@ impl Output {
             pieces = skip(pieces, written);
         }
         Ok(())
+    }
+
+    /// Returns what waits, as one piece.
+    pub(super) fn take(&mut self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(self.len());
+        self.send(&mut bytes).expect("a vector takes everything");
+        bytes
     }
 
     /// Drops what waits and gives back memory that only an unusual batch needed.

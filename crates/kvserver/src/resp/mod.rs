@@ -11,9 +11,12 @@
 //! A client may send any number of requests before it reads the replies: `backlog` has what waits
 //! then, and its limits.
 //!
-//! What is not here: types other than strings, pub/sub. `docs/redis-commands.md` lists
-//! what there is. Every node takes every command. `-MOVED` is sent only by a follower that does not
-//! forward (`forward=off`).
+//! What a client has not just asked for comes from this node's own log: `delivery` gives it to
+//! `blocked` clients, `subscriptions` and `caches`, and a `feed` sends it. `lease` registers such
+//! clients at the leader.
+//!
+//! `docs/redis-commands.md` lists the commands. Every node takes every command. `-MOVED` is sent
+//! only by a follower that does not forward (`forward=off`).
 
 pub mod server;
 
@@ -33,7 +36,19 @@ mod reply;
 
 mod slow;
 
-mod monitor;
+mod feed;
+
+mod lease;
+
+mod delivery;
+
+mod blocked;
+
+mod subscriptions;
+
+mod caches;
+
+mod pause;
 
 mod totals;
 
@@ -41,4 +56,5 @@ pub mod encode;
 
 pub use decode::{Limits, ProtocolError};
 pub use encode::Version;
+pub(crate) use lease::Link;
 pub use server::{Config, Server, ServerHandle};

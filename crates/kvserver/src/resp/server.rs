@@ -1,5 +1,6 @@
 //! The listener of the Redis door, its settings and its metrics.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,10 +12,16 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::{FiberBuilder, time};
 
 use super::access::Access;
+use super::blocked::{Blocked, End};
+use super::caches::Caches;
 use super::connection;
 use super::decode::Limits;
+use super::feed::Feed;
+use super::lease::{Lease, Link};
 use super::local::Client;
+use super::pause::Pause;
 use super::slow::SlowLog;
+use super::subscriptions::Subscriptions;
 use super::totals::{Errors, Totals};
 use crate::command::{Backend, KvError};
 use crate::config::Password;
@@ -101,6 +108,15 @@ pub(super) struct Door {
     pub(super) errors: Errors,
     /// There if commands are traced.
     pub(super) traces: Option<Traces>,
+    /// There if the backend is a node.
+    pub(super) link: Option<Link>,
+    pub(super) lease: Lease,
+    pub(super) blocked: Blocked,
+    pub(super) subscriptions: Subscriptions,
+    pub(super) caches: Caches,
+    /// By the number of the connection.
+    pub(super) feeds: Spin<BTreeMap<u64, Arc<Feed>>>,
+    pub(super) pause: Pause,
 }
 
 /// Commands per second between two looks that are at least a second apart.
@@ -269,6 +285,13 @@ impl Server {
             reset_at: Spin::default(),
             errors: Errors::default(),
             traces: None,
+            link: None,
+            lease: Lease::default(),
+            blocked: Blocked::default(),
+            subscriptions: Subscriptions::default(),
+            caches: Caches::default(),
+            feeds: Spin::default(),
+            pause: Pause::default(),
         };
         Ok(Server { listener, door: Arc::new(door) })
     }
@@ -288,6 +311,12 @@ impl Server {
     /// Traces commands. Called before [`Server::handle`].
     pub(crate) fn traces(mut self, traces: Option<Traces>) -> Server {
         Arc::get_mut(&mut self.door).expect("nothing shares the server yet").traces = traces;
+        self
+    }
+
+    /// Serves blocking commands, pub/sub and client-side caching. Called before [`Server::handle`].
+    pub(crate) fn link(mut self, link: Link) -> Server {
+        Arc::get_mut(&mut self.door).expect("nothing shares the server yet").link = Some(link);
         self
     }
 
@@ -326,8 +355,15 @@ impl Server {
 
     /// Serves until [`ServerHandle::shutdown`]. Called in a fiber.
     pub fn serve(self) {
-        let door = self.door.clone();
-        FiberBuilder::new().name("follow-users").spawn(move || door.follow_users()).detach();
+        let fibers: [(_, fn(&Door)); 3] = [
+            ("follow-users", Door::follow_users),
+            ("keep-lease", Door::keep_lease),
+            ("deliver-notices", Door::deliver_notices),
+        ];
+        for (name, run) in fibers {
+            let door = self.door.clone();
+            FiberBuilder::new().name(name).spawn(move || run(&door)).detach();
+        }
         let door = self.door.clone();
         self.door.front.accept(self.listener, Client::default, move |stream, connection| {
             connection::serve(&door, stream, connection);
@@ -351,6 +387,12 @@ impl ServerHandle {
     /// Accepts no more clients, ends idle connections, lets busy ones finish their batch within
     /// `grace`, then ends them too.
     pub fn shutdown(&self, grace: Duration) {
-        self.door.front.stop(time::now() + grace);
+        let door = &self.door;
+        door.front.begin_stop();
+        door.pause.end();
+        door.blocked.unblock(None, End::Gone);
+        door.front.stop(time::now() + grace);
+        door.wake_lease();
+        door.link.iter().for_each(|link| link.notices.wake());
     }
 }

@@ -45,7 +45,7 @@ fn value(lua: &Lua, reply: &Reply, is_resp3: bool) -> mlua::Result<Value> {
             let fields = [("string", string(text)?), ("format", string(format)?)];
             named(lua, "verbatim_string", lua.create_table_from(fields)?)
         }
-        Reply::Map(pairs) if is_resp3 => {
+        Reply::Map(pairs) | Reply::Table(pairs) if is_resp3 => {
             let map = lua.create_table()?;
             pairs.iter().try_for_each(|(key, value)| map.raw_set(inner(key)?, inner(value)?))?;
             named(lua, "map", map)
@@ -55,14 +55,14 @@ fn value(lua: &Lua, reply: &Reply, is_resp3: bool) -> mlua::Result<Value> {
             members.iter().try_for_each(|member| set.raw_set(inner(member)?, true))?;
             named(lua, "set", set)
         }
-        Reply::Pairs(pairs) if is_resp3 => {
+        Reply::Pairs(pairs) | Reply::Table(pairs) if is_resp3 || matches!(reply, Reply::Table(_)) => {
             list(lua, pairs, |(first, second)| list(lua, [first, second], inner))
         }
         Reply::Bulk(text) | Reply::Double(text) | Reply::BigNumber(text) | Reply::Verbatim { text, .. } => {
             string(text)
         }
         Reply::Array(replies) | Reply::Set(replies) => list(lua, replies, inner),
-        Reply::Map(pairs) | Reply::Pairs(pairs) => {
+        Reply::Map(pairs) | Reply::Pairs(pairs) | Reply::Table(pairs) => {
             list(lua, pairs.iter().flat_map(|(first, second)| [first, second]), inner)
         }
     }

@@ -39,6 +39,9 @@ pub(crate) fn ask_health(caller: impl Caller, deadline: Instant) -> Result<Healt
     Ok(Health { is_cut_off: false, members: report.members.into_iter().map(member).collect() })
 }
 
+/// The kind of [`Event::Changed`]. [`ChangeKind`] is public and exhaustive, so it cannot grow.
+const CHANGED: i32 = 3;
+
 impl From<Change> for KeyChange {
     fn from(Change { revision, event }: Change) -> KeyChange {
         let change = KeyChange { revision, ..KeyChange::default() };
@@ -46,6 +49,8 @@ impl From<Change> for KeyChange {
             Event::Set { key, value, deadline } => {
                 KeyChange { kind: ChangeKind::Set.into(), key, value, deadline, ..change }
             }
+            // Clerks of 0.2.0 do not know it, and skip it.
+            Event::Changed { key } => KeyChange { kind: CHANGED, key, ..change },
             Event::Removed { key } => KeyChange { kind: ChangeKind::Removed.into(), key, ..change },
             Event::AllRemoved => KeyChange { kind: ChangeKind::AllRemoved.into(), ..change },
         }
@@ -55,6 +60,9 @@ impl From<Change> for KeyChange {
 /// Reads a change. `None` for a kind that only later releases know.
 pub(crate) fn change(change: KeyChange) -> Option<Change> {
     let KeyChange { revision, kind, key, value, deadline } = change;
+    if kind == CHANGED {
+        return Some(Change { revision, event: Event::Changed { key } });
+    }
     let event = match ChangeKind::try_from(kind).ok()? {
         ChangeKind::Set => Event::Set { key, value, deadline },
         ChangeKind::Removed => Event::Removed { key },

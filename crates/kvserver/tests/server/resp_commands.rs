@@ -415,7 +415,7 @@ fn tools_find_what_they_ask_for() {
     assert_eq!(client.call("CLUSTER SHARDS").array().len(), 1);
     // ioredis, dashboards
     let info = client.call("INFO").text();
-    for line in ["redis_version:7.0.15", "loading:0", "role:master", "raft_term:3", "raft_leader_id:2"] {
+    for line in ["redis_version:7.4.0", "loading:0", "role:master", "raft_term:3", "raft_leader_id:2"] {
         assert!(info.lines().any(|found| found == line), "{line} in {info}");
     }
     let section = client.call("INFO raft").text();
@@ -432,7 +432,6 @@ fn odd_arguments_are_answered_as_by_redis() {
     script(
         &mut client,
         &[
-            ("CLIENT TRACKINGINFO", integer(-1)),
             ("CLIENT GETREDIR", integer(-1)),
             ("CLIENT LIST ID abc", error("ERR Invalid client ID")),
             ("CLIENT LIST ID 99999 -5", Value::bulk("")),

@@ -102,7 +102,7 @@ fn with_conf_file(settings: &SettingArguments, count: Option<usize>) -> Result<S
         return Err(format!("{command}: a cluster has 1 to {} nodes", MAX_NODE_ID + 1));
     }
     let text = format!(
-        "# Written by `{command}`. `kvserver reference` prints every key.\n\n{}\nprotected_mode=on\n",
+        "# Written by `{command}`. `kvserver reference` prints every key.\n\n{}\nprotected_mode=on\nhello_server=redis\n",
         node_lines(nodes)
     );
     // The data directory may come from a flag or from the environment.

@@ -62,6 +62,10 @@ impl Changed {
         }
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Change> {
+        self.list.iter()
+    }
+
     /// Those of a database, in no order.
     pub(super) fn of(&self, database: u8) -> impl Iterator<Item = (&Bytes, Option<&Item>)> {
         self.list.iter().filter(move |change| change.0 == database).map(|(_, key, item)| (key, item.as_ref()))

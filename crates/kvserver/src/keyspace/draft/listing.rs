@@ -27,7 +27,7 @@ impl ByPosition {
 
 impl Draft<'_> {
     /// The keys of a database that differ from the store, with what they hold, in no order.
-    fn unstored(&self, database: u8) -> impl Iterator<Item = (&Bytes, Option<&Item>)> {
+    pub(super) fn unstored(&self, database: u8) -> impl Iterator<Item = (&Bytes, Option<&Item>)> {
         let pending = self.pending().filter(|_| !self.changes.has_emptied(database));
         let pending = pending.into_iter().flat_map(move |pending| pending.changes(database));
         self.changes
@@ -170,7 +170,7 @@ impl Draft<'_> {
     /// Whether the store has a key that has not expired.
     fn is_stored(&self, key: &Bytes) -> bool {
         !self.is_emptied(self.database)
-            && self.stored(self.database, key).is_some_and(|(_, item)| !item.has_ended(self.time))
+            && self.stored(self.database, key).is_some_and(|(_, item)| item.lasts(self.time))
     }
 
     /// Whether a key exists for clients.

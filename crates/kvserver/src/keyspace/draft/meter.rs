@@ -97,9 +97,7 @@ impl Draft<'_> {
 
     /// Stops the entry if the keys and values take more than `max_memory` with it.
     pub(crate) fn check_memory(&self) {
-        let growth =
-            self.writer.as_ref().map_or(0, |writer| writer.growth.iter().map(|(_, bytes)| bytes).sum());
-        let is_allowed = self.meter.allows_memory && growth <= self.bounds.effect_bytes as i64;
+        let is_allowed = self.meter.allows_memory && self.growth_bytes() <= self.bounds.effect_bytes as i64;
         if self.exceeds_memory(0) && !is_allowed {
             self.stop(Stop::Memory);
         }
@@ -111,8 +109,22 @@ impl Draft<'_> {
     }
 
     fn exceeds_memory(&self, more: u64) -> bool {
+        self.excess_bytes(more) > 0
+    }
+
+    /// By how much the keys and values would pass `max_memory` with `more`.
+    pub(crate) fn excess_bytes(&self, more: u64) -> u64 {
         let used = || (0..DATABASES).map(|database| self.memory_bytes(database)).sum::<i64>();
-        self.counts_memory() && more.saturating_add_signed(used()) > self.bounds.memory_bytes
+        if self.counts_memory() {
+            more.saturating_add_signed(used()).saturating_sub(self.bounds.memory_bytes)
+        } else {
+            0
+        }
+    }
+
+    /// Bytes that the entry adds to the memory of the store.
+    pub(crate) fn growth_bytes(&self) -> i64 {
+        self.writer.as_ref().map_or(0, |writer| writer.growth.iter().map(|(_, bytes)| bytes).sum())
     }
 
     /// What a database takes with all changes.

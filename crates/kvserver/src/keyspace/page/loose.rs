@@ -2,7 +2,7 @@
 
 use fiber_runtime::cache::prefetch;
 
-use super::{Datum, Head, HeldString, Large, MAX_BYTES, MAX_RECORDS, Page, Record};
+use super::{Datum, Head, HeldValue, Large, MAX_BYTES, MAX_RECORDS, Page, Record};
 
 /// A new page ends with so many records or bytes, so that later keys find some room.
 const FILLED_RECORDS: usize = MAX_RECORDS * 3 / 4;
@@ -34,7 +34,7 @@ struct Found {
 
 impl Loose {
     /// Adds a key with its `share` of the state hash. Keys of one place come in ascending order.
-    pub(crate) fn push(&mut self, place: u64, key: &[u8], revision: u64, string: HeldString<'_>, share: u64) {
+    pub(crate) fn push(&mut self, place: u64, key: &[u8], revision: u64, string: HeldValue<'_>, share: u64) {
         let record = Record::new(place, key, revision, Some(string));
         let head = record.head();
         match self.chunks.last() {

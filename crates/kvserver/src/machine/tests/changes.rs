@@ -33,6 +33,7 @@ impl Driver {
         let line = |Change { revision, event }| match event {
             Event::Set { key, value, .. } => format!("{revision} {}={}", text(&key), text(&value)),
             Event::Removed { key } => format!("{revision} -{}", text(&key)),
+            Event::Changed { key } => format!("{revision} ~{}", key.escape_ascii()),
             Event::AllRemoved => format!("{revision} -*"),
         };
         self.changes(from, scope, 1 << 20).unwrap().into_iter().map(line).collect()
@@ -91,7 +92,7 @@ fn portions_of_any_size_have_the_same_changes() {
         match event {
             Event::Set { key, value, .. } => drop(state.insert(key, (revision, value))),
             Event::Removed { key } => assert!(state.remove(&key).is_some(), "{key:?} was there"),
-            Event::AllRemoved => unreachable!(),
+            Event::Changed { .. } | Event::AllRemoved => unreachable!(),
         }
     }
     let page = driver.machine.store().view().pin().page(None, &bytes(""), 100, true);

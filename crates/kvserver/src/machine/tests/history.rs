@@ -91,7 +91,7 @@ fn assert_reads(pin: &Pin, model: &Model, context: &str) {
         for (key, _, item) in pin.data_after(database, None, usize::MAX) {
             if !item.has_ended(time) {
                 let text = |bytes: &Bytes| String::from_utf8(bytes.to_vec()).unwrap();
-                let value = text(item.value.string().unwrap());
+                let value = text(&item.value.string().unwrap());
                 found.insert((database, text(&key)), (value, item.deadline));
             }
         }

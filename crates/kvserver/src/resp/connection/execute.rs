@@ -9,12 +9,13 @@ use fiber_runtime::time;
 
 use super::permit::find;
 use super::{Gone, Serving};
+use crate::command::events::Topic;
 use crate::command::{KvError, Program, ReadMode, Reply};
 use crate::front::Connection;
 use crate::legacy;
 use crate::redis::monitor::Line;
-use crate::redis::spec::{LOOKUP, NOT_QUEUED};
-use crate::redis::{self, Run, Spec};
+use crate::redis::spec::{BLOCKING, LOOKUP, NOT_QUEUED};
+use crate::redis::{self, Local, Run, Spec, blocking};
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::encode::{Output, Version};
 use crate::resp::local::{self, Context, Replies, Taken};
@@ -76,6 +77,10 @@ enum Next {
     Watch,
     /// What is planned is executed: later requests depend on the reply.
     Reply,
+    /// What is planned is executed, then this request.
+    Block(Duration),
+    Subscribe(&'static Spec, Topic),
+    Unsubscribe(&'static Spec, Topic),
 }
 
 impl Serving<'_> {
@@ -102,12 +107,27 @@ impl Serving<'_> {
         self.connection.data.note_input(batch.input_bytes());
         let mut planned = Planned::with_capacity(batch.len());
         let mut request = 0;
+        if self.session.tracking.is_some() {
+            self.door.await_invalidations();
+        }
+        self.hold_pushes(self.session.tracking.is_some());
         while request < batch.len() && !self.session.quit {
             let read_mode = self.session.read_mode;
+            if self.door.pause.may_be_on()
+                && let Some(writes) = self.is_paused(batch.request(request))
+            {
+                self.execute_planned(batch, std::mem::take(&mut planned), read_mode)?;
+                self.wait_for_pause(writes)?;
+            }
+            let had_tracking = self.session.tracking.is_some();
             let next = self.plan(batch, request, &mut planned);
+            if self.session.tracking.is_some() && !had_tracking {
+                self.feed()?;
+                self.hold_pushes(true);
+            }
             let changes_replies = !(self.session.replies == self.replies && self.replies.is_settled());
             let changes_reads = self.session.read_mode != read_mode;
-            let changes_monitoring = self.session.is_monitor != self.monitoring.is_some();
+            let changes_monitoring = self.session.is_monitor != self.is_monitoring;
             let changes_state = changes_replies || changes_reads || changes_monitoring;
             if changes_state || !matches!(next, Next::Request) {
                 self.execute_planned(batch, std::mem::take(&mut planned), read_mode)?;
@@ -115,6 +135,9 @@ impl Serving<'_> {
             match next {
                 Next::Request | Next::Reply => {}
                 Next::Watch => self.watch(batch.request(request))?,
+                Next::Block(patience) => self.block(batch.request(request), patience)?,
+                Next::Subscribe(spec, topic) => self.subscribe(spec, topic, batch.request(request))?,
+                Next::Unsubscribe(spec, topic) => self.unsubscribe(spec, topic, batch.request(request))?,
             }
             if changes_replies {
                 self.change_replies(batch.request(request))?;
@@ -125,7 +148,9 @@ impl Serving<'_> {
             request += 1;
         }
         self.execute_planned(batch, planned, self.session.read_mode)?;
-        self.send()
+        self.send()?;
+        self.hold_pushes(false);
+        Ok(())
     }
 
     /// Has the node execute requests, and encodes their replies and those in between.
@@ -226,6 +251,9 @@ impl Serving<'_> {
             return Next::Request;
         }
         let next = self.plan_found(words, request, spec, planned);
+        // `CLIENT CACHING` holds for the next command or transaction.
+        self.session.has_opted &=
+            self.session.is_in_transaction() || matches!(spec.run, Run::Local(Local::Client(_)));
         // `Next::Reply` is a transaction, which is shown with its reply.
         if self.door.monitors.are_there() && !matches!(next, Next::Reply) {
             self.show(Line::new(self.session.database, &self.connection.peer, &words));
@@ -283,11 +311,19 @@ impl Serving<'_> {
         let step = |transaction| Step::Node { transaction, version, request, spec };
         let error = match spec.run {
             Run::Read(_) | Run::Write(_) => {
-                let program = Program::Single(local::call(database, words));
-                planned.programs.push(self.session.login.limit(program));
+                self.session.note_reads(self.door, self.connection.id, spec, words);
+                let call = local::call(database, words);
+                if let Some(patience) =
+                    spec.has(BLOCKING).then(|| blocking::patience(spec, &call.words)).flatten()
+                {
+                    return Next::Block(patience);
+                }
+                planned.programs.push(self.session.login.limit(Program::Single(call)));
                 planned.steps.push(step(None));
                 return Next::Request;
             }
+            Run::Local(Local::Subscribe(topic)) => return Next::Subscribe(spec, topic),
+            Run::Local(Local::Unsubscribe(topic)) => return Next::Unsubscribe(spec, topic),
             Run::Local(_) | Run::Plain(_) => {
                 let (door, connection, session) = (self.door, self.connection, &mut self.session);
                 planned.reply(&mut self.output, |out| {
@@ -325,10 +361,10 @@ impl Serving<'_> {
     /// first.
     fn show(&mut self, line: Option<Line>) {
         let Some(line) = line else { return };
-        if let Some(monitoring) = &self.monitoring
-            && self.replies == Replies::Sent
+        if let Some(feeding) =
+            self.feeding.as_ref().filter(|_| self.is_monitoring && self.replies == Replies::Sent)
         {
-            monitoring.push(&mut self.output);
+            feeding.push(&mut self.output);
         }
         self.door.monitors.publish(&line);
     }

@@ -2,7 +2,7 @@
 
 use super::{Gone, Serving};
 use crate::redis::spec::{DIAGNOSTIC, INTERNAL, NO_AUTH, READONLY, SKIP_MONITOR, WRITE};
-use crate::redis::{self, Run, Spec};
+use crate::redis::{self, Local, Run, Spec};
 use crate::resp::decode::Arguments;
 use crate::resp::server::Door;
 use crate::resp::{access, local, reply};
@@ -18,6 +18,17 @@ impl Serving<'_> {
 
     /// Checks whether the client may make a request.
     pub(super) fn permit(&mut self, spec: &'static Spec, words: Arguments<'_>) -> Result<(), String> {
+        if self.session.is_listening()
+            && !matches!(
+                spec.run,
+                Run::Local(Local::Subscribe(_) | Local::Unsubscribe(_) | Local::Quit | Local::Reset)
+            )
+            && spec.name != "ping"
+        {
+            let allowed =
+                "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
+            return Err(format!("ERR Can't execute '{}': {allowed}", spec.name));
+        }
         if spec.has(NO_AUTH) {
             return Ok(());
         }
@@ -37,16 +48,16 @@ impl Serving<'_> {
             }
         }
         spec.check_reserved(self.session.database, &words)?;
-        if self.session.is_in_transaction()
-            && let Some(error) = spec.refusal_in_multi()
-        {
-            return Err(error.to_owned());
-        }
         self.session.login.check(&words).map_err(|denied| {
             let context = if self.session.is_in_transaction() { "multi" } else { "toplevel" };
             local::note_refusal(self.door, self.connection, context, &self.session.login, &denied);
             access::refusal(&denied)
         })?;
+        if self.session.is_in_transaction()
+            && let Some(error) = spec.refusal_in_multi()
+        {
+            return Err(error.to_owned());
+        }
         if self.session.is_monitor && spec.has(READONLY | WRITE | SKIP_MONITOR) {
             return Err("ERR Replica can't interact with the keyspace".to_owned());
         }
@@ -58,6 +69,7 @@ impl Serving<'_> {
     /// changes what belongs to others.
     fn needs_newest_users(&self, spec: &Spec) -> bool {
         match spec.run {
+            Run::Local(Local::Subscribe(_)) => true,
             Run::Local(_) | Run::Plain(_) => {
                 !spec.has(DIAGNOSTIC) && spec.is_in("dangerous") && !self.door.knew_users()
             }

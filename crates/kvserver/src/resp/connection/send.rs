@@ -1,14 +1,15 @@
 //! Replies on their way to the client.
 
 use std::io::{self, IoSlice, Write};
+use std::sync::Arc;
 
 use super::{Gone, Serving};
 use crate::front;
 use crate::resp::backlog::{Backlog, End};
 use crate::resp::decode::Arguments;
 use crate::resp::encode::{Output, known_code};
+use crate::resp::feed::{Feed, Feeding};
 use crate::resp::local::Replies;
-use crate::resp::monitor::Monitoring;
 use crate::stream::Stream;
 
 impl Serving<'_> {
@@ -23,8 +24,8 @@ impl Serving<'_> {
             self.output = Output::new();
             return Ok(());
         }
-        if let Some(monitoring) = &self.monitoring {
-            monitoring.push(&mut self.output);
+        if let Some(feeding) = &self.feeding {
+            feeding.push(&mut self.output);
             return Ok(());
         }
         if let Some(backlog) = &self.backlog {
@@ -67,23 +68,37 @@ impl Serving<'_> {
 
     /// Begins or ends to show the commands of others to the client.
     pub(super) fn change_monitoring(&mut self) -> Result<(), Gone> {
-        if self.monitoring.is_some() {
+        self.is_monitoring = self.session.is_monitor;
+        if self.is_monitoring {
+            self.feed()?;
             self.send()?;
-            let is_sent = self.monitoring.take().is_some_and(Monitoring::finish);
-            return if is_sent { Ok(()) } else { Err(Gone) };
+            self.feeding.iter().for_each(Feeding::monitor);
         }
+        Ok(())
+    }
+
+    /// Returns the feed of the client, and begins it if there is none.
+    pub(super) fn feed(&mut self) -> Result<Arc<Feed>, Gone> {
         // One fiber at a time writes to the socket.
+        self.end_backlog()?;
+        let feeding =
+            self.feeding.get_or_insert_with(|| Feeding::begin(self.door, self.stream, self.connection.id));
+        Ok(Arc::clone(&feeding.feed))
+    }
+
+    /// Makes messages and invalidations wait for the replies that are being made, or ends that.
+    pub(super) fn hold_pushes(&self, holds: bool) {
+        self.feeding.iter().for_each(|it| it.update(self.session.version, self.session.is_subscribed, holds));
+    }
+
+    /// Waits until the client has taken the replies that wait for it.
+    pub(super) fn end_backlog(&mut self) -> Result<(), Gone> {
         if let Some(backlog) = &self.backlog {
             if let Err(end) = backlog.wait_until_sent() {
                 return self.give_up(end);
             }
             self.backlog.take().expect("it is there").finish(&mut self.buffer);
         }
-        if self.replies != Replies::Sent {
-            self.output = Output::new();
-        }
-        let monitoring = Monitoring::begin(self.door, self.stream, self.connection.id, &mut self.output);
-        self.monitoring = Some(monitoring);
         Ok(())
     }
 
@@ -108,8 +123,8 @@ impl Serving<'_> {
     /// Waits until the client has taken its replies, and ends the connection so that the last of
     /// them arrives.
     pub(super) fn end_after_replies(&mut self) -> Result<(), Gone> {
-        if let Some(monitoring) = self.monitoring.take()
-            && !monitoring.finish()
+        if let Some(feeding) = self.feeding.take()
+            && !feeding.finish()
         {
             return Err(Gone);
         }

@@ -176,10 +176,9 @@ fn dry_run(context: &mut Context<'_>, words: Arguments<'_>) {
             let text = format!("This user has no permissions to run the '{name}' command");
             context.out.bulk(text.as_bytes());
         }
-        Err(Denied::Key(key)) => {
-            let text =
-                [&b"This user has no permissions to access the '"[..], &key[..], &b"' key"[..]].concat();
-            context.out.bulk(&text);
+        Err(ref denied @ (Denied::Key(ref name) | Denied::Channel(ref name))) => {
+            let what: &[u8] = if matches!(denied, Denied::Key(_)) { b"' key" } else { b"' channel" };
+            context.out.bulk(&[&b"This user has no permissions to access the '"[..], name, what].concat());
         }
     }
 }
@@ -240,6 +239,7 @@ pub(in crate::resp) fn note_refusal(
 ) {
     let (reason, object) = match denied {
         Denied::Command(name) => ("command", name.as_bytes()),
+        Denied::Channel(channel) => ("channel", &channel[..]),
         Denied::Key(key) => ("key", &key[..]),
     };
     let client = describe(connection).trim_end().to_owned();

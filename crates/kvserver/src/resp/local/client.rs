@@ -1,11 +1,13 @@
 //! Commands about the connection itself: HELLO, AUTH, CLIENT and their like.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Client, Context, Replies, Session, Shown, lower};
+use super::{Client, Context, Replies, Session, Shown, lower, tracking};
 use crate::acl::DEFAULT;
 use crate::command::ReadMode;
 use crate::command::program::DATABASES;
@@ -13,6 +15,7 @@ use crate::command::since::COMPATIBLE_REDIS;
 use crate::front::Connection;
 use crate::redis::Client as Subcommand;
 use crate::resp::access::Login;
+use crate::resp::blocked::End;
 use crate::resp::decode::Arguments;
 use crate::resp::encode::Version;
 
@@ -57,12 +60,14 @@ fn log_in(context: &mut Context<'_>, name: &[u8], password: &[u8]) -> bool {
 
 pub(super) fn quit(context: &mut Context<'_>) {
     context.door.monitors.remove(context.connection.id);
+    context.connection.leave();
     context.session.quit = true;
     context.out.ok();
 }
 
 pub(super) fn reset(context: &mut Context<'_>) {
     context.door.monitors.remove(context.connection.id);
+    context.session.end_pushes(context.door, context.connection);
     *context.session = Session::new(Login::new(context.door));
     context.connection.data.note_login(&context.session.login);
     context.connection.data.shown.lock(|shown| {
@@ -134,7 +139,8 @@ pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
     context.connection.data.shown.lock(|shown| shown.resp3 = version == Version::Three);
     let out = &mut *context.out;
     out.map(7, version);
-    for (key, value) in [("server", "moon"), ("version", COMPATIBLE_REDIS)] {
+    let name = context.door.link.as_ref().map_or("moon", |link| &link.server_name);
+    for (key, value) in [("server", name), ("version", COMPATIBLE_REDIS)] {
         out.bulk(key.as_bytes());
         out.bulk(value.as_bytes());
     }
@@ -183,28 +189,59 @@ pub(super) fn client(context: &mut Context<'_>, subcommand: Subcommand, words: A
             ("skip", _) => context.session.replies = Replies::DroppedAfterThis,
             _ => context.out.error("ERR syntax error"),
         },
-        Subcommand::TrackingInfo => tracking_info(context),
+        Subcommand::Tracking => tracking::tracking(context, words),
+        Subcommand::Caching => tracking::caching(context, words),
+        Subcommand::GetRedir => context.out.integer(tracking::redirection(context.session)),
+        Subcommand::TrackingInfo => tracking::information(context),
+        Subcommand::Unblock | Subcommand::Pause if words.len() > 4 => {
+            context.fail(crate::redis::too_many_arguments(&words))
+        }
+        Subcommand::Unblock => unblock(context, words),
+        Subcommand::Pause => pause(context, words),
+        Subcommand::Unpause => {
+            context.door.pause.end();
+            context.out.ok();
+        }
     }
 }
 
-/// `CLIENT TRACKINGINFO`: client-side caching is always off.
-///
-/// RESP3, which the clients that cache use, has the form of Redis. Under RESP2 the first release
-/// answered with a number, and programs may rely on it.
-fn tracking_info(context: &mut Context<'_>) {
-    let version = context.session.version;
-    let out = &mut *context.out;
-    if version == Version::Two {
-        return out.integer(-1);
+fn unblock(context: &mut Context<'_>, words: Arguments<'_>) {
+    let end = match (words.len() > 3).then(|| lower(words, 3)).as_deref() {
+        None | Some("timeout") => End::Timeout,
+        Some("error") => End::Error,
+        _ => return context.out.error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
+    };
+    match super::integer(words.get(2)) {
+        Ok(id) => context.out.integer(context.door.blocked.unblock(Some(id as u64), end).into()),
+        Err(error) => context.out.error(&error),
     }
-    out.map(3, version);
-    out.bulk(b"flags");
-    out.set(1, version);
-    out.bulk(b"off");
-    out.bulk(b"redirect");
-    out.integer(-1);
-    out.bulk(b"prefixes");
-    out.array(0);
+}
+
+fn pause(context: &mut Context<'_>, words: Arguments<'_>) {
+    /// A longer pause is as good as one for ever.
+    const MAX_MILLISECONDS: i64 = 1 << 40;
+    let holds_all = match (words.len() > 3).then(|| lower(words, 3)).as_deref() {
+        None | Some("all") => true,
+        Some("write") => false,
+        _ => return context.out.error("ERR CLIENT PAUSE mode must be WRITE or ALL"),
+    };
+    match super::integer(words.get(2)) {
+        Ok(time @ 0..) => {
+            context.door.pause.begin(Duration::from_millis(time.min(MAX_MILLISECONDS) as u64), holds_all)
+        }
+        Ok(_) => return context.out.error("ERR timeout is negative"),
+        Err(_) => return context.out.error("ERR timeout is not an integer or out of range"),
+    }
+    context.out.ok();
+}
+
+/// How many channels, patterns and sharded channels a connection subscribes to.
+fn subscriptions(connection: &Connection<Client>) -> [usize; 3] {
+    connection.data.change_subscriptions(|all| all.each_ref().map(BTreeSet::len))
+}
+
+fn is_subscriber(connection: &Connection<Client>) -> bool {
+    subscriptions(connection) != [0; 3]
 }
 
 /// `CLIENT SETINFO LIB-NAME name` and `LIB-VER version`: what libraries tell about themselves.
@@ -237,13 +274,22 @@ fn set_info(context: &mut Context<'_>, words: Arguments<'_>) {
 /// `CLIENT LIST [TYPE type | ID id ...]`
 fn list(context: &mut Context<'_>, words: Arguments<'_>) {
     let option = if words.len() > 2 { lower(words, 2) } else { String::new() };
-    // All connections are normal clients: replicas and subscribers come in by other ways, or not at
-    // all.
+    // Replicas come in by another way.
+    let of_type = |subscribes| {
+        context
+            .door
+            .front
+            .list()
+            .iter()
+            .filter(|it| is_subscriber(it) == subscribes)
+            .map(|it| it.id)
+            .collect()
+    };
     let ids: Option<Vec<u64>> = match (option.as_str(), words.len()) {
         ("", 2) => None,
         ("type", 4) => match lower(words, 3).as_str() {
-            "normal" => None,
-            "master" | "replica" | "slave" | "pubsub" => Some(Vec::new()),
+            kind @ ("normal" | "pubsub") => Some(of_type(kind == "pubsub")),
+            "master" | "replica" | "slave" => Some(Vec::new()),
             _ => {
                 let kind = String::from_utf8_lossy(words.get(3)).into_owned();
                 return context.out.error(&format!("ERR Unknown client type '{kind}'"));
@@ -258,7 +304,7 @@ fn list(context: &mut Context<'_>, words: Arguments<'_>) {
     };
     let mut text = String::new();
     for connection in context.door.front.list() {
-        if ids.as_ref().is_none_or(|ids| ids.contains(&connection.id)) {
+        if !connection.has_left() && ids.as_ref().is_none_or(|ids| ids.contains(&connection.id)) {
             text.push_str(&describe(&connection));
         }
     }
@@ -308,6 +354,7 @@ struct Filter {
     user: Option<Bytes>,
     /// A type was named that no connection has.
     fits_none: bool,
+    subscribes: Option<bool>,
     skips_caller: bool,
 }
 
@@ -324,8 +371,8 @@ impl Filter {
                     let id = id.parse().ok().filter(|id| *id > 0);
                     filter.id = Some(id.ok_or("ERR client-id should be greater than 0")?);
                 }
-                ("type", "normal") => {}
-                ("type", "master" | "replica" | "slave" | "pubsub") => filter.fits_none = true,
+                ("type", kind @ ("normal" | "pubsub")) => filter.subscribes = Some(kind == "pubsub"),
+                ("type", "master" | "replica" | "slave") => filter.fits_none = true,
                 ("type", _) => return Err(format!("ERR Unknown client type '{}'", text(words, place + 1))),
                 ("user", _) if is_user(words.get(place + 1)) => filter.user = Some(words.bytes(place + 1)),
                 ("user", _) => return Err(format!("ERR No such user '{}'", text(words, place + 1))),
@@ -341,6 +388,7 @@ impl Filter {
 
     fn fits(&self, connection: &Connection<Client>) -> bool {
         !self.fits_none
+            && self.subscribes.is_none_or(|subscribes| subscribes == is_subscriber(connection))
             && self.id.is_none_or(|id| id == connection.id)
             && self
                 .user
@@ -358,21 +406,20 @@ fn text(words: Arguments<'_>, place: usize) -> String {
 /// One line of `CLIENT LIST`, with the fields of Redis 7.0. What the server does not keep a count
 /// of is 0.
 pub(super) fn describe(connection: &Connection<Client>) -> String {
-    let Shown { name, library, library_version, command, resp3, database, is_monitor, queued } =
+    let Shown { name, library, library_version, command, resp3, database, is_monitor, queued, redirect } =
         connection.data.shown.lock(|shown| shown.clone());
     let command = if command.is_empty() { "NULL" } else { command };
-    let flags = match (is_monitor, queued) {
-        (true, Some(_)) => "Ox",
-        (true, None) => "O",
-        (false, Some(_)) => "x",
-        (false, None) => "N",
-    };
+    let ([channels, patterns, shards], redirect) = (subscriptions(connection), redirect.unwrap_or(-1));
+    let flags =
+        [(is_monitor, 'O'), (is_subscriber(connection), 'P'), (queued.is_some(), 'x'), (redirect >= 0, 't')];
+    let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
+    let flags = if flags.is_empty() { "N" } else { &flags };
     let mut line = String::new();
     writeln!(
         line,
-        "id={} addr={} laddr={} fd=0 name={} age={} idle={} flags={flags} db={database} sub=0 psub=0 ssub=0 multi={} qbuf={} \
+        "id={} addr={} laddr={} fd=0 name={} age={} idle={} flags={flags} db={database} sub={channels} psub={patterns} ssub={shards} multi={} qbuf={} \
          qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd={command} \
-         user={} redir=-1 resp={} lib-name={} lib-ver={}",
+         user={} redir={redirect} resp={} lib-name={} lib-ver={}",
         connection.id,
         connection.peer,
         connection.local,

@@ -7,8 +7,10 @@ use fiber_runtime::time;
 
 use super::integer;
 use super::{Context, lower};
+use crate::command::events::{EVENTS_SETTING, Events};
 use crate::command::glob;
 use crate::command::program::DATABASES;
+use crate::group::{POLICIES, POLICY_SETTING};
 use crate::redis::{Config, wrong_arguments};
 use crate::resp::decode::Arguments;
 use crate::resp::server::Door;
@@ -18,7 +20,23 @@ const MEMORY: &str = "maxmemory";
 const SLOW_THRESHOLD: &str = "slowlog-log-slower-than";
 const SLOW_ENTRIES: &str = "slowlog-max-len";
 
+/// The limits of Redis' encodings, with those that hold here. Programs may set them, without
+/// effect.
+#[rustfmt::skip]
+const ENCODINGS: &[(&str, i64)] = &[
+    ("hash-max-listpack-entries", 512), ("hash-max-listpack-value", 64), ("hash-max-ziplist-entries", 512), ("hash-max-ziplist-value", 64),
+    ("zset-max-listpack-entries", 128), ("zset-max-listpack-value", 64), ("zset-max-ziplist-entries", 128), ("zset-max-ziplist-value", 64),
+    ("set-max-listpack-entries", 128), ("set-max-listpack-value", 64), ("set-max-intset-entries", 512),
+    ("list-max-listpack-size", 128), ("list-max-ziplist-size", 128), ("list-compress-depth", 0),
+    ("stream-node-max-entries", 100), ("stream-node-max-bytes", 0), ("hll-sparse-max-bytes", 3000),
+];
+
 impl Door {
+    /// The name of the policy of eviction.
+    pub(super) fn policy(&self) -> &'static str {
+        POLICIES.get(self.backend.setting(POLICY_SETTING).unwrap_or(0) as usize).unwrap_or(&POLICIES[0]).0
+    }
+
     /// Takes over the settings of the slow log that `CONFIG SET` has changed at any node.
     pub(in crate::resp) fn follow_settings(&self) {
         for name in [SLOW_THRESHOLD, SLOW_ENTRIES] {
@@ -30,7 +48,8 @@ impl Door {
         match name {
             MEMORY => self.backend.set_max_memory(value.cast_unsigned()),
             SLOW_THRESHOLD => self.slow.set_threshold(value),
-            _ => self.slow.set_most(value.cast_unsigned() as usize),
+            SLOW_ENTRIES => self.slow.set_most(value.cast_unsigned() as usize),
+            _ => {}
         }
     }
 }
@@ -54,20 +73,20 @@ pub(super) fn config(context: &mut Context<'_>, subcommand: Config, words: Argum
 fn settings(context: &Context<'_>) -> Vec<(&'static str, String)> {
     context.door.follow_settings();
     let Door { config, slow, .. } = &**context.door;
-    vec![
+    let own = vec![
         ("save", String::new()),
         ("appendonly", "yes".into()),
         ("appendfsync", "always".into()),
         (MEMORY, context.door.max_memory().to_string()),
-        ("maxmemory-policy", "noeviction".into()),
-        // Nothing is evicted, and connections have limits of their own.
+        (POLICY_SETTING, context.door.policy().into()),
         ("maxmemory-samples", "5".into()),
+        // Connections have limits of their own.
         ("maxmemory-clients", "0".into()),
         ("databases", DATABASES.to_string()),
         ("maxclients", config.max_clients.to_string()),
         ("tcp-keepalive", config.keepalive.map_or(0, |time| time.as_secs()).to_string()),
         ("timeout", config.idle_timeout.map_or(0, |timeout| timeout.as_secs()).to_string()),
-        ("notify-keyspace-events", String::new()),
+        (EVENTS_SETTING, Events(context.door.backend.setting(EVENTS_SETTING).unwrap_or(0) as u16).letters()),
         ("proto-max-bulk-len", config.limits.bulk_bytes.to_string()),
         ("cluster-enabled", "no".into()),
         ("daemonize", "no".into()),
@@ -78,7 +97,8 @@ fn settings(context: &Context<'_>) -> Vec<(&'static str, String)> {
         // To its clients, every node is a master.
         ("replicaof", String::new()),
         ("slaveof", String::new()),
-    ]
+    ];
+    own.into_iter().chain(ENCODINGS.iter().map(|(name, value)| (*name, value.to_string()))).collect()
 }
 
 fn get(context: &mut Context<'_>, words: Arguments<'_>) {
@@ -146,9 +166,26 @@ fn read(door: &Door, name: &str, present: &str, value: &[u8]) -> Result<Option<i
             Ok(count) if (0..=slow::MAX_ENTRIES as i64).contains(&count) => Ok(Some(count)),
             _ => Err("argument must be between 0 and 10000 inclusive"),
         },
-        _ if value.eq_ignore_ascii_case(present.as_bytes()) => Ok(None),
-        "maxmemory-policy" => Err("nothing is evicted, the only policy is noeviction"),
-        "notify-keyspace-events" => Err("keyspace notifications are not supported"),
+        _ if value.eq_ignore_ascii_case(present.as_bytes())
+            && (name != EVENTS_SETTING || value.is_empty()) =>
+        {
+            Ok(None)
+        }
+        POLICY_SETTING | EVENTS_SETTING if !door.link.as_ref().is_some_and(|link| (link.has_types)()) => {
+            Err("it needs a newer release on all nodes")
+        }
+        POLICY_SETTING => {
+            let place = POLICIES.iter().position(|(name, _)| value.eq_ignore_ascii_case(name.as_bytes()));
+            place.map(|place| Some(place as i64)).ok_or("argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, volatile-ttl, allkeys-lru, allkeys-lfu, allkeys-random, noeviction")
+        }
+        EVENTS_SETTING => Events::parse(value)
+            .map(|events| Some(events.0.into()))
+            .ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'."),
+        _ if ENCODINGS.iter().any(|(own, _)| *own == name) => {
+            memory(value.strip_prefix(b"-").unwrap_or(value))
+                .map(|_| None)
+                .ok_or("argument couldn't be parsed into an integer")
+        }
         _ => Err("can't set immutable config: it is set in the node's conf file"),
     }
 }

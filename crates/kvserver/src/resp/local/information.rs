@@ -3,9 +3,11 @@
 use std::fmt::Write as _;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
+use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::{Context, lower};
+use crate::command::events::Topic;
 use crate::command::since::COMPATIBLE_REDIS;
 use crate::command::{DatabaseCounts, Role};
 use crate::metrics::process;
@@ -95,8 +97,8 @@ fn server_section(source: &Source<'_>, put: Put<'_>) {
 fn clients_section(source: &Source<'_>, put: Put<'_>) {
     put("connected_clients", &source.door.front.len());
     put("maxclients", &source.door.config.max_clients);
-    put("blocked_clients", &0);
-    put("tracking_clients", &0);
+    put("blocked_clients", &source.door.blocked.count.load(Ordering::Relaxed));
+    put("tracking_clients", &source.door.caches.clients());
 }
 
 fn memory_section(source: &Source<'_>, put: Put<'_>) {
@@ -120,7 +122,7 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
     put("used_memory_dataset", &dataset);
     put("number_of_cached_scripts", &source.door.backend.remembered_scripts());
     put("used_memory_overhead", &used.saturating_sub(dataset));
-    put("maxmemory_policy", &"noeviction");
+    put("maxmemory_policy", &source.door.policy());
     put("mem_fragmentation_ratio", &"1.00");
 }
 
@@ -166,9 +168,14 @@ fn stats_section(source: &Source<'_>, put: Put<'_>) {
     put("keyspace_misses", &totals.misses);
     put("expired_keys", &totals.ended_keys);
     put("total_error_replies", &source.door.errors.all().values().sum::<u64>());
-    for name in ["evicted_keys", "pubsub_channels", "pubsub_patterns", "latest_fork_usec"] {
-        put(name, &0);
+    put("evicted_keys", &source.door.link.as_ref().map_or(0, |link| (link.evicted_keys)()));
+    for (name, topic) in
+        ["pubsub_channels", "pubsub_patterns", "pubsubshard_channels"].into_iter().zip(Topic::ALL)
+    {
+        put(name, &source.door.subscriptions.len(topic));
     }
+    put("tracking_total_keys", &source.door.caches.keys());
+    put("latest_fork_usec", &0);
 }
 
 fn replication_section(source: &Source<'_>, put: Put<'_>) {

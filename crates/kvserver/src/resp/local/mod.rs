@@ -15,8 +15,11 @@ pub(super) mod information;
 
 mod tools;
 
+mod tracking;
+
 mod transaction;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -24,10 +27,12 @@ use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 
 use super::access::Login;
+use super::caches::Tracking;
 use super::decode::Arguments;
 use super::encode::{Output, Version};
 use super::server::Door;
 use crate::command::ReadMode;
+use crate::command::events::Topic;
 use crate::front::Connection;
 use crate::redis::{Failure, Local, Run, Spec, Words};
 
@@ -42,7 +47,13 @@ pub(crate) struct Client {
     /// Bytes of the requests that are executed.
     input_bytes: AtomicUsize,
     login: Spin<Option<Login>>,
+    subscriptions: Spin<Names>,
+    /// The command in which it is blocked.
+    blocked_in: Spin<Option<Vec<Bytes>>>,
 }
+
+/// What a client subscribes to, for each topic.
+type Names = [BTreeSet<Bytes>; Topic::ALL.len()];
 
 #[derive(Clone, Default)]
 struct Shown {
@@ -56,6 +67,8 @@ struct Shown {
     is_monitor: bool,
     /// How many commands wait for EXEC, in a transaction.
     queued: Option<usize>,
+    /// See [`tracking::redirection`].
+    redirect: Option<i64>,
 }
 
 impl Client {
@@ -65,6 +78,7 @@ impl Client {
             shown.command = command;
             shown.database = session.database;
             shown.queued = session.queued();
+            shown.redirect = Some(tracking::redirection(session));
         });
     }
 
@@ -85,9 +99,25 @@ impl Client {
         self.login.lock(|login| login.clone())
     }
 
-    /// Whether the client is shown the commands of others.
-    pub(super) fn is_monitor(&self) -> bool {
-        self.shown.lock(|shown| shown.is_monitor)
+    pub(super) fn change_subscriptions<T>(&self, change: impl FnOnce(&mut Names) -> T) -> T {
+        self.subscriptions.lock(change)
+    }
+
+    pub(super) fn note_blocked(&self, words: Option<Vec<Bytes>>) {
+        drop(self.blocked_in.lock(|own| std::mem::replace(own, words)));
+    }
+
+    /// The requests for which the client needs its rights as long as it is connected.
+    pub(super) fn lasting_requests(&self) -> Vec<Vec<Bytes>> {
+        let all = ["subscribe", "psubscribe", "ssubscribe"]
+            .into_iter()
+            .zip(self.subscriptions.lock(|all| all.clone()));
+        let subscriptions =
+            all.flat_map(|(command, names)| names.into_iter().map(move |name| vec![command.into(), name]));
+        subscriptions
+            .chain(self.shown.lock(|shown| shown.is_monitor).then(|| vec!["monitor".into()]))
+            .chain(self.blocked_in.lock(|words| words.clone()))
+            .collect()
     }
 
     /// The name that the client has given itself.
@@ -140,6 +170,11 @@ pub(super) struct Session {
     pub(super) read_mode: ReadMode,
     /// The client is shown the commands of others.
     pub(super) is_monitor: bool,
+    /// It has at least one subscription.
+    pub(super) is_subscribed: bool,
+    pub(super) tracking: Option<Arc<Tracking>>,
+    /// `CLIENT CACHING` has come before this request.
+    pub(super) has_opted: bool,
     /// There since MULTI, until EXEC or DISCARD.
     transaction: Option<transaction::Transaction>,
     /// Keys that must not have changed when EXEC comes.
@@ -157,8 +192,31 @@ impl Session {
             replies: Replies::Sent,
             read_mode: ReadMode::Configured,
             is_monitor: false,
+            is_subscribed: false,
+            tracking: None,
+            has_opted: false,
             transaction: None,
             watched: transaction::Watching::default(),
+        }
+    }
+
+    /// Whether replies and messages look alike, so that only a few commands are allowed.
+    pub(super) fn is_listening(&self) -> bool {
+        self.is_subscribed && self.version == Version::Two
+    }
+
+    /// Ends its subscriptions and its tracking.
+    pub(super) fn end_pushes(&mut self, door: &Door, connection: &Connection<Client>) {
+        if std::mem::take(&mut self.is_subscribed) {
+            for (topic, names) in
+                Topic::ALL.into_iter().zip(connection.data.subscriptions.lock(std::mem::take))
+            {
+                names.iter().for_each(|name| door.subscriptions.remove(topic, name, connection.id));
+            }
+            door.wake_lease();
+        }
+        if self.tracking.take().is_some() {
+            door.track(connection.id, None);
         }
     }
 }
@@ -181,6 +239,11 @@ impl Context<'_> {
 pub(super) fn execute(context: &mut Context<'_>, spec: &Spec, words: Arguments<'_>) {
     let local = match spec.run {
         Run::Local(local) => local,
+        Run::Plain(_) if context.session.is_listening() && words.len() <= 2 => {
+            context.out.array(2);
+            context.out.bulk(b"pong");
+            return context.out.bulk(words.tail(1).next().unwrap_or_default());
+        }
         Run::Plain(run) => {
             let reply = run(Words(&call(0, words).words)).unwrap_or_else(Into::into);
             return context.out.reply(&reply, context.session.version);
@@ -195,6 +258,7 @@ pub(super) fn execute(context: &mut Context<'_>, spec: &Spec, words: Arguments<'
         Local::Select => client::select(context, words),
         Local::Monitor => client::monitor(context),
         Local::Http => not_http(context),
+        Local::Subscribe(_) | Local::Unsubscribe(_) => unreachable!("{} waits for the leader", spec.name),
         Local::Multi => transaction::multi(context),
         Local::Discard => transaction::discard(context),
         Local::Unwatch => transaction::unwatch(context),

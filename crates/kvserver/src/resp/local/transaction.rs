@@ -16,7 +16,7 @@ use crate::command::program::MAX_CALLS;
 use crate::command::{Call, Program, Watched};
 use crate::front::Connection;
 use crate::redis::monitor::Line;
-use crate::redis::{self, Local, Run};
+use crate::redis::{self, Local, Run, Spec};
 use crate::resp::decode::{Arguments, Kept};
 use crate::resp::encode::Output;
 use crate::resp::reply::Part;
@@ -119,6 +119,15 @@ impl Session {
         self.transaction.as_ref().map(|transaction| transaction.queued.len())
     }
 
+    /// Whether one of the commands that wait for EXEC has a row that `fits`.
+    pub(in crate::resp) fn has_queued(&self, fits: impl Fn(&Spec) -> bool) -> bool {
+        self.transaction
+            .iter()
+            .flat_map(|it| &it.queued)
+            .filter_map(|kept| redis::find(&kept.words()))
+            .any(fits)
+    }
+
     /// Keeps a command for EXEC. All of them together take at most `limit` bytes.
     pub(in crate::resp) fn queue(&mut self, words: Arguments<'_>, limit: usize) -> Result<(), &'static str> {
         let transaction = self.transaction.as_mut().expect("only a transaction queues commands");
@@ -193,6 +202,7 @@ impl Session {
                 super::execute(&mut Context { door, connection, session: self, out: &mut out }, spec, words);
                 parts.push(Part::Here(out));
             } else {
+                self.note_reads(door, connection.id, spec, words);
                 calls.push(call(self.database, words));
                 parts.push(Part::OfProgram);
             }
@@ -209,6 +219,7 @@ impl Session {
 fn refusal_at_exec(denied: &Denied) -> String {
     let reason = match denied {
         Denied::Command(_) => "no permission to execute the command or subcommand",
+        Denied::Channel(_) => "no permission to access one of the channels used as arguments",
         Denied::Key(_) => "no permission to touch the specified keys",
     };
     format!(

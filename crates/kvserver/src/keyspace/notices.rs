@@ -1,0 +1,119 @@
+//! `Notices`: what applied entries say to the clients of this node. They are no part of the state.
+//!
+//! ```text
+//!   apply ──► publish ──► Notices ──► the listener's fiber ──► subscribers, blocked clients, caches
+//! ```
+
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use fiber_runtime::sync::{Notify, Spin};
+
+use crate::command::events::Message;
+
+/// If more bytes wait, they are dropped and [`Notice::Gap`] takes their place.
+const MAX_BYTES: usize = 256 << 20;
+
+#[derive(Clone, Debug)]
+pub(crate) enum Notice {
+    Message(Message),
+    /// See [`Effect::Served`](crate::command::effect::Effect::Served).
+    Served {
+        ticket: u64,
+        reply: Bytes,
+    },
+    /// A key has expired, or some of its fields have. `is_gone` if the key does not exist any more.
+    Expired {
+        database: u8,
+        key: Bytes,
+        has_fields: bool,
+        is_gone: bool,
+    },
+    /// A key has changed, in any database. Only while [a client caches](Notices::caches).
+    Changed(Bytes),
+    /// A database was emptied. The same.
+    Flushed,
+    /// Notices are missing, because a snapshot has replaced their entries or they were too many.
+    Gap,
+}
+
+/// A queue with one writer and one reader. All atomics are SeqCst: a client announces its interest
+/// before it asks the leader, and must not miss what is applied after the answer.
+#[derive(Debug, Default)]
+pub(crate) struct Notices {
+    is_wanted: AtomicBool,
+    /// Clients that cache keys.
+    pub(crate) caches: AtomicUsize,
+    /// Each with the index of its entry, and the bytes of all.
+    queue: Spin<(Vec<(u64, Notice)>, usize)>,
+    news: Notify,
+    /// The notices of the entries up to this one are queued.
+    published: AtomicU64,
+    /// The last entry with a notice that was queued, and that was delivered.
+    queued: AtomicU64,
+    delivered: AtomicU64,
+}
+
+impl Notices {
+    /// From now on notices are queued. The log that a start applies again has none.
+    pub(crate) fn want(&self) {
+        self.is_wanted.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.is_wanted.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn wants_changes(&self) -> bool {
+        self.caches.load(Ordering::SeqCst) > 0
+    }
+
+    /// Queues the notices of the entries up to `index`, which readers see already.
+    pub(crate) fn publish(&self, index: u64, fresh: &mut Vec<(u64, Notice)>) {
+        if !fresh.is_empty() && self.is_wanted() {
+            let weight = |(_, notice): &(u64, Notice)| match notice {
+                Notice::Message(message) => message.channel.len() + message.payload.len(),
+                Notice::Served { reply: bytes, .. }
+                | Notice::Expired { key: bytes, .. }
+                | Notice::Changed(bytes) => bytes.len(),
+                Notice::Flushed | Notice::Gap => 0,
+            };
+            let added = fresh.iter().map(weight).sum::<usize>() + size_of_val(&fresh[..]);
+            let dropped = self.queue.lock(|queue| {
+                let dropped =
+                    (queue.1 > MAX_BYTES).then(|| std::mem::replace(queue, (vec![(index, Notice::Gap)], 0)));
+                queue.0.append(fresh);
+                queue.1 += added;
+                dropped
+            });
+            drop(dropped);
+            self.queued.store(index, Ordering::SeqCst);
+            self.wake();
+        }
+        fresh.clear();
+        self.published.store(index, Ordering::SeqCst);
+    }
+
+    /// Waits for notices, or for [`Notices::wake`], and gives them to `deliver`.
+    pub(crate) fn deliver(&self, deliver: impl FnOnce(Vec<(u64, Notice)>)) {
+        self.news.wait();
+        let queued = self.queued.load(Ordering::SeqCst);
+        deliver(self.queue.lock(std::mem::take).0);
+        self.delivered.store(queued, Ordering::SeqCst);
+    }
+
+    pub(crate) fn wake(&self) {
+        self.news.notify_one();
+    }
+
+    /// The last entry whose notices are queued.
+    pub(crate) fn published(&self) -> u64 {
+        self.published.load(Ordering::SeqCst)
+    }
+
+    /// Whether the notices of all entries up to `index` are delivered.
+    pub(crate) fn has_delivered(&self, index: u64) -> bool {
+        self.published() >= index
+            && self.delivered.load(Ordering::SeqCst) >= index.min(self.queued.load(Ordering::SeqCst))
+    }
+}

@@ -1,0 +1,199 @@
+//! Streams in RDB: nodes of entries, the counters, and the groups.
+//!
+//! ```text
+//!   node     ID of the node | listpack: entries, deleted ones, count of fields, field..., 0, entry...
+//!   entry    flags | ID as two differences | (count of fields) | (field) value... | count of its parts
+//! ```
+//!
+//! Each encoding adds to the one before: 19 counters, 21 the time when a consumer was active, 26
+//! idempotent producers, 27 entries that a group has released. The last two parts are not kept.
+
+use std::collections::BTreeMap;
+use std::io::BufRead;
+
+use super::compact::{Listpack, listpack};
+use super::read::{Reader, Result};
+use super::values::{Pass, number};
+use super::write::{put_length, put_string};
+use crate::value::stream::{Consumer, Facts, Group, Id, Pending, Stream, StreamEditor};
+use crate::value::{Collection, Editor, Kind};
+
+/// The encoding that is written. Redis 7.0 and later, and Valkey, read it.
+pub(super) const ENCODING: u8 = 19;
+
+/// Flags of an entry. With the second it has the fields of its node.
+const DELETED: i64 = 1;
+const SAME_FIELDS: i64 = 2;
+
+/// A node that is written ends with so many entries or bytes.
+const NODE_ENTRIES: usize = 100;
+const NODE_BYTES: usize = 4096;
+
+fn id<R: BufRead>(source: &mut Reader<R>) -> Result<Id> {
+    Ok(Id::new(source.length()?, source.length()?))
+}
+
+fn raw_id<R: BufRead>(source: &mut Reader<R>) -> Result<Id> {
+    source.array().map(u128::from_be_bytes).map(Id)
+}
+
+fn time<R: BufRead>(source: &mut Reader<R>) -> Result<u64> {
+    Ok(i64::from_le_bytes(source.array()?).max(0) as u64)
+}
+
+pub(super) fn read<R: BufRead>(source: &mut Reader<R>, encoding: u8, pass: Pass<'_>) -> Result<Collection> {
+    let mut editor = Editor::new(Collection::new(Kind::Stream));
+    let mut stream = StreamEditor(&mut editor);
+    source.each(|source| {
+        let (first, packed) = (source.string()?, source.string()?);
+        node(&mut stream, &first, &packed, pass).ok_or_else(|| source.malformed())
+    })?;
+    let mut facts = Facts { added: source.length()?, last: id(source)?, last_deleted: Id::ZERO };
+    if encoding >= 19 {
+        (_, facts.last_deleted, facts.added) = (id(source)?, id(source)?, source.length()?);
+    }
+    stream.set_facts(facts);
+    source.each(|source| group(source, &mut stream, encoding, pass))?;
+    if encoding >= 26 {
+        // Two settings, the producers with their messages, and two counters.
+        source.skip_lengths(2)?;
+        source.each(|producer| {
+            producer.skip_strings(1)?;
+            producer.each(|message| message.skip_strings(1).and_then(|()| message.skip_lengths(2)))
+        })?;
+        source.skip_lengths(2)?;
+    }
+    Ok(editor.collection)
+}
+
+fn node(stream: &mut StreamEditor<'_>, first: &[u8], packed: &[u8], pass: Pass<'_>) -> Option<()> {
+    let (first, parts) = (Id(u128::from_be_bytes(first.try_into().ok()?)), listpack(packed)?);
+    let [_, _, count, rest @ ..] = &parts[..] else { return None };
+    let (shared, rest) = rest.split_at_checked(number(count)?)?;
+    let mut rest = rest.get(1..)?;
+    while let [flags, milliseconds, sequence, after @ ..] = rest {
+        rest = after;
+        let (flags, plus) =
+            (number::<i64>(flags)?, |base: u64, text| Some(base.wrapping_add_signed(number(text)?)));
+        let id = Id::new(plus(first.milliseconds(), milliseconds)?, plus(first.sequence(), sequence)?);
+        let pairs: Vec<(&[u8], &[u8])> = if flags & SAME_FIELDS != 0 {
+            shared
+                .iter()
+                .zip(rest.split_off(..shared.len())?)
+                .map(|(field, value)| (&field[..], &value[..]))
+                .collect()
+        } else {
+            let count = number::<usize>(rest.split_off_first()?)?.checked_mul(2)?;
+            rest.split_off(..count)?.chunks(2).map(|pair| (&pair[0][..], &pair[1][..])).collect()
+        };
+        let bytes = pairs.iter().map(|(field, value)| field.len() + value.len()).sum();
+        rest = rest.get(1..).filter(|_| pass(bytes))?;
+        if flags & DELETED == 0 {
+            stream.add(id, pairs);
+            stream.0.edits.clear();
+        }
+    }
+    rest.is_empty().then_some(())
+}
+
+fn group<R: BufRead>(
+    source: &mut Reader<R>,
+    stream: &mut StreamEditor<'_>,
+    encoding: u8,
+    pass: Pass<'_>,
+) -> Result<()> {
+    let (name, last_delivered) = (source.string()?, id(source)?);
+    let read = if encoding >= 19 {
+        Some(source.length()?).filter(|read| *read != u64::MAX)
+    } else {
+        stream.read().added_until(last_delivered)
+    };
+    stream.set_group(&name, Group { last_delivered, read });
+    let mut all = BTreeMap::new();
+    source.each(|it| {
+        all.insert(
+            raw_id(it)?,
+            Pending { consumer: Vec::new(), delivered: time(it)?, deliveries: it.length()? },
+        );
+        Ok(())
+    })?;
+    source.each(|it| {
+        let (consumer, seen) = (it.string()?, time(it)?);
+        if !pass(name.len() + consumer.len()) {
+            return Err(it.malformed());
+        }
+        stream.set_consumer(
+            &name,
+            &consumer,
+            Consumer { seen, active: if encoding >= 21 { time(it)? } else { seen } },
+        );
+        it.each(|it| {
+            let own = all.get_mut(&raw_id(it)?).filter(|_| pass(consumer.len()));
+            own.map(|pending| pending.consumer.clone_from(&consumer)).ok_or_else(|| it.malformed())
+        })
+    })?;
+    all.iter().take_while(|_| pass(name.len())).for_each(|(id, pending)| stream.assign(&name, *id, pending));
+    if encoding >= 27 { source.each(|it| raw_id(it).map(drop)) } else { Ok(()) }
+}
+
+pub(super) fn write(out: &mut Vec<u8>, stream: Stream<'_>, pass: &dyn Fn()) {
+    let (mut entries, mut nodes, mut count) =
+        (stream.entries(Id::ZERO, Id::MAX, false).peekable(), Vec::new(), 0);
+    while let Some(&(first, _)) = entries.peek() {
+        let (mut own, mut bytes) = (Vec::new(), 0);
+        while let Some((id, pairs)) = entries.next_if(|_| own.len() < NODE_ENTRIES && bytes < NODE_BYTES) {
+            bytes += pairs.0.len();
+            own.push((id, pairs));
+        }
+        let mut node = Listpack::default();
+        [own.len() as u64, 0, own[0].1.clone().count() as u64]
+            .into_iter()
+            .for_each(|number| node.integer(number));
+        own[0].1.clone().for_each(|(field, _)| node.text(field));
+        node.integer(0);
+        for (id, pairs) in own {
+            let fields = pairs.clone().count() as u64;
+            let later =
+                [id.milliseconds() - first.milliseconds(), id.sequence().wrapping_sub(first.sequence())];
+            [0, later[0], later[1], fields].into_iter().for_each(|number| node.integer(number));
+            pairs.flat_map(<[&[u8]; 2]>::from).for_each(|text| node.text(text));
+            node.integer(2 * fields + 4);
+            pass();
+        }
+        put_string(&mut nodes, &first.0.to_be_bytes());
+        put_string(&mut nodes, &node.finish());
+        count += 1;
+    }
+    let put_id = |out: &mut Vec<u8>, id: Id| {
+        [id.milliseconds(), id.sequence()].into_iter().for_each(|it| put_length(out, it))
+    };
+    let facts = stream.facts();
+    put_length(out, count);
+    out.append(&mut nodes);
+    put_length(out, stream.len() as u64);
+    [facts.last, stream.first(), facts.last_deleted].into_iter().for_each(|id| put_id(out, id));
+    put_length(out, facts.added);
+    put_length(out, stream.groups().count() as u64);
+    for (name, group) in stream.groups() {
+        put_string(out, name);
+        put_id(out, group.last_delivered);
+        put_length(out, group.read.unwrap_or(u64::MAX));
+        // Redis refuses a pending entry without a consumer.
+        let own = |consumer| stream.pending_ranks(name, Some(consumer), Id::ZERO, Id::MAX);
+        put_length(out, stream.consumers(name).map(|(consumer, _)| own(consumer).len() as u64).sum());
+        for id in stream.consumers(name).flat_map(|(consumer, _)| stream.ids(own(consumer))) {
+            let (delivered, deliveries) =
+                stream.pending(name, id).map_or((0, 1), |it| (it.delivered, it.deliveries));
+            out.extend(id.0.to_be_bytes().into_iter().chain(delivered.to_le_bytes()));
+            put_length(out, deliveries);
+            pass();
+        }
+        put_length(out, stream.consumers(name).count() as u64);
+        for (consumer, times) in stream.consumers(name) {
+            put_string(out, consumer);
+            out.extend(times.seen.to_le_bytes());
+            put_length(out, own(consumer).len() as u64);
+            out.extend(stream.ids(own(consumer)).flat_map(|id| id.0.to_be_bytes()));
+        }
+    }
+}

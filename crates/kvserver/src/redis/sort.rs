@@ -1,0 +1,150 @@
+//! `SORT`: the elements of a list, set or sorted set, in the order of themselves or of other keys.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::collections::{change, metered, replies, sorted, store, within};
+use super::number::parse_bound;
+use super::spec::*;
+use super::{AsWords, Draft, Options, Reply, Result, SYNTAX, Words, count, optional, wrong_type};
+use crate::command::since::TYPES_SINCE;
+use crate::keyspace::is_hidden;
+use crate::value::record::{ordinal, split_deadline};
+use crate::value::{Collection, Kind, Value};
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    let any = |row: Spec| row.key(1, RO | ACCESS).found_keys(("", 0), |_| 0..0, RO | ACCESS).flags(PATTERNS);
+    family("generic", "set sortedset list dangerous", TYPES_SINCE, [
+        any(write("sort key [BY pattern] [LIMIT offset count] [GET pattern...] [ASC|DESC] [ALPHA] [STORE destination]", sort))
+            .found_keys(("", 0), destination, OW | UPDATE).flags(DENYOOM).doc("Sorts the elements of a collection, and stores them if wanted.")
+            .differs("`ALPHA` compares bytes, whatever the locale. Patterns need the right to all keys."),
+        any(read("sort_ro key [BY pattern] [LIMIT offset count] [GET pattern...] [ASC|DESC] [ALPHA]", sort_only))
+            .doc("Sorts the elements of a collection."),
+    ])
+}
+
+/// The places of the values of the options with these names.
+fn values<'a>(words: &'a dyn AsWords, names: &'a [&str]) -> impl Iterator<Item = usize> + 'a {
+    let is = move |place: usize, names: &[&str]| {
+        names.iter().any(|it| words.word(place).eq_ignore_ascii_case(it.as_bytes()))
+    };
+    let within = move |place: &usize| place + 1 < words.count();
+    let next = move |place: &usize| {
+        let length =
+            if is(*place, &["limit"]) { 3 } else { 1 + usize::from(is(*place, &["by", "get", "store"])) };
+        Some(place + length).filter(within)
+    };
+    std::iter::successors(Some(2).filter(within), next)
+        .filter(move |place| is(*place, names))
+        .map(|place| place + 1)
+}
+
+fn destination(words: &dyn AsWords) -> Range<usize> {
+    values(words, &["store"]).last().map_or(0..0, |place| place..place + 1)
+}
+
+/// The place of a pattern that may name any key.
+pub(crate) fn first_pattern(words: &dyn AsWords) -> Option<usize> {
+    values(words, &["by", "get"]).find(|place| words.word(*place).contains(&b'*'))
+}
+
+/// What a pattern such as `weight_*` or `user_*->name` stands for.
+fn look_up(draft: &Draft<'_>, pattern: &[u8], element: &[u8]) -> Option<Bytes> {
+    if pattern == b"#" {
+        return Some(Bytes::copy_from_slice(element));
+    }
+    let star = pattern.iter().position(|byte| *byte == b'*').filter(|_| change(draft))?;
+    let after = &pattern[star + 1..];
+    let arrow = after.windows(2).position(|pair| pair == b"->").filter(|arrow| arrow + 2 < after.len());
+    let key = Bytes::from([&pattern[..star], element, &after[..arrow.unwrap_or(after.len())]].concat());
+    let value = draft.get(&key).filter(|_| !is_hidden(draft.database(), &key))?.value;
+    let found = match (value, arrow) {
+        (Value::Collection(hash), Some(arrow)) if hash.kind() == Kind::Hash => {
+            hash.get(&after[arrow + 2..]).map(|value| Bytes::copy_from_slice(split_deadline(value).1))
+        }
+        (value, None) => value.into_string(),
+        _ => None,
+    };
+    found.inspect(|value| draft.count_work(key.len() + value.len()))
+}
+
+/// Returns the values of the result, and where they are to be stored.
+fn result<'a>(
+    draft: &Draft<'_>,
+    words: Words<'a>,
+    may_store: bool,
+) -> Result<(Vec<Reply>, Option<&'a Bytes>)> {
+    let (mut descends, mut is_text, mut limit) = (false, false, (0, -1));
+    let (mut by, mut shown, mut destination, mut options) = (None, Vec::new(), None, Options::new(words, 2));
+    while let Some(option) = options.next() {
+        match option.as_str() {
+            "asc" | "desc" => descends = option == "desc",
+            "alpha" => is_text = true,
+            "limit" if options.left() >= 2 => {
+                limit = (words.integer(options.value()?)?, words.integer(options.value()?)?)
+            }
+            "by" => by = Some(&words.get(options.value()?)[..]),
+            "get" => shown.push(&words.get(options.value()?)[..]),
+            "store" if may_store => destination = Some(words.get(options.value()?)),
+            _ => return Err(SYNTAX),
+        }
+    }
+    let collection = match draft.get(words.get(1)).map(|item| item.value) {
+        None => Collection::new(Kind::List),
+        Some(Value::Collection(own)) if matches!(own.kind(), Kind::List | Kind::Set | Kind::SortedSet) => own,
+        Some(_) => return Err(wrong_type()),
+    };
+    let mut sorts = by.is_none_or(|pattern| pattern.contains(&b'*'));
+    if !sorts
+        && collection.kind() == Kind::Set
+        && (destination.is_some() || super::session::session(draft).is_ok())
+    {
+        // As in Redis, which needs the same order on its replicas.
+        (sorts, is_text, by) = (true, true, None);
+    }
+    let walk = collection.walk(0..collection.len(), !sorts && descends && collection.kind() != Kind::Set);
+    let mut elements: Vec<&[u8]> = metered(draft, walk).map(|(element, _)| element).collect();
+    if sorts {
+        let mut bytes = 0;
+        let weigh = |element| {
+            let text = look_up(draft, by.unwrap_or(b"#"), element);
+            if is_text {
+                bytes += text.as_ref().map_or(0, Bytes::len);
+                return Ok((0, text.filter(|_| within(draft, 0, bytes)), element));
+            }
+            let number = text.map_or(Some(0.0), |text| parse_bound(&text));
+            Ok((
+                ordinal(number.ok_or("ERR One or more scores can't be converted into double")?),
+                None,
+                element,
+            ))
+        };
+        let weighed = elements.into_iter().map(weigh).collect::<Result<Vec<_>>>()?;
+        let weighed =
+            sorted(draft, weighed, |one, other| if descends { other.cmp(one) } else { one.cmp(other) });
+        elements = weighed.into_iter().map(|(.., element)| element).collect();
+    }
+    shown.extend(shown.is_empty().then_some(&b"#"[..]));
+    let chosen = elements
+        .into_iter()
+        .skip(limit.0.max(0) as usize)
+        .take(usize::try_from(limit.1).unwrap_or(usize::MAX));
+    let values = chosen
+        .flat_map(|element| shown.iter().map(move |pattern| optional(look_up(draft, pattern, element))));
+    Ok((replies(draft, values), destination))
+}
+
+fn sort_only(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    result(draft, words, false).map(|(values, _)| Reply::Array(values))
+}
+
+fn sort(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (values, destination) = result(draft, words, true)?;
+    let Some(key) = destination else { return Ok(Reply::Array(values)) };
+    let elements = values
+        .into_iter()
+        .map(|value| (if let Reply::Bulk(value) = value { value } else { Bytes::new() }, []));
+    store(draft, (key, Kind::List), elements, "sortstore").map(count)
+}

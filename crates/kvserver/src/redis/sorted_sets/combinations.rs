@@ -1,0 +1,113 @@
+//! Unions, intersections and differences of sorted sets. A member of a plain set has the score 1.
+
+use bytes::Bytes;
+
+use crate::redis::collections::{change, find, pairs, replies, store};
+use crate::redis::number::{self, parse_double};
+use crate::redis::sets::{self, Operation};
+use crate::redis::{Draft, Options, Reply, Result, SYNTAX, Words, count};
+use crate::value::{Collection, Kind, record};
+
+/// Reads `numkeys key...` from `place` on.
+fn sources(draft: &Draft<'_>, words: Words<'_>, place: usize) -> Result<Vec<Collection>> {
+    let Ok(keys @ 1..) = usize::try_from(words.integer(place)?) else {
+        return Err(format!(
+            "ERR at least 1 input key is needed for '{}' command",
+            words.text(0).to_ascii_lowercase()
+        )
+        .into());
+    };
+    let source = |key: &Bytes| find(draft, key, Kind::SortedSet).or_else(|_| find(draft, key, Kind::Set));
+    words
+        .tail(place + 1)
+        .get(..keys)
+        .ok_or(SYNTAX)?
+        .iter()
+        .inspect(|_| draft.pass_key())
+        .map(source)
+        .collect()
+}
+
+/// Members with their scores.
+type Scored<'a> = Vec<(&'a [u8], f64)>;
+
+/// Returns the members of the result with their scores, in order, and whether `WITHSCORES` is
+/// given.
+fn combine<'a>(
+    draft: &Draft<'_>,
+    (words, place): (Words<'_>, usize),
+    sets: &'a [Collection],
+    operation: Operation,
+) -> Result<(Scored<'a>, bool)> {
+    let (mut weights, mut with_scores) = (vec![1.0; sets.len()], false);
+    let mut aggregate: fn(f64, f64) -> f64 = |one, other| one + other;
+    let mut options = Options::new(words, place + 1 + sets.len());
+    while let Some(option) = options.next() {
+        match option.as_str() {
+            "withscores" if place == 1 => with_scores = true,
+            _ if operation == Operation::Difference => return Err(SYNTAX),
+            "weights" if options.left() >= sets.len() => {
+                for weight in &mut weights {
+                    *weight =
+                        parse_double(words.get(options.value()?)).ok_or("ERR weight value is not a float")?;
+                }
+            }
+            "aggregate" => match options.next().as_deref() {
+                Some("sum") => aggregate = |one, other| one + other,
+                Some("min") => aggregate = f64::min,
+                Some("max") => aggregate = f64::max,
+                _ => return Err(SYNTAX),
+            },
+            _ => return Err(SYNTAX),
+        }
+    }
+    // Sums depend on their order, which in Redis is that of the lengths.
+    let mut weighted: Vec<_> = sets.iter().zip(weights).collect();
+    if operation != Operation::Difference {
+        weighted.sort_by_cached_key(|(set, _)| set.len());
+    }
+    let number = |score: f64| if score.is_nan() { 0.0 } else { score };
+    let score = |member: &[u8]| {
+        let scores = weighted.iter().take_while(|_| change(draft)).filter_map(|(set, weight)| {
+            set.get(member)
+                .map(|own| number(weight * if set.kind() == Kind::Set { 1.0 } else { record::score(own) }))
+        });
+        scores.reduce(|one, other| number(aggregate(one, other))).unwrap_or(0.0)
+    };
+    let members = operation.members(draft, sets).map(|(member, _)| (member, score(member))).collect();
+    Ok((members, with_scores))
+}
+
+pub(super) fn show(draft: &Draft<'_>, words: Words<'_>, operation: Operation) -> Result {
+    let sets = sources(draft, words, 1)?;
+    let (members, with_scores) = combine(draft, (words, 1), &sets, operation)?;
+    let members = crate::redis::collections::sorted(draft, members, |one, other| {
+        (record::ordinal(one.1), one.0).cmp(&(record::ordinal(other.1), other.0))
+    });
+    let members = members.into_iter();
+    Ok(match with_scores {
+        true => Reply::Pairs(pairs(
+            draft,
+            members.map(|(member, score)| (Reply::text(member), number::double(score))),
+        )),
+        false => Reply::Array(replies(draft, members.map(|(member, _)| Reply::text(member)))),
+    })
+}
+
+pub(super) fn keep(
+    draft: &mut Draft<'_>,
+    words: Words<'_>,
+    operation: Operation,
+    event: &'static str,
+) -> Result {
+    let sets = sources(draft, words, 2)?;
+    let (members, _) = combine(draft, (words, 2), &sets, operation)?;
+    let records = members.into_iter().map(|(member, score)| (member, record::from_score(score)));
+    store(draft, (words.get(1), Kind::SortedSet), records, event).map(count)
+}
+
+pub(super) fn length(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let sets = sources(draft, words, 1)?;
+    let limit = sets::limit(words.tail(2 + sets.len()))?;
+    Ok(count(Operation::Intersection.members(draft, &sets).take(limit).count()))
+}

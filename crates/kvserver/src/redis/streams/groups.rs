@@ -1,0 +1,299 @@
+//! Consumer groups: `XGROUP`, and the commands on pending entries.
+
+use bytes::Bytes;
+
+use super::{at_least_zero, bound, edit, entry, id, stream, text};
+use crate::redis::collections::{Opened, at_least, change, open, replies, within};
+use crate::redis::{Draft, Failure, Options, Reply, Result, SYNTAX, Words, count, flag, too_many_arguments};
+use crate::value::stream::{Consumer, Facts, Group, Id, Pending, Stream, StreamEditor};
+use crate::value::{Collection, Kind};
+
+const NO_STREAM: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.";
+
+/// The error for the key and the group after a subcommand.
+pub(super) fn no_group(words: Words<'_>) -> Failure {
+    format!("NOGROUP No such consumer group '{}' for key name '{}'", words.text(3), words.text(2)).into()
+}
+
+/// Returns the group in the second argument.
+fn group(stream: &Collection, words: Words<'_>) -> Result<Group> {
+    let error =
+        || format!("NOGROUP No such key '{}' or consumer group '{}'", words.text(1), words.text(2)).into();
+    Stream(stream).group(words.get(2)).ok_or_else(error)
+}
+
+/// Notes that a consumer was seen, and makes it if it is new. Returns the events for that.
+pub(super) fn meet(
+    editor: &mut StreamEditor<'_>,
+    group: &[u8],
+    name: &[u8],
+    now: u64,
+    is_active: bool,
+) -> &'static [&'static str] {
+    let before = editor.read().consumer(group, name);
+    let active = if is_active { now } else { before.map_or(0, |before| before.active) };
+    editor.set_consumer(group, name, Consumer { seen: now, active });
+    if before.is_none() { &["xgroup-createconsumer"] } else { &[] }
+}
+
+/// Opens the stream of a subcommand of `XGROUP`.
+fn existing<'a>(draft: &Draft<'_>, words: Words<'a>, needs_group: bool) -> Result<Opened<'a>> {
+    match open(draft, words.get(2), Kind::Stream)? {
+        opened if opened.is_empty() => Err(NO_STREAM.into()),
+        opened if needs_group && Stream(&opened).group(words.get(3)).is_none() => Err(no_group(words)),
+        opened => Ok(opened),
+    }
+}
+
+/// `XGROUP CREATE` and `XGROUP SETID`.
+pub(super) fn set(draft: &mut Draft<'_>, words: Words<'_>, creates: bool) -> Result {
+    let (mut makes_stream, mut read, mut options) = (false, None, Options::new(words, 5));
+    while let Some(option) = options.next() {
+        match option.as_str() {
+            "mkstream" if creates => makes_stream = true,
+            "entriesread" if options.left() > 0 => match words.integer(options.value()?)? {
+                ..-1 => return Err("ERR value for ENTRIESREAD must be positive or -1".into()),
+                number => read = u64::try_from(number).ok(),
+            },
+            _ => return Err(too_many_arguments(&words.0)),
+        }
+    }
+    let mut opened = if makes_stream {
+        open(draft, words.get(2), Kind::Stream)?
+    } else {
+        existing(draft, words, !creates)?
+    };
+    let last_delivered = match &words.get(4)[..] {
+        b"$" => Stream(&opened).facts().last,
+        word @ (b"-" | b"+") if !creates => bound(word, false)?,
+        word => id(word, 0)?,
+    };
+    if creates && Stream(&opened).group(words.get(3)).is_some() {
+        return Err("BUSYGROUP Consumer Group name already exists".into());
+    }
+    if opened.is_empty() {
+        edit(&mut opened).set_facts(Facts::default());
+    }
+    edit(&mut opened).set_group(words.get(3), Group { last_delivered, read });
+    opened.save(draft, &[if creates { "xgroup-create" } else { "xgroup-setid" }]).map(|()| Reply::OK)
+}
+
+pub(super) fn destroy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let mut opened = existing(draft, words, false)?;
+    let existed = edit(&mut opened).delete_group(words.get(3));
+    opened.save(draft, &["xgroup-destroy"]).map(|()| flag(existed))
+}
+
+pub(super) fn create_consumer(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let mut opened = existing(draft, words, true)?;
+    if Stream(&opened).consumer(words.get(3), words.get(4)).is_some() {
+        return Ok(flag(false));
+    }
+    let events = meet(&mut edit(&mut opened), words.get(3), words.get(4), draft.time(), false);
+    opened.save(draft, events).map(|()| flag(true))
+}
+
+pub(super) fn delete_consumer(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (mut opened, group, consumer) = (existing(draft, words, true)?, words.get(3), words.get(4));
+    let before = opened.collection.clone();
+    let ids = Stream(&before).ids(Stream(&before).pending_ranks(group, Some(consumer), Id::ZERO, Id::MAX));
+    let released = ids.filter(|id| change(draft) && edit(&mut opened).release(group, *id)).count();
+    edit(&mut opened).delete_consumer(group, consumer);
+    opened.save(draft, &["xgroup-delconsumer"]).map(|()| count(released))
+}
+
+pub(super) fn ack(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (mut opened, group) = (open(draft, words.get(1), Kind::Stream)?, words.get(2));
+    if Stream(&opened).group(group).is_none() {
+        return Ok(count(0));
+    }
+    let mut ids = words.tail(3).iter().map(|word| id(word, 0)).collect::<Result<Vec<Id>>>()?;
+    ids.retain(|id| change(draft) && edit(&mut opened).release(group, *id));
+    opened.save(draft, &[]).map(|()| count(ids.len()))
+}
+
+pub(super) fn pending(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let (least_idle, options) = match words.tail(3) {
+        [] => return summary(draft, words),
+        [name, _, options @ ..] if name.eq_ignore_ascii_case(b"idle") && words.len() > 5 => {
+            (words.integer(4)?.max(0) as u64, options)
+        }
+        options => (0, options),
+    };
+    let [first, last, _, consumer @ ..] = options else { return Err(SYNTAX) };
+    if words.len() > 9 {
+        return Err(SYNTAX);
+    }
+    let most = Words(options).integer(2)?.max(0) as usize;
+    let (first, last, collection) = (bound(first, false)?, bound(last, true)?, stream(draft, words.get(1))?);
+    let (stream, name, _) = (Stream(&collection), words.get(2), group(&collection, words)?);
+    let ids = stream.ids(stream.pending_ranks(name, consumer.first().map(|name| &name[..]), first, last));
+    let described = ids.take_while(|_| change(draft)).filter_map(|id| {
+        let Pending { consumer, delivered, deliveries } = stream.pending(name, id)?;
+        let idle = draft.now().saturating_sub(delivered);
+        let numbers = [idle, deliveries].map(|number| count(number as usize));
+        (idle >= least_idle)
+            .then(|| Reply::Array([text(id), Reply::text(consumer)].into_iter().chain(numbers).collect()))
+    });
+    Ok(Reply::Array(replies(draft, described.take(most))))
+}
+
+fn summary(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let collection = stream(draft, words.get(1))?;
+    let (stream, name, _) = (Stream(&collection), words.get(2), group(&collection, words)?);
+    let all = stream.pending_ranks(name, None, Id::ZERO, Id::MAX);
+    if all.is_empty() {
+        return Ok(Reply::Array(vec![count(0), Reply::Null, Reply::Null, Reply::NullArray]));
+    }
+    let consumers = stream.consumers(name).filter_map(|(consumer, _)| {
+        let own = stream.pending_ranks(name, Some(consumer), Id::ZERO, Id::MAX).len();
+        (own > 0).then(|| Reply::Array(vec![Reply::text(consumer), Reply::text(own.to_string())]))
+    });
+    let ends = [all.start, all.end - 1].into_iter().flat_map(|rank| stream.ids(rank..rank + 1)).map(text);
+    Ok(Reply::Array(
+        [count(all.len())].into_iter().chain(ends).chain([Reply::Array(replies(draft, consumers))]).collect(),
+    ))
+}
+
+/// How pending entries change their consumer.
+struct Claim<'a> {
+    group: &'a Bytes,
+    consumer: &'a Bytes,
+    least_idle: u64,
+    now: u64,
+    delivered: u64,
+    deliveries: Option<u64>,
+    /// An entry that is not pending becomes so.
+    forces: bool,
+    only_ids: bool,
+}
+
+impl<'a> Claim<'a> {
+    fn new(draft: &Draft<'_>, words: Words<'a>, least_idle: u64) -> Claim<'a> {
+        let (group, consumer, now) = (words.get(2), words.get(3), draft.time());
+        Claim {
+            group,
+            consumer,
+            least_idle,
+            now,
+            delivered: now,
+            deliveries: None,
+            forces: false,
+            only_ids: false,
+        }
+    }
+
+    /// Returns the reply for an entry that it has claimed. One that was deleted is released, and is
+    /// the error.
+    fn take(&self, editor: &mut StreamEditor<'_>, id: Id) -> Result<Option<Reply>, Id> {
+        let Some(pairs) = editor.read().entry(id) else {
+            return if editor.release(self.group, id) { Err(id) } else { Ok(None) };
+        };
+        let before = match editor.read().pending(self.group, id) {
+            Some(pending) if self.now.saturating_sub(pending.delivered) >= self.least_idle => {
+                pending.deliveries
+            }
+            None if self.forces => 1,
+            _ => return Ok(None),
+        };
+        let reply = if self.only_ids { text(id) } else { entry((id, pairs)) };
+        let deliveries = self.deliveries.unwrap_or(before.saturating_add(u64::from(!self.only_ids)));
+        editor.assign(
+            self.group,
+            id,
+            &Pending { consumer: self.consumer.to_vec(), delivered: self.delivered, deliveries },
+        );
+        Ok(Some(reply))
+    }
+}
+
+pub(super) fn claim(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let mut opened = open(draft, words.get(1), Kind::Stream)?;
+    let state = group(&opened, words)?;
+    let mut claim = Claim::new(
+        draft,
+        words,
+        at_least_zero(words.get(4), "ERR Invalid min-idle-time argument for XCLAIM")?,
+    );
+    let ids: Vec<Id> = words.tail(5).iter().map_while(|word| id(word, 0).ok()).collect();
+    let (mut last, mut options) = (Id::ZERO, Options::new(words, 5 + ids.len()));
+    while let Some(option) = options.next() {
+        let (place, has_value) = (words.len() - options.left() - 1, options.left() > 0);
+        let mut number = |error| {
+            Ok::<_, Failure>(
+                u64::try_from(at_least(words.get(options.value()?), i64::MIN, error)? as i64).ok(),
+            )
+        };
+        let time = |time: Option<u64>| time.filter(|time| *time <= claim.now).unwrap_or(claim.now);
+        match option.as_str() {
+            "force" => claim.forces = true,
+            "justid" => claim.only_ids = true,
+            "idle" if has_value => {
+                claim.delivered = time(
+                    number("ERR Invalid IDLE option argument for XCLAIM")?
+                        .and_then(|idle| claim.now.checked_sub(idle)),
+                );
+            }
+            "time" if has_value => {
+                claim.delivered = time(number("ERR Invalid TIME option argument for XCLAIM")?)
+            }
+            "retrycount" if has_value => {
+                claim.deliveries = number("ERR Invalid RETRYCOUNT option argument for XCLAIM")?
+            }
+            "lastid" if has_value => last = id(words.get(options.value()?), 0)?,
+            _ => return Err(format!("ERR Unrecognized XCLAIM option '{}'", words.text(place)).into()),
+        }
+    }
+    let mut editor = edit(&mut opened);
+    if last > state.last_delivered {
+        editor.set_group(claim.group, Group { last_delivered: last, ..state });
+    }
+    let claimed = ids
+        .into_iter()
+        .map_while(|id| within(draft, editor.0.edits.len(), 0).then(|| claim.take(&mut editor, id).ok()?))
+        .flatten();
+    let claimed = replies(draft, claimed);
+    let events = meet(&mut editor, claim.group, claim.consumer, claim.now, !claimed.is_empty());
+    opened.save(draft, events).map(|()| Reply::Array(claimed))
+}
+
+pub(super) fn autoclaim(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    /// Entries that are looked at for each that is wanted.
+    const ATTEMPTS: usize = 10;
+    let mut claim = Claim::new(
+        draft,
+        words,
+        at_least_zero(words.get(4), "ERR Invalid min-idle-time argument for XAUTOCLAIM")?,
+    );
+    let (first, mut most, mut options) = (bound(words.get(5), false)?, 100, Options::new(words, 6));
+    while let Some(option) = options.next() {
+        match option.as_str() {
+            "count" => {
+                let error = "ERR COUNT must be > 0";
+                most = Some(at_least(words.get(options.value()?), 1, error)?)
+                    .filter(|most| *most < 1 << 59)
+                    .ok_or(error)?;
+            }
+            "justid" => claim.only_ids = true,
+            _ => return Err(SYNTAX),
+        }
+    }
+    let mut opened = open(draft, words.get(1), Kind::Stream)?;
+    group(&opened, words)?;
+    let before = opened.collection.clone();
+    let mut ids = Stream(&before).ids(Stream(&before).pending_ranks(claim.group, None, first, Id::MAX));
+    let (mut editor, mut claimed, mut deleted) = (edit(&mut opened), Vec::new(), Vec::new());
+    let mut bytes = 0;
+    for id in ids.by_ref().take(most * ATTEMPTS) {
+        match claim.take(&mut editor, id) {
+            Ok(reply) => claimed.extend(reply.inspect(|reply| bytes += reply.bytes())),
+            Err(id) => deleted.push(text(id)),
+        }
+        if claimed.len() + deleted.len() == most || !within(draft, editor.0.edits.len(), bytes) {
+            break;
+        }
+    }
+    let events = meet(&mut editor, claim.group, claim.consumer, claim.now, !claimed.is_empty());
+    opened.save(draft, events)?;
+    Ok(Reply::Array(vec![text(ids.next().unwrap_or(Id::ZERO)), Reply::Array(claimed), Reply::Array(deleted)]))
+}

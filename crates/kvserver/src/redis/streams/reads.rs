@@ -1,0 +1,200 @@
+//! `XREAD` and `XREADGROUP`. Their functions do not wait, see [`blocking`](crate::redis::blocking).
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::groups::meet;
+use super::{edit, entry, id, stream, text};
+use crate::redis::collections::{open, replies, within};
+use crate::redis::{AsWords, Draft, Options, Reply, Result, SYNTAX, Words, parse_integer};
+use crate::value::Kind;
+use crate::value::stream::{Id, Pending, Stream};
+
+/// The words of either command.
+pub(in crate::redis) struct Request<'a> {
+    /// `BLOCK`, in milliseconds.
+    pub(in crate::redis) timeout: Option<u64>,
+    /// The group and the consumer.
+    group: Option<(&'a Bytes, &'a Bytes)>,
+    most: usize,
+    needs_ack: bool,
+    keys: &'a [Bytes],
+    ids: &'a [Bytes],
+}
+
+impl<'a> Request<'a> {
+    pub(in crate::redis) fn parse(words: Words<'a>) -> Result<Request<'a>> {
+        let name = if words.is(0, "xread") { "xread" } else { "xreadgroup" };
+        let mut own =
+            Request { timeout: None, group: None, most: usize::MAX, needs_ack: true, keys: &[], ids: &[] };
+        let mut options = Options::new(words, 1);
+        while own.keys.is_empty() {
+            let option = options.next().ok_or(SYNTAX)?;
+            match (option.as_str(), options.left()) {
+                ("block", 1..) => {
+                    let time = parse_integer(words.get(options.value()?))
+                        .ok_or("ERR timeout is not an integer or out of range")?;
+                    own.timeout = Some(u64::try_from(time).map_err(|_| "ERR timeout is negative")?);
+                }
+                ("count", 1..) => {
+                    own.most = usize::try_from(words.integer(options.value()?)?)
+                        .ok()
+                        .filter(|it| *it > 0)
+                        .unwrap_or(usize::MAX)
+                }
+                ("streams", left @ 1..) if left % 2 == 0 => {
+                    (own.keys, own.ids) = words.tail(words.len() - left).split_at(left / 2)
+                }
+                ("streams", 1..) => {
+                    let mark = if name == "xread" { '$' } else { '>' };
+                    let problem = format!("for each stream key an ID or '{mark}' must be specified.");
+                    return Err(format!("ERR Unbalanced '{name}' list of streams: {problem}").into());
+                }
+                ("group", 2..) | ("noack", _) if name == "xread" => {
+                    let option = option.to_ascii_uppercase();
+                    return Err(format!(
+                        "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
+                    )
+                    .into());
+                }
+                ("group", 2..) => {
+                    own.group = Some((words.get(options.value()?), words.get(options.value()?)))
+                }
+                ("noack", _) => own.needs_ack = false,
+                _ => return Err(SYNTAX),
+            }
+        }
+        if name == "xreadgroup" && own.group.is_none() {
+            return Err("ERR Missing GROUP option for XREADGROUP".into());
+        }
+        Ok(own)
+    }
+}
+
+/// The places of the keys.
+pub(super) fn keys(words: &dyn AsWords) -> Range<usize> {
+    let (mut place, count) = (1, words.count());
+    while place < count {
+        let is = |name: &str| words.word(place).eq_ignore_ascii_case(name.as_bytes());
+        if is("streams") {
+            return place + 1..place + 1 + (count - place - 1) / 2;
+        }
+        place += if is("group") { 3 } else { 1 + usize::from(!is("noack")) };
+    }
+    0..0
+}
+
+/// Returns the words of `XREAD` with the IDs that `$` stands for now.
+pub(in crate::redis) fn pinned(draft: &Draft<'_>, words: Words<'_>) -> Result<Vec<Bytes>> {
+    let (Request { keys, ids, .. }, mut pinned) = (Request::parse(words)?, words.0.to_vec());
+    for (key, id) in keys.iter().zip(&mut pinned[words.len() - ids.len()..]) {
+        if id == "$" || id == "+" {
+            *id = Stream(&stream(draft, key)?).facts().last.to_string().into();
+        }
+    }
+    Ok(pinned)
+}
+
+fn table(found: Vec<(Reply, Reply)>) -> Reply {
+    if found.is_empty() { Reply::NullArray } else { Reply::Table(found) }
+}
+
+pub(super) fn read(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let (Request { most, keys, ids, .. }, mut found) = (Request::parse(words)?, Vec::new());
+    for (key, word) in keys.iter().zip(ids) {
+        let collection = stream(draft, key)?;
+        let stream = Stream(&collection);
+        let first = match &word[..] {
+            b"$" => None,
+            b"+" => stream.entries(Id::ZERO, Id::MAX, true).next().map(|(id, _)| id),
+            b">" => return Err("ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.".into()),
+            _ => id(word, 0)?.next(),
+        };
+        let entries = first.into_iter().flat_map(|first| stream.entries(first, Id::MAX, false));
+        let entries = replies(draft, entries.take(most).map(entry));
+        if !entries.is_empty() {
+            found.push((Reply::Bulk(key.clone()), Reply::Array(entries)));
+        }
+    }
+    Ok(table(found))
+}
+
+pub(super) fn read_group(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let request = Request::parse(words)?;
+    let ((group, consumer), mut starts, mut found) = (request.group.ok_or(SYNTAX)?, Vec::new(), Vec::new());
+    for (key, word) in request.keys.iter().zip(request.ids) {
+        if Stream(&stream(draft, key)?).group(group).is_none() {
+            let [key, group] = [key, group].map(|name| String::from_utf8_lossy(name));
+            return Err(format!(
+                "NOGROUP No such key '{key}' or consumer group '{group}' in XREADGROUP with GROUP option"
+            )
+            .into());
+        }
+        draft.check(key, group.len() + consumer.len())?;
+        starts.push(match &word[..] {
+            b">" => None,
+            [mark @ (b'$' | b'+')] => {
+                let mark = char::from(*mark);
+                return Err(format!("ERR The {mark} ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. The {mark} ID would just return an empty result set.").into());
+            }
+            _ => Some(id(word, 0)?),
+        });
+    }
+    let mut bytes = 0;
+    for (key, after) in request.keys.iter().zip(starts) {
+        let mut opened = open(draft, key, Kind::Stream)?;
+        let (before, now) = (opened.collection.clone(), draft.time());
+        let (stream, mut editor, mut entries) = (Stream(&before), edit(&mut opened), Vec::new());
+        let pending = |deliveries| Pending { consumer: consumer.to_vec(), delivered: now, deliveries };
+        if let Some(after) = after {
+            let ranks = after
+                .next()
+                .map_or(0..0, |first| stream.pending_ranks(group, Some(consumer), first, Id::MAX));
+            for id in stream.ids(ranks).take(request.most) {
+                if !within(draft, editor.0.edits.len(), bytes) {
+                    break;
+                }
+                let Some(pairs) = stream.entry(id) else {
+                    entries.push(Reply::Array(vec![text(id), Reply::NullArray]));
+                    continue;
+                };
+                editor.assign(
+                    group,
+                    id,
+                    &pending(stream.pending(group, id).map_or(1, |it| it.deliveries.saturating_add(1))),
+                );
+                bytes += pairs.0.len();
+                entries.push(entry((id, pairs)));
+            }
+        } else {
+            let mut state = stream.group(group).expect("it was found before");
+            let new = state
+                .last_delivered
+                .next()
+                .into_iter()
+                .flat_map(|first| stream.entries(first, Id::MAX, false));
+            for (id, pairs) in new.take(request.most) {
+                if !within(draft, editor.0.edits.len(), bytes) {
+                    break;
+                }
+                let counted = state.read.filter(|_| !stream.has_gaps(id)).map(|read| read.saturating_add(1));
+                (state.last_delivered, state.read) = (id, counted.or_else(|| stream.added_until(id)));
+                if request.needs_ack {
+                    editor.assign(group, id, &pending(1));
+                }
+                bytes += pairs.0.len();
+                entries.push(entry((id, pairs)));
+            }
+            if !entries.is_empty() {
+                editor.set_group(group, state);
+            }
+        }
+        let events = meet(&mut editor, group, consumer, now, after.is_none() && !entries.is_empty());
+        opened.save(draft, events)?;
+        if after.is_some() || !entries.is_empty() {
+            found.push((Reply::Bulk(key.clone()), Reply::Array(entries)));
+        }
+    }
+    Ok(table(found))
+}

@@ -1,0 +1,291 @@
+//! Clients that wait in a blocking command. Each has a ticket, under which the log has its reply.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use fiber_runtime::sync::{Notify, Spin};
+use fiber_runtime::time;
+use foldhash::HashMap;
+
+use super::lease::{Doubt, number, unexpected};
+use super::reply::Answer;
+use super::server::Door;
+use crate::command::program::decode_replies_with;
+use crate::command::reply::Types;
+use crate::command::{Call, KvError, Refusal, Reply, random};
+use crate::redis::blocking::AWAIT;
+
+/// Pause after a request that has found no leader.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// Why a client stops waiting without a reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum End {
+    Timeout,
+    /// `CLIENT UNBLOCK ... ERROR`
+    Error,
+    /// The client has left, or the server stops.
+    Gone,
+}
+
+pub(super) struct Blocked {
+    tickets: Spin<HashMap<u64, Arc<Mailbox>>>,
+    /// It begins at random, so the tickets of all nodes and all their starts differ.
+    next: AtomicU64,
+    /// Clients that the leader has confirmed as blocked, and those that `CLIENT PAUSE` holds.
+    pub(super) count: AtomicUsize,
+}
+
+/// What happens to one client while it waits.
+#[derive(Default)]
+pub(super) struct Mailbox {
+    connection: u64,
+    mail: Spin<Mail>,
+    news: Notify,
+}
+
+#[derive(Default)]
+struct Mail {
+    reply: Option<Bytes>,
+    end: Option<End>,
+    /// The reply may have been among notices that this node has missed.
+    has_gap: bool,
+}
+
+impl Mailbox {
+    fn put(&self, change: impl FnOnce(&mut Mail)) {
+        self.mail.lock(change);
+        self.news.notify_one();
+    }
+
+    pub(super) fn end(&self, end: End) {
+        self.put(|mail| mail.end = mail.end.or(Some(end)));
+    }
+}
+
+impl Default for Blocked {
+    fn default() -> Blocked {
+        Blocked {
+            tickets: Spin::default(),
+            next: AtomicU64::new(random::any() >> 2),
+            count: AtomicUsize::new(0),
+        }
+    }
+}
+
+impl Blocked {
+    fn all(&self) -> Vec<Arc<Mailbox>> {
+        self.tickets.lock(|tickets| tickets.values().cloned().collect())
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.tickets.lock(|tickets| tickets.is_empty())
+    }
+
+    pub(super) fn deliver(&self, ticket: u64, reply: Bytes) {
+        if let Some(mailbox) = self.tickets.lock(|tickets| tickets.get(&ticket).cloned()) {
+            mailbox.put(|mail| mail.reply = Some(reply));
+        }
+    }
+
+    pub(super) fn note_gap(&self) {
+        self.all().iter().for_each(|mailbox| mailbox.put(|mail| mail.has_gap = true));
+    }
+
+    pub(super) fn wake_all(&self) {
+        self.all().iter().for_each(|mailbox| mailbox.news.notify_one());
+    }
+
+    /// Ends the wait of a connection, or of all. Returns whether one has waited.
+    pub(super) fn unblock(&self, connection: Option<u64>, end: End) -> bool {
+        let meant = self.all().into_iter().filter(|it| connection.is_none_or(|id| id == it.connection));
+        meant.map(|mailbox| mailbox.end(end)).count() > 0
+    }
+}
+
+/// One blocking command of a client.
+pub(super) struct Wait<'a> {
+    ticket: u64,
+    pub(super) mailbox: Arc<Mailbox>,
+    call: Call,
+    until: Option<Instant>,
+    /// The lease under which the leader may have the ticket, or may have served it.
+    held: Doubt<'a>,
+    /// Its place in the order of all clients, from the first answer on.
+    since: u64,
+    /// The command is to be executed once more, even if the time is over.
+    must_ask: bool,
+    /// The leader has served it, so the reply is on its way.
+    is_served: bool,
+}
+
+impl<'a> Wait<'a> {
+    /// A `patience` of zero is for ever.
+    pub(super) fn new(door: &'a Door, connection: u64, call: Call, patience: Duration) -> Wait<'a> {
+        let (ticket, mailbox) = (
+            door.blocked.next.fetch_add(1, Ordering::Relaxed),
+            Arc::new(Mailbox { connection, ..Mailbox::default() }),
+        );
+        door.blocked.tickets.lock(|tickets| tickets.insert(ticket, Arc::clone(&mailbox)));
+        if door.front.is_stopping() {
+            mailbox.end(End::Gone);
+        }
+        let until = (!patience.is_zero()).then(|| time::now() + patience);
+        Wait {
+            ticket,
+            mailbox,
+            call,
+            until,
+            held: Doubt { door, lease: None },
+            since: 0,
+            must_ask: true,
+            is_served: false,
+        }
+    }
+
+    /// Waits for the reply, through any number of failovers. `idle` is called before it sleeps.
+    ///
+    /// # Errors
+    /// It has ended without a reply, and has taken nothing.
+    pub(super) fn run(&mut self, mut idle: impl FnMut()) -> Result<Answer, End> {
+        let (door, mut give_up) = (self.held.door, None);
+        let mut trouble = KvError::refused(Refusal::NoLeader);
+        loop {
+            let (reply, end) = self.mailbox.mail.lock(|mail| (mail.reply.take(), mail.end));
+            if let Some(reply) = reply {
+                (self.held.lease, self.must_ask) = (None, true);
+                if let Some(reply) = decode_replies_with(reply, Types::All).ok().and_then(|mut one| one.pop())
+                {
+                    return Ok(Ok(reply));
+                }
+            }
+            let end = end.or(self.until.filter(|until| time::now() >= *until).map(|_| End::Timeout));
+            if let Some(end) =
+                end.filter(|end| self.held.lease.is_none() && (!self.must_ask || *end == End::Gone))
+            {
+                return Err(end);
+            }
+            let patience = time::now() + door.config.request_timeout;
+            let deadline = if end.is_some() { *give_up.get_or_insert(patience) } else { patience };
+            if time::now() >= deadline {
+                return Ok(Err(if self.held.lease.is_some() {
+                    unknown("no leader has confirmed the timeout")
+                } else {
+                    trouble
+                }));
+            }
+            match door.lease(deadline).and_then(|lease| self.step(lease, end, deadline, &mut idle)) {
+                Ok(None) => {}
+                Ok(Some(answer)) => return Ok(answer),
+                Err(error @ KvError::Invalid { .. }) if self.held.lease.is_none() => return Ok(Err(error)),
+                // Another node has the leader's address for the client.
+                Err(error @ KvError::NotAppended { reason: Refusal::NotLeader, .. })
+                    if !door.backend.forwards() && self.since == 0 =>
+                {
+                    return Ok(Err(error));
+                }
+                Err(error) => {
+                    trouble = error;
+                    idle();
+                    time::sleep(PAUSE);
+                }
+            }
+        }
+    }
+
+    fn step(
+        &mut self,
+        lease: u64,
+        end: Option<End>,
+        deadline: Instant,
+        idle: &mut impl FnMut(),
+    ) -> Result<Option<Answer>, KvError> {
+        let door = self.held.door;
+        match self.held.lease {
+            None => return self.ask(lease, deadline),
+            Some(former) if former != lease => {
+                match self.mailbox.mail.lock(|mail| (mail.reply.is_some(), mail.has_gap)) {
+                    (true, _) => {}
+                    (false, has_gap) => {
+                        self.held.lease = None;
+                        return Ok(has_gap.then(|| Err(unknown("this node has fallen behind the log"))));
+                    }
+                }
+            }
+            Some(_) if end.is_some() && !self.is_served => {
+                match door.tell("cancel", [lease, self.ticket], Vec::new(), deadline) {
+                    Ok(Reply::Integer(1)) => self.held.lease = None,
+                    Ok(Reply::Integer(_)) => self.is_served = true,
+                    _ => door.end_lease(Some(lease)),
+                }
+            }
+            Some(_) => {
+                idle();
+                match if end.is_some() { Some(deadline) } else { self.until } {
+                    Some(until) => drop(self.mailbox.news.wait_until(until)),
+                    None => self.mailbox.news.wait(),
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Has the leader execute the command, and keep it if it finds nothing.
+    fn ask(&mut self, lease: u64, deadline: Instant) -> Result<Option<Answer>, KvError> {
+        let door = self.held.door;
+        self.mailbox.mail.lock(|mail| mail.has_gap = false);
+        (self.held.lease, self.is_served) = (Some(lease), false);
+        let start = [AWAIT.into(), number(lease), number(self.ticket), number(self.since)];
+        let answer = match door.ask(
+            self.call.database,
+            start.into_iter().chain(self.call.words.iter().cloned()).collect(),
+            deadline,
+        ) {
+            Ok(Reply::Array(mut parts)) => match (parts.pop(), parts.pop()) {
+                (Some(Reply::Array(words)), Some(Reply::Integer(since))) => {
+                    door.blocked.count.fetch_add(usize::from(self.since == 0), Ordering::Relaxed);
+                    door.need_lease();
+                    (self.since, self.must_ask) = (since.max(1) as u64, false);
+                    self.call.words = words
+                        .into_iter()
+                        .filter_map(|word| if let Reply::Bulk(word) = word { Some(word) } else { None })
+                        .collect();
+                    return Ok(None);
+                }
+                (reply, _) => reply.ok_or_else(|| unexpected(&Reply::Null)),
+            },
+            // The ticket may be registered or served all the same.
+            failed
+            @ (Ok(Reply::Null) | Err(KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. })) => {
+                door.end_lease(Some(lease));
+                return match failed {
+                    Err(error @ KvError::NotAppended { .. }) => Err(error),
+                    _ => Ok(None),
+                };
+            }
+            // The entry of a command may be refused after its ticket was registered.
+            refused => {
+                if door.tell("cancel", [lease, self.ticket], Vec::new(), deadline).is_err() {
+                    door.end_lease(Some(lease));
+                }
+                refused
+            }
+        };
+        self.held.lease = None;
+        Ok(Some(answer))
+    }
+}
+
+impl Drop for Wait<'_> {
+    fn drop(&mut self) {
+        let blocked = &self.held.door.blocked;
+        blocked.count.fetch_sub(usize::from(self.since > 0), Ordering::Relaxed);
+        drop(blocked.tickets.lock(|tickets| tickets.remove(&self.ticket)));
+    }
+}
+
+fn unknown(reason: &str) -> KvError {
+    KvError::OutcomeUnknown { reason: reason.to_owned() }
+}

@@ -1,0 +1,160 @@
+//! Client-side caching: which clients of this node have read which keys, and their invalidation.
+//!
+//! A key is noted before its read is sent to the leader, and invalidated when this node applies a
+//! change of it. An invalidation waits in the [feed](super::feed) for the replies of its client's
+//! batch, so it never overtakes the value that it is about.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use fiber_runtime::sync::Spin;
+use fiber_runtime::time;
+use smallvec::SmallVec;
+
+use super::encode::{Output, Version};
+use super::server::Door;
+
+/// Beyond so many keys, one is invalidated for each new one. It is Redis' default.
+const MAX_KEYS: usize = 1_000_000;
+
+/// The options of `CLIENT TRACKING ON`.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Tracking {
+    /// The connection that gets the invalidations in place of this one.
+    pub(super) redirect: Option<u64>,
+    /// With `BCAST`: all changes of keys with these prefixes are reported, read or not.
+    pub(super) prefixes: Option<BTreeSet<Bytes>>,
+    /// `Some(true)` for `OPTIN`, `Some(false)` for `OPTOUT`.
+    pub(super) opts_in: Option<bool>,
+    pub(super) no_loop: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Caches(Spin<Table>);
+
+#[derive(Default)]
+struct Table {
+    clients: BTreeMap<u64, Arc<Tracking>>,
+    broadcasts: BTreeMap<u64, Arc<Tracking>>,
+    /// The connections that have read each key. Some may have ended.
+    keys: BTreeMap<Bytes, SmallVec<[u64; 2]>>,
+}
+
+impl Caches {
+    pub(super) fn clients(&self) -> usize {
+        self.0.lock(|table| table.clients.len())
+    }
+
+    pub(super) fn keys(&self) -> usize {
+        self.0.lock(|table| table.keys.len())
+    }
+}
+
+impl Door {
+    /// Turns the tracking of a connection on or off.
+    pub(super) fn track(&self, connection: u64, tracking: Option<&Arc<Tracking>>) {
+        let Some(link) = &self.link else { return };
+        link.notices.want();
+        let forgotten = self.caches.0.lock(|table| {
+            table.clients.remove(&connection);
+            table.broadcasts.remove(&connection);
+            let own = tracking.map(|tracking| (connection, Arc::clone(tracking)));
+            table.broadcasts.extend(own.clone().filter(|(_, tracking)| tracking.prefixes.is_some()));
+            table.clients.extend(own);
+            link.notices.caches.store(table.clients.len(), Ordering::SeqCst);
+            table.clients.is_empty().then(|| std::mem::take(&mut table.keys))
+        });
+        drop(forgotten);
+        self.need_lease();
+    }
+
+    /// Waits until the changes that this node has applied are reported, so that later replies do
+    /// not overtake their invalidations.
+    pub(super) fn await_invalidations(&self) {
+        if let Some(link) = &self.link {
+            // They are sent all the same, only later.
+            let _ = self.await_delivery(link.notices.published(), time::now() + self.config.request_timeout);
+        }
+    }
+
+    /// Notes that a connection is about to read a key.
+    pub(super) fn note_read(&self, connection: u64, key: &[u8]) {
+        let key = Bytes::copy_from_slice(key);
+        let evicted = self.caches.0.lock(|table| {
+            let evicted = (table.keys.len() >= MAX_KEYS).then(|| table.keys.pop_first()).flatten();
+            let readers = table.keys.entry(key).or_default();
+            if let Err(place) = readers.binary_search(&connection) {
+                readers.insert(place, connection);
+            }
+            evicted
+        });
+        for (key, readers) in evicted.iter() {
+            readers.iter().for_each(|reader| self.send_invalidation(*reader, Some(&[key])));
+        }
+    }
+
+    /// Reports keys that have changed.
+    pub(super) fn invalidate(&self, keys: &BTreeSet<Bytes>) {
+        if keys.is_empty() {
+            return;
+        }
+        for key in keys {
+            let readers = self.caches.0.lock(|table| table.keys.remove(key));
+            readers.into_iter().flatten().for_each(|reader| self.send_invalidation(reader, Some(&[key])));
+        }
+        for (connection, tracking) in self.caches.0.lock(|table| table.broadcasts.clone()) {
+            for prefix in tracking.prefixes.iter().flatten() {
+                let own: Vec<&Bytes> =
+                    keys.range(prefix.clone()..).take_while(|key| key.starts_with(prefix)).collect();
+                if !own.is_empty() {
+                    self.send_invalidation(connection, Some(&own));
+                }
+            }
+        }
+    }
+
+    /// Has all clients empty their caches.
+    pub(super) fn invalidate_all(&self) {
+        let (clients, keys) =
+            self.caches.0.lock(|table| (table.clients.clone(), std::mem::take(&mut table.keys)));
+        drop(keys);
+        clients.into_keys().for_each(|connection| self.send_invalidation(connection, None));
+    }
+
+    fn send_invalidation(&self, connection: u64, keys: Option<&[&Bytes]>) {
+        let Some(tracking) = self.caches.0.lock(|table| table.clients.get(&connection).cloned()) else {
+            return;
+        };
+        let (mut out, receiver) = (Output::new(), tracking.redirect.unwrap_or(connection));
+        let Some(feed) = self.feed(receiver).filter(|_| self.front.has(receiver)) else {
+            if let Some(own) = self
+                .feed(connection)
+                .filter(|own| own.version() == Version::Three && !self.front.has(receiver))
+            {
+                out.push(2, Version::Three);
+                out.bulk(b"tracking-redir-broken");
+                out.count(receiver);
+                own.push(&out.take(), || true);
+            }
+            return;
+        };
+        let version = feed.version();
+        let start: &[&[u8]] = match version {
+            Version::Three => &[b"invalidate"],
+            Version::Two if tracking.redirect.is_some() && feed.is_subscribed() => {
+                &[b"message", b"__redis__:invalidate"]
+            }
+            Version::Two => return,
+        };
+        out.push(start.len() + 1, version);
+        start.iter().for_each(|part| out.bulk(part));
+        match keys {
+            Some(keys) => out.array(keys.len()),
+            None => out.null(version),
+        }
+        keys.into_iter().flatten().for_each(|key| out.bulk(key));
+        feed.push(&out.take(), || true);
+    }
+}

@@ -1,0 +1,119 @@
+//! Requests after which the connection waits: blocking commands, and those that `CLIENT PAUSE`
+//! holds.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use fiber_runtime::{FiberBuilder, JoinHandle};
+
+use super::{BATCH_BYTES, Gone, MIN_READ, Serving};
+use crate::command::Reply;
+use crate::redis::{self, Run, Spec};
+use crate::resp::blocked::{End, Mailbox, Wait};
+use crate::resp::decode::Arguments;
+use crate::resp::{local, reply};
+use crate::stream::Stream;
+
+/// Reads on while a client is blocked, to notice when it leaves: no element must go to it then.
+struct Reader {
+    arrived: Rc<RefCell<Vec<u8>>>,
+    fiber: Option<JoinHandle<()>>,
+}
+
+impl Reader {
+    fn start(stream: &Stream, mailbox: Arc<Mailbox>) -> Reader {
+        let (stream, arrived) = (stream.share(), Rc::<RefCell<Vec<u8>>>::default());
+        let all = Rc::clone(&arrived);
+        let read = move || {
+            stream.set_read_deadline(None);
+            while all.borrow().len() < BATCH_BYTES {
+                let mut more = Vec::new();
+                let Ok(1..) = stream.read_append(&mut more, MIN_READ) else { return mailbox.end(End::Gone) };
+                all.borrow_mut().append(&mut more);
+            }
+        };
+        Reader { arrived, fiber: Some(FiberBuilder::new().name("client-reader").spawn_local(read)) }
+    }
+
+    fn finish(mut self) -> Vec<u8> {
+        if let Some(fiber) = self.fiber.take() {
+            fiber.cancel();
+            // How it ends does not matter: what was read is kept.
+            drop(fiber.join());
+        }
+        self.arrived.take()
+    }
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        self.fiber.iter().for_each(JoinHandle::cancel);
+    }
+}
+
+/// Counts a paused client until it is dropped.
+struct Paused<'a>(&'a AtomicUsize);
+
+impl Drop for Paused<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Serving<'_> {
+    /// Executes a blocking command. The replies before it are sent first.
+    pub(super) fn block(&mut self, words: Arguments<'_>, patience: Duration) -> Result<(), Gone> {
+        self.send()?;
+        self.end_backlog()?;
+        self.hold_pushes(false);
+        let (call, stream, mut reader) = (local::call(self.session.database, words), self.stream, None);
+        self.connection.data.note_blocked(Some(call.words.clone()));
+        let mut wait = Wait::new(self.door, self.connection.id, call, patience);
+        let mailbox = Arc::clone(&wait.mailbox);
+        let outcome = wait.run(|| {
+            reader.get_or_insert_with(|| Reader::start(stream, Arc::clone(&mailbox)));
+        });
+        drop(wait);
+        self.connection.data.note_blocked(None);
+        self.buffer.extend_from_slice(&reader.map(Reader::finish).unwrap_or_default());
+        self.hold_pushes(self.session.tracking.is_some());
+        let answer = match outcome {
+            Ok(answer) => answer,
+            Err(End::Timeout) => Ok(Reply::NullArray),
+            Err(End::Error) => Ok(Reply::Error("UNBLOCKED client unblocked via CLIENT UNBLOCK".into())),
+            Err(End::Gone) => return Err(Gone),
+        };
+        let error = answer.as_ref().err().inspect(|error| self.door.metrics.note_error(error));
+        match error.and_then(|error| self.moved(words, error)) {
+            Some(moved) => self.output.error(&moved),
+            None => reply::encode(&mut self.output, self.session.version, &answer),
+        }
+        Ok(())
+    }
+
+    /// Whether `CLIENT PAUSE` holds a request, and if so, whether that may write.
+    pub(super) fn is_paused(&self, words: Arguments<'_>) -> Option<bool> {
+        let spec =
+            redis::find(&words).filter(|spec| spec.name != "client|unpause" && spec.check(&words).is_ok())?;
+        let writes = |spec: &Spec| match spec.command().name {
+            "pubsub" => false,
+            // It writes in Redis.
+            "pfcount" => true,
+            _ => spec.writes(),
+        };
+        let writes =
+            if matches!(spec.run, Run::Exec) { self.session.has_queued(writes) } else { writes(spec) };
+        self.door.pause.holds(writes).map(|_| writes)
+    }
+
+    pub(super) fn wait_for_pause(&mut self, writes: bool) -> Result<(), Gone> {
+        self.send()?;
+        self.door.blocked.count.fetch_add(1, Ordering::Relaxed);
+        let _paused = Paused(&self.door.blocked.count);
+        self.door.pause.wait(writes);
+        Ok(())
+    }
+}

@@ -1,0 +1,288 @@
+//! `Feed`: the output of a client that gets more than its replies: a monitor, a subscriber, a
+//! cache.
+//!
+//! ```text
+//!   its own replies ────────────┐
+//!   commands of others ─────────┼──► Feed ──► fiber "client-feed" ──► socket
+//!   messages, invalidations ────┘
+//! ```
+//!
+//! Nobody waits for such a client. If it reads too slowly, its feed grows to a limit, and its
+//! connection ends.
+
+use std::collections::VecDeque;
+use std::io::Write as _;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fiber_runtime::sync::{Notify, Spin};
+use fiber_runtime::{Fiber, FiberBuilder, JoinHandle, time};
+
+use super::encode::{Output, Version};
+use super::server::Door;
+use crate::redis::monitor::Monitor;
+use crate::stream::Stream;
+
+/// Lines are gathered and sent in blocks of about so many bytes.
+const BLOCK_BYTES: usize = 64 * 1024;
+
+/// A client with less in its feed is not cut off because of what waits for others.
+const SPARED_BYTES: usize = 1024 * 1024;
+
+/// Redis' limits for subscribers: the bytes that may wait, and those that may wait for so long.
+const MESSAGE_BYTES: usize = 32 << 20;
+const LASTING_BYTES: (usize, Duration) = (8 << 20, Duration::from_secs(60));
+
+/// What waits for one client.
+pub(super) struct Feed {
+    /// The number of the client's connection.
+    pub(super) connection: u64,
+    /// The fiber of the connection.
+    fiber: Fiber,
+    door: Arc<Door>,
+    waiting: Spin<Waiting>,
+    /// Told when something was added, and when nothing follows.
+    changed: Notify,
+}
+
+#[derive(Default)]
+struct Waiting {
+    blocks: VecDeque<Vec<u8>>,
+    /// There while pushes must not overtake the replies that are being made.
+    held: Option<VecDeque<Vec<u8>>>,
+    /// The bytes of both, and of those that are being sent.
+    bytes: usize,
+    /// Since when they are more than [`LASTING_BYTES`].
+    full_since: Option<Instant>,
+    state: State,
+    is_monitor: bool,
+    is_subscribed: bool,
+    version: Version,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum State {
+    #[default]
+    Open,
+    /// Nothing follows.
+    Complete,
+    /// The client was too slow, or is gone.
+    Broken,
+}
+
+/// What is added to a feed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// A command that `MONITOR` shows.
+    Line,
+    /// A message or an invalidation.
+    Push,
+    /// Replies to commands of the client itself.
+    Replies,
+}
+
+impl Monitor for Feed {
+    fn show(&self, line: &[u8]) {
+        self.add(line, Kind::Line, || true);
+    }
+
+    fn end(&self) {
+        self.waiting.lock(|waiting| waiting.is_monitor = false);
+    }
+}
+
+impl Door {
+    pub(super) fn feed(&self, connection: u64) -> Option<Arc<Feed>> {
+        self.feeds.lock(|feeds| feeds.get(&connection).cloned())
+    }
+}
+
+impl Feed {
+    /// The dialect in which pushes are encoded.
+    pub(super) fn version(&self) -> Version {
+        self.waiting.lock(|waiting| waiting.version)
+    }
+
+    pub(super) fn is_subscribed(&self) -> bool {
+        self.waiting.lock(|waiting| waiting.is_subscribed)
+    }
+
+    /// Adds a message or an invalidation, if it `is_wanted` at that moment.
+    pub(super) fn push(&self, bytes: &[u8], is_wanted: impl FnOnce() -> bool) {
+        self.add(bytes, Kind::Push, is_wanted);
+    }
+
+    /// Ends the connection if too much waits.
+    fn add(&self, part: &[u8], kind: Kind, is_wanted: impl FnOnce() -> bool) {
+        let (config, now) = (&self.door.config, time::now());
+        let all = usize::try_from(self.door.metrics.backlog_bytes.get()).unwrap_or(0);
+        // Copied here and not under the lock.
+        let mut long = (part.len() > BLOCK_BYTES).then(|| part.to_vec());
+        let is_too_much = self.waiting.lock(|waiting| {
+            if waiting.state != State::Open || (kind == Kind::Line && !waiting.is_monitor) || !is_wanted() {
+                return None;
+            }
+            let together = waiting.bytes + part.len();
+            waiting.full_since = (together > LASTING_BYTES.0).then(|| waiting.full_since.unwrap_or(now));
+            let is_slow = together > MESSAGE_BYTES
+                || waiting.full_since.is_some_and(|since| now > since + LASTING_BYTES.1);
+            if together > config.max_client_backlog_bytes
+                || (together > SPARED_BYTES && all > config.max_backlog_bytes)
+                || (is_slow && kind == Kind::Push && waiting.is_subscribed)
+            {
+                return Some(true);
+            }
+            let blocks = waiting.held.as_mut().filter(|_| kind == Kind::Push).unwrap_or(&mut waiting.blocks);
+            match blocks.back_mut() {
+                Some(last) if last.len() + part.len() <= BLOCK_BYTES => last.extend_from_slice(part),
+                _ => blocks.push_back(long.take().unwrap_or_else(|| part.to_vec())),
+            }
+            waiting.bytes = together;
+            Some(false)
+        });
+        match is_too_much {
+            None => {}
+            Some(false) => {
+                self.door.metrics.backlog_bytes.add(part.len() as i64);
+                self.changed.notify_one();
+            }
+            Some(true) if kind == Kind::Line => self.cut_off("it reads the output of MONITOR too slowly"),
+            Some(true) => self.cut_off("it reads its messages and replies too slowly"),
+        }
+    }
+
+    /// Ends the connection.
+    pub(super) fn cut_off(&self, reason: &str) {
+        if self.give_up() {
+            tracing::warn!(connection = self.connection, "client disconnected: {reason}");
+            self.fiber.cancel();
+        }
+    }
+
+    /// Sends what is added until nothing follows, or until the client is too slow.
+    fn send(&self, mut stream: &Stream) {
+        loop {
+            let (blocks, state) =
+                self.waiting.lock(|waiting| (std::mem::take(&mut waiting.blocks), waiting.state));
+            if blocks.is_empty() {
+                if matches!(state, State::Complete | State::Broken) {
+                    return;
+                }
+                self.changed.wait();
+                continue;
+            }
+            for block in blocks {
+                let bytes = block.len();
+                let patience = self.door.config.time_to_send(bytes);
+                stream.set_write_deadline(Some(time::now() + patience));
+                if stream.write_all(&block).and_then(|()| stream.flush()).is_err() {
+                    self.give_up();
+                    return self.fiber.cancel();
+                }
+                if self.note_sent(bytes) == State::Broken {
+                    return;
+                }
+            }
+        }
+    }
+
+    fn note_sent(&self, bytes: usize) -> State {
+        let (counted, state) = self.waiting.lock(|waiting| {
+            let counted = bytes.min(waiting.bytes);
+            waiting.bytes -= counted;
+            (counted, waiting.state)
+        });
+        self.door.metrics.backlog_bytes.add(-(counted as i64));
+        state
+    }
+
+    /// Drops what waits. Nothing more is added. False if this was done before.
+    fn give_up(&self) -> bool {
+        let (blocks, bytes, state) = self.waiting.lock(|waiting| {
+            let state = std::mem::replace(&mut waiting.state, State::Broken);
+            (std::mem::take(&mut waiting.blocks), std::mem::take(&mut waiting.bytes), state)
+        });
+        self.door.metrics.backlog_bytes.add(-(bytes as i64));
+        drop(blocks);
+        state != State::Broken
+    }
+}
+
+/// The connection's end of its feed. All that the client gets goes through that from now on.
+/// Dropping it ends the feed.
+pub(super) struct Feeding {
+    pub(super) feed: Arc<Feed>,
+    /// `None` once [`Feeding::finish`] waits for its end.
+    sender: Option<JoinHandle<()>>,
+    sending: Fiber,
+}
+
+impl Feeding {
+    /// Called on the fiber of the connection.
+    pub(super) fn begin(door: &Arc<Door>, stream: &Stream, connection: u64) -> Feeding {
+        let feed = Arc::new(Feed {
+            connection,
+            fiber: fiber_runtime::current(),
+            door: Arc::clone(door),
+            waiting: Spin::default(),
+            changed: Notify::new(),
+        });
+        door.feeds.lock(|feeds| feeds.insert(connection, Arc::clone(&feed)));
+        let (own, stream) = (Arc::clone(&feed), stream.share());
+        let sender = FiberBuilder::new().name("client-feed").spawn_local(move || own.send(&stream));
+        Feeding { feed, sending: sender.fiber().clone(), sender: Some(sender) }
+    }
+
+    /// From now on, the client is shown all commands. No reply leaves before that: the sender runs
+    /// on this worker.
+    pub(super) fn monitor(&self) {
+        self.feed.waiting.lock(|waiting| waiting.is_monitor = true);
+        self.feed.door.monitors.add(self.feed.connection, self.feed.clone());
+    }
+
+    /// Adds replies after what was pushed so far.
+    pub(super) fn push(&self, replies: &mut Output) {
+        if !replies.is_empty() {
+            self.feed.add(&replies.take(), Kind::Replies, || true);
+        }
+    }
+
+    /// Notes the state of the client. With `holds`, pushes wait until a call without it.
+    pub(super) fn update(&self, version: Version, is_subscribed: bool, holds: bool) {
+        let has_released = self.feed.waiting.lock(|waiting| {
+            (waiting.version, waiting.is_subscribed) = (version, is_subscribed);
+            if holds {
+                waiting.held.get_or_insert_default();
+            }
+            let held = waiting.held.take_if(|_| !holds).filter(|held| !held.is_empty());
+            held.map(|held| waiting.blocks.extend(held)).is_some()
+        });
+        if has_released {
+            self.feed.changed.notify_one();
+        }
+    }
+
+    /// Shows nothing more, and waits until the client has taken everything. False if it does not.
+    pub(super) fn finish(mut self) -> bool {
+        self.feed.door.monitors.remove(self.feed.connection);
+        self.feed.waiting.lock(|waiting| {
+            if waiting.state != State::Broken {
+                waiting.state = State::Complete;
+            }
+        });
+        self.feed.changed.notify_one();
+        let sender = self.sender.take().expect("it is there until the feed ends");
+        sender.join().is_ok() && self.feed.waiting.lock(|waiting| waiting.state) == State::Complete
+    }
+}
+
+impl Drop for Feeding {
+    fn drop(&mut self) {
+        let (door, connection) = (&self.feed.door, self.feed.connection);
+        door.monitors.remove(connection);
+        drop(door.feeds.lock(|feeds| feeds.remove(&connection)));
+        // Also if this connection was ended while it waited for the sender.
+        self.sending.cancel();
+        self.feed.give_up();
+    }
+}

@@ -1,0 +1,158 @@
+//! `CLIENT TRACKING` and its relatives, see [`caches`](crate::resp::caches).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{Context, Session, integer, lower};
+use crate::redis::Spec;
+use crate::redis::spec::{LUA, READONLY};
+use crate::resp::caches::Tracking;
+use crate::resp::decode::Arguments;
+use crate::resp::reply;
+use crate::resp::server::Door;
+
+/// Most prefixes of one client. Each new one is compared with all others.
+const MAX_PREFIXES: usize = 1024;
+
+impl Session {
+    /// Notes the keys of a request that is about to be executed, if the client caches them.
+    pub(in crate::resp) fn note_reads(
+        &self,
+        door: &Door,
+        connection: u64,
+        spec: &Spec,
+        words: Arguments<'_>,
+    ) {
+        let caches = |tracking: &Arc<Tracking>| {
+            tracking.prefixes.is_none() && tracking.opts_in.is_none_or(|it| it == self.has_opted)
+        };
+        if self.tracking.as_ref().is_some_and(caches) && spec.has(READONLY | LUA) {
+            spec.keys_of(&words).for_each(|(place, _)| door.note_read(connection, words.get(place)));
+        }
+    }
+}
+
+pub(super) fn tracking(context: &mut Context<'_>, words: Arguments<'_>) {
+    match read(context, words) {
+        Ok(tracking) => {
+            context.session.tracking = tracking.map(Arc::new);
+            context.door.track(context.connection.id, context.session.tracking.as_ref());
+            context.out.ok();
+        }
+        Err(error) => context.out.error(&error),
+    }
+}
+
+fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>, String> {
+    const SYNTAX: &str = "ERR syntax error";
+    let (mut new, mut prefixes, mut modes, mut places) =
+        (Tracking::default(), Vec::new(), [false; 3], 3..words.len());
+    while let Some(place) = places.next() {
+        match lower(words, place).as_str() {
+            "redirect" if new.redirect.is_some() => {
+                return Err("ERR A client can only redirect to a single other client".into());
+            }
+            "redirect" => {
+                let id = Some(integer(words.get(places.next().ok_or(SYNTAX)?))? as u64)
+                    .filter(|id| context.door.front.has(*id));
+                new.redirect = Some(id.ok_or("ERR The client ID you want redirect to does not exist")?);
+            }
+            "prefix" => prefixes.push(Bytes::copy_from_slice(words.get(places.next().ok_or(SYNTAX)?))),
+            "noloop" => new.no_loop = true,
+            mode => {
+                modes[["bcast", "optin", "optout"].iter().position(|own| *own == mode).ok_or(SYNTAX)?] = true
+            }
+        }
+    }
+    match lower(words, 2).as_str() {
+        "on" => context.door.link().map(drop).map_err(|error| reply::error_text(&error))?,
+        "off" => return Ok(None),
+        _ => return Err(SYNTAX.into()),
+    }
+    let ([broadcasts, opts_in, opts_out], old) = (modes, context.session.tracking.as_deref());
+    new.opts_in = (opts_in || opts_out).then_some(opts_in);
+    let again =
+        "mode before disabling tracking for this client, and then re-enabling it with a different mode.";
+    if !broadcasts && !prefixes.is_empty() {
+        return Err("ERR PREFIX option requires BCAST mode to be enabled".into());
+    } else if old.is_some_and(|old| old.prefixes.is_some() != broadcasts) {
+        return Err(format!("ERR You can't switch BCAST mode on/off{}", &again[4..]));
+    } else if broadcasts && new.opts_in.is_some() {
+        return Err("ERR OPTIN and OPTOUT are not compatible with BCAST".into());
+    } else if opts_in && opts_out {
+        return Err("ERR You can't use both OPTIN and OPTOUT".into());
+    } else if old.and_then(|old| old.opts_in).zip(new.opts_in).is_some_and(|(old, new)| old != new) {
+        return Err(format!("ERR You can't switch OPTIN/OPTOUT {again}"));
+    } else if !broadcasts {
+        return Ok(Some(new));
+    }
+    let mut all = old.and_then(|old| old.prefixes.clone()).unwrap_or_default();
+    if all.len() + prefixes.len() > MAX_PREFIXES {
+        return Err(format!("ERR a client tracks at most {MAX_PREFIXES} prefixes"));
+    }
+    for (place, prefix) in prefixes.iter().enumerate() {
+        let others = all
+            .iter()
+            .map(|other| (other, "an existing"))
+            .chain(prefixes[place + 1..].iter().map(|other| (other, "another provided")));
+        if let Some((other, which)) =
+            others.into_iter().find(|(other, _)| other.starts_with(prefix) || prefix.starts_with(other))
+        {
+            let [prefix, other] = [prefix, other].map(|text| String::from_utf8_lossy(text));
+            return Err(format!(
+                "ERR Prefix '{prefix}' overlaps with {which} prefix '{other}'. Prefixes for a single client must not overlap."
+            ));
+        }
+    }
+    all.extend(if prefixes.is_empty() { vec![Bytes::new()] } else { prefixes });
+    Ok(Some(Tracking { prefixes: Some(all), ..new }))
+}
+
+/// `CLIENT CACHING`: the exception for the next request.
+pub(super) fn caching(context: &mut Context<'_>, words: Arguments<'_>) {
+    let error = match (lower(words, 2).as_str(), context.session.tracking.as_ref().map(|it| it.opts_in)) {
+        (_, None) => {
+            "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled"
+        }
+        ("yes", Some(Some(true))) | ("no", Some(Some(false))) => {
+            context.session.has_opted = true;
+            return context.out.ok();
+        }
+        ("yes", _) => "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.",
+        ("no", _) => "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.",
+        _ => "ERR syntax error",
+    };
+    context.out.error(error);
+}
+
+/// The connection that gets the invalidations: 0 for this one, -1 without tracking.
+pub(super) fn redirection(session: &Session) -> i64 {
+    session.tracking.as_ref().map_or(-1, |tracking| tracking.redirect.unwrap_or(0) as i64)
+}
+
+pub(super) fn information(context: &mut Context<'_>) {
+    let (session, out) = (&*context.session, &mut *context.out);
+    let own = session.tracking.as_deref().cloned().unwrap_or_default();
+    let flags = [
+        (true, if session.tracking.is_some() { "on" } else { "off" }),
+        (own.prefixes.is_some(), "bcast"),
+        (own.opts_in == Some(true), "optin"),
+        (own.opts_in == Some(false), "optout"),
+        (own.opts_in == Some(true) && session.has_opted, "caching-yes"),
+        (own.opts_in == Some(false) && session.has_opted, "caching-no"),
+        (own.no_loop, "noloop"),
+        (own.redirect.is_some_and(|id| !context.door.front.has(id)), "broken_redirect"),
+    ];
+    let flags: Vec<&str> = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
+    out.map(3, session.version);
+    out.bulk(b"flags");
+    out.set(flags.len(), session.version);
+    flags.iter().for_each(|flag| out.bulk(flag.as_bytes()));
+    out.bulk(b"redirect");
+    out.integer(redirection(session));
+    out.bulk(b"prefixes");
+    let prefixes = own.prefixes.unwrap_or_default();
+    out.array(prefixes.len());
+    prefixes.iter().for_each(|prefix| out.bulk(prefix));
+}

@@ -1,0 +1,148 @@
+//! `Subscriptions`: the subscribers of this node, and the delivery of a message to them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use fiber_runtime::sync::Spin;
+
+use super::encode::{Output, Version};
+use super::feed::Feed;
+use super::lease::number;
+use crate::command::events::{Message, Topic};
+use crate::command::glob;
+
+/// Most names, and about the most bytes of them, in one report to the leader.
+const REPORT_NAMES: usize = 1024;
+const REPORT_BYTES: usize = 256 << 10;
+
+#[derive(Default)]
+pub(super) struct Subscriptions(Spin<Table>);
+
+#[derive(Default)]
+struct Table {
+    /// For each topic and name, by the number of the connection. No inner map is empty.
+    names: [BTreeMap<Bytes, BTreeMap<u64, Arc<Subscription>>>; Topic::ALL.len()],
+    /// Those whose count the leader does not have.
+    changed: BTreeSet<(Topic, Bytes)>,
+}
+
+struct Subscription {
+    feed: Arc<Feed>,
+    /// It gets the messages of the entries after this one.
+    after: u64,
+    /// A delivery that began before its end must not follow the confirmation of that.
+    has_ended: AtomicBool,
+}
+
+impl Subscriptions {
+    pub(super) fn add(&self, topic: Topic, name: &Bytes, feed: &Arc<Feed>, after: u64) {
+        let subscription =
+            Arc::new(Subscription { feed: Arc::clone(feed), after, has_ended: AtomicBool::new(false) });
+        self.0.lock(|table| {
+            table.names[topic as usize]
+                .entry(name.clone())
+                .or_default()
+                .insert(feed.connection, subscription);
+            table.changed.insert((topic, name.clone()));
+        });
+    }
+
+    pub(super) fn remove(&self, topic: Topic, name: &Bytes, connection: u64) {
+        let removed = self.0.lock(|table| {
+            let names = &mut table.names[topic as usize];
+            let removed = names.get_mut(name)?.remove(&connection);
+            if names[name].is_empty() {
+                names.remove(name);
+            }
+            table.changed.insert((topic, name.clone()));
+            removed
+        });
+        // Relaxed: it is read under the lock of the feed, which the confirmation takes afterwards.
+        removed.into_iter().for_each(|it| it.has_ended.store(true, Ordering::Relaxed));
+    }
+
+    /// How many names have subscribers here.
+    pub(super) fn len(&self, topic: Topic) -> usize {
+        self.0.lock(|table| table.names[topic as usize].len())
+    }
+
+    /// Whether the leader needs to know nothing.
+    pub(super) fn is_idle(&self) -> bool {
+        self.0.lock(|table| table.changed.is_empty() && table.names.iter().all(BTreeMap::is_empty))
+    }
+
+    /// Makes the next reports tell all counts.
+    pub(super) fn report_all(&self) {
+        self.0.lock(|Table { names, changed }| {
+            changed.extend(
+                Topic::ALL
+                    .into_iter()
+                    .flat_map(|topic| names[topic as usize].keys().map(move |name| (topic, name.clone()))),
+            );
+        });
+    }
+
+    /// Returns some counts that have changed, as the words of `PRESENCE RENEW`.
+    pub(super) fn take_changes(&self) -> Vec<Bytes> {
+        let (mut changes, mut bytes) = (Vec::new(), 0);
+        self.0.lock(|table| {
+            while changes.len() < REPORT_NAMES
+                && bytes < REPORT_BYTES
+                && let Some((topic, name)) = table.changed.pop_first()
+            {
+                bytes += name.len();
+                changes.push((topic, table.names[topic as usize].get(&name).map_or(0, BTreeMap::len), name));
+            }
+        });
+        changes
+            .into_iter()
+            .flat_map(|(topic, count, name)| [number(topic as u64), name, number(count as u64)])
+            .collect()
+    }
+
+    /// Gives the message of entry `index` to its subscribers.
+    pub(super) fn deliver(&self, index: u64, Message { is_sharded, channel, payload }: &Message) {
+        if *is_sharded {
+            return self.send(index, (Topic::Shard, channel), &[b"smessage", channel, payload]);
+        }
+        self.send(index, (Topic::Channel, channel), &[b"message", channel, payload]);
+        let patterns: Vec<Bytes> =
+            self.0.lock(|table| table.names[Topic::Pattern as usize].keys().cloned().collect());
+        let take_turn = |_| {
+            fiber_runtime::yield_now();
+            true
+        };
+        for pattern in patterns.iter().filter(|pattern| glob::matches_within(pattern, channel, take_turn)) {
+            self.send(index, (Topic::Pattern, pattern), &[b"pmessage", pattern, channel, payload]);
+        }
+    }
+
+    fn send(&self, index: u64, (topic, name): (Topic, &Bytes), parts: &[&[u8]]) {
+        let all = self.0.lock(|table| {
+            table.names[topic as usize].get(name).map(|all| all.values().cloned().collect::<Vec<_>>())
+        });
+        let mut encoded = [None, None];
+        for Subscription { feed, has_ended, .. } in
+            all.iter().flatten().filter(|it| index > it.after).map(Arc::as_ref)
+        {
+            let version = feed.version();
+            let bytes = encoded[usize::from(version == Version::Three)].get_or_insert_with(|| {
+                let mut out = Output::new();
+                out.push(parts.len(), version);
+                parts.iter().for_each(|part| out.bulk(part));
+                out.take()
+            });
+            feed.push(bytes, || !has_ended.load(Ordering::Relaxed));
+        }
+    }
+
+    /// Ends the connections of all subscribers.
+    pub(super) fn disconnect(&self, reason: &str) {
+        let all: Vec<_> = self.0.lock(|table| {
+            table.names.iter().flat_map(BTreeMap::values).flat_map(BTreeMap::values).cloned().collect()
+        });
+        all.iter().for_each(|subscription| subscription.feed.cut_off(reason));
+    }
+}

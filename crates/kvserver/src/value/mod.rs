@@ -1,0 +1,79 @@
+//! What a key holds: a string or a collection. Values know nothing of keys and revisions.
+//!
+//! A collection is a sequence of records, each a field with a value:
+//!
+//! | type | field | value | order |
+//! |---|---|---|---|
+//! | hash | field | deadline, value | of insertion while it is packed, then by hash |
+//! | set | member | | the same; packed integers ascend |
+//! | sorted set | member | score | by score and member |
+//! | list | element | | as inserted |
+//! | stream | see [`stream`] | | by field |
+//! | long string | number of the piece | 4 KiB | by field |
+//!
+//! A small collection is *packed* into one string. A large one is a persistent [tree]. Either is
+//! cloned in constant time, so pins and snapshots keep old versions as they keep strings. Only an
+//! [`Edit`](crate::command::edit::Edit) changes a collection.
+
+mod collection;
+mod editor;
+mod large;
+mod pieces;
+pub(crate) mod record;
+pub(crate) mod stream;
+mod tree;
+
+#[cfg(test)]
+mod tests;
+
+use bytes::Bytes;
+
+pub(crate) use crate::command::edit::Kind;
+pub(crate) use collection::Collection;
+pub(crate) use editor::Editor;
+
+/// The value of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Value {
+    String(Bytes),
+    /// Also a long string that was changed in part, see [`Kind::Pieces`].
+    Collection(Collection),
+}
+
+impl Value {
+    /// About how many bytes it takes. Equal on every node.
+    pub(crate) fn len(&self) -> usize {
+        match self {
+            Value::String(value) => value.len(),
+            Value::Collection(collection) => collection.bytes(),
+        }
+    }
+
+    /// What `TYPE` returns.
+    pub(crate) fn type_name(&self) -> &'static str {
+        match self {
+            Value::String(_) => "string",
+            Value::Collection(collection) => collection.kind().name(),
+        }
+    }
+
+    /// The first deadline of a field; 0 if none has one.
+    pub(crate) fn next_expiry(&self) -> u64 {
+        match self {
+            Value::String(_) => 0,
+            Value::Collection(collection) => collection.next_expiry(),
+        }
+    }
+}
+
+/// A decimal 64-bit integer as `i64::to_string` writes it: no plus sign, no leading zeros, no
+/// spaces.
+pub(crate) fn parse_integer(bytes: &[u8]) -> Option<i64> {
+    let digits = bytes.strip_prefix(b"-").unwrap_or(bytes);
+    let is_canonical = match digits {
+        [b'0'] => bytes.len() == 1,
+        [b'1'..=b'9', rest @ ..] => rest.len() < 19 && rest.iter().all(u8::is_ascii_digit),
+        _ => false,
+    };
+    if is_canonical { std::str::from_utf8(bytes).ok()?.parse().ok() } else { None }
+}

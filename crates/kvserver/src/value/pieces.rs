@@ -1,0 +1,111 @@
+//! Strings in both their forms. A long one that is changed in part becomes a collection of pieces,
+//! so that the next change does not copy all of it.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::{Collection, Kind, Value};
+use crate::command::edit::Edit;
+
+/// A longer string is cut into pieces by its first patch. Both are part of the state machine.
+const WHOLE_BYTES: usize = 64 << 10;
+const PIECE_BYTES: usize = 4 << 10;
+
+impl Value {
+    fn pieces(&self) -> Option<&Collection> {
+        match self {
+            Value::Collection(pieces) if pieces.kind() == Kind::Pieces => Some(pieces),
+            _ => None,
+        }
+    }
+
+    /// The length of a string; `None` for another type.
+    pub(crate) fn string_len(&self) -> Option<usize> {
+        if let Value::String(value) = self {
+            return Some(value.len());
+        }
+        let pieces = self.pieces()?;
+        let last = pieces.len().saturating_sub(1);
+        Some(last * PIECE_BYTES + pieces.at(last).unwrap_or_default().1.len())
+    }
+
+    /// The string; `None` for another type.
+    pub(crate) fn string(&self) -> Option<Bytes> {
+        match self {
+            Value::String(value) => Some(value.clone()),
+            Value::Collection(_) => Some(self.part(0..self.string_len()?)),
+        }
+    }
+
+    /// The same without a clone.
+    pub(crate) fn into_string(self) -> Option<Bytes> {
+        if let Value::String(value) = self { Some(value) } else { self.string() }
+    }
+
+    /// A part of a string, as far as it exists.
+    pub(crate) fn part(&self, range: Range<usize>) -> Bytes {
+        let clamp = |length: usize, start: usize| {
+            range.start.saturating_sub(start).min(length)..range.end.saturating_sub(start).min(length)
+        };
+        let Value::String(value) = self else {
+            let ranks = range.start / PIECE_BYTES..range.end.div_ceil(PIECE_BYTES);
+            let mut part = Vec::with_capacity(range.len());
+            for (rank, (_, piece)) in
+                ranks.clone().zip(self.pieces().into_iter().flat_map(|it| it.range(ranks.clone())))
+            {
+                part.extend_from_slice(&piece[clamp(piece.len(), rank * PIECE_BYTES)]);
+            }
+            return part.into();
+        };
+        let part = value.slice(clamp(value.len(), 0));
+        // A short part must not keep a long value in memory that a later command replaces.
+        if part.len() < value.len() / 2 { Bytes::copy_from_slice(&part) } else { part }
+    }
+
+    /// The bytes that a patch up to `end` copies beside its own.
+    pub(crate) fn patch_cost(&self, end: usize) -> usize {
+        let length = self.string_len().unwrap_or(0);
+        if self.pieces().is_some() { PIECE_BYTES + end.saturating_sub(length) } else { length.max(end) }
+    }
+
+    /// Overwrites a part of a string, which is first filled with zeros up to `offset`. Entries of
+    /// older releases keep it whole.
+    pub(crate) fn patched(self, offset: usize, bytes: &[u8], stays_whole: bool) -> Value {
+        let (length, end) = (self.string_len().unwrap_or(0), offset + bytes.len());
+        let mut pieces = match self {
+            Value::Collection(pieces) if pieces.kind() == Kind::Pieces => pieces,
+            other => {
+                let old = other.into_string().unwrap_or_default();
+                if stays_whole || length.max(end) <= WHOLE_BYTES {
+                    return Value::String(overwritten(old.into(), offset, bytes).into());
+                }
+                let mut pieces = Collection::new(Kind::Pieces);
+                old.chunks(PIECE_BYTES).enumerate().for_each(|(rank, piece)| put(&mut pieces, rank, piece));
+                pieces
+            }
+        };
+        for rank in offset.min(length) / PIECE_BYTES..end.div_ceil(PIECE_BYTES) {
+            let (start, old) = (rank * PIECE_BYTES, pieces.at(rank).unwrap_or_default().1.to_vec());
+            let [from, to] = [start, start + PIECE_BYTES].map(|place| place.clamp(offset, end) - offset);
+            put(
+                &mut pieces,
+                rank,
+                &overwritten(old, offset.saturating_sub(start).min(PIECE_BYTES), &bytes[from..to]),
+            );
+        }
+        Value::Collection(pieces)
+    }
+}
+
+fn put(pieces: &mut Collection, rank: usize, piece: &[u8]) {
+    pieces.apply(&Edit::Put { field: &(rank as u32).to_be_bytes(), value: piece });
+}
+
+fn overwritten(mut value: Vec<u8>, offset: usize, bytes: &[u8]) -> Vec<u8> {
+    let end = offset + bytes.len();
+    value.reserve_exact(end.saturating_sub(value.len()));
+    value.resize(end.max(value.len()), 0);
+    value[offset..end].copy_from_slice(bytes);
+    value
+}
