@@ -101,6 +101,26 @@ impl Client {
     /// # Errors
     /// When not all replies came.
     pub fn pipeline(&mut self, commands: &[&[&[u8]]]) -> Result<Vec<Reply>, Failure> {
+        self.exchange(commands, commands.len())
+    }
+
+    /// Sends a command without waiting for its reply.
+    ///
+    /// # Errors
+    /// If it cannot be sent.
+    pub fn send(&mut self, words: &[&str]) -> Result<(), Failure> {
+        self.exchange(&[&words.iter().map(|word| word.as_bytes()).collect::<Vec<_>>()], 0).map(drop)
+    }
+
+    /// Reads the next reply or message.
+    ///
+    /// # Errors
+    /// If none comes in time.
+    pub fn receive(&mut self) -> Result<Reply, Failure> {
+        Ok(self.exchange(&[], 1)?.remove(0))
+    }
+
+    fn exchange(&mut self, commands: &[&[&[u8]]], replies: usize) -> Result<Vec<Reply>, Failure> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => self.connect().map_err(Failure::NotSent)?,
@@ -110,7 +130,7 @@ impl Client {
             encode(&mut request, words);
         }
         connection.get_mut().write_all(&request).map_err(Failure::NoReply)?;
-        let replies = commands.iter().map(|_| read_reply(&mut connection));
+        let replies = (0..replies).map(|_| read_reply(&mut connection));
         let replies = replies.collect::<io::Result<Vec<_>>>().map_err(Failure::NoReply)?;
         self.connection = Some(connection);
         Ok(replies)
