@@ -1,4 +1,4 @@
-// JavaScript applications and clients, as their users write them. See applications.py.
+// JavaScript applications and clients, as their users write them. See steps.py.
 
 const assert = require("node:assert/strict");
 const { randomUUID } = require("node:crypto");
@@ -14,15 +14,10 @@ const { RedisStore: RateLimitStore } = require("rate-limit-redis");
 const { RateLimiterRedis } = require("rate-limiter-flexible");
 const redis = require("redis");
 const Redlock = require("redlock");
+const { run, upTo } = require("./steps");
 
 const url = process.env.REDIS_URL;
 const nodes = process.env.NODES.split(",").map((node) => ({ host: node.split(":")[0], port: Number(node.split(":")[1]) }));
-// How long a step may fail, in milliseconds.
-const patience = 20_000;
-const pause = (milliseconds) => new Promise((done) => setTimeout(done, milliseconds));
-const upTo = (steps) => [...Array(steps).keys()];
-
-let stopping = false;
 
 /** A client of node-redis. It reports lost connections as events and connects again by itself. */
 const connect = () => redis.createClient({ url }).on("error", () => {}).connect();
@@ -181,43 +176,4 @@ const applications = {
   },
 };
 
-/** Repeats the steps of an application until it is told to stop. Says whether all was well. */
-async function run(name, start) {
-  let steps = 0;
-  let repeated = 0;
-  const patiently = async (action) => {
-    const end = Date.now() + patience;
-    for (;;) {
-      try {
-        return await action();
-      } catch (error) {
-        if (error.code === "ERR_ASSERTION" || Date.now() > end) throw error;
-        repeated += 1;
-        await pause(50);
-      }
-    }
-  };
-  try {
-    const application = await patiently(start);
-    while (!stopping) {
-      await patiently(() => application.step(steps));
-      steps += 1;
-      console.log(`${name} ${steps}`);
-      await pause(10);
-    }
-    await patiently(() => application.check(steps));
-    console.log(`${name}: ${steps} steps, ${repeated} repeated, nothing lost`);
-    return true;
-  } catch (error) {
-    console.log(`${name} failed after ${steps} steps: ${error}`);
-    return false;
-  }
-}
-
-process.stdin.resume().on("end", () => (stopping = true));
-// Arguments name the applications to run.
-const chosen = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(applications);
-for (const name of chosen) console.log(`${name} 0`);
-Promise.all(chosen.map((name) => run(name, applications[name]))).then((results) => {
-  process.exit(results.every(Boolean) ? 0 : 1);
-});
+run(applications);

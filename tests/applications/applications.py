@@ -1,13 +1,6 @@
-"""Python applications and clients, as their users write them. `run.py` starts this and kills leaders meanwhile.
-
-Each application repeats steps on a thread of its own. A step that fails is repeated, as a user repeats a request, so a
-step must be repeatable. At the end each application compares what is stored with what was acknowledged.
-"""
+"""Python applications and clients, as their users write them. `run.py` starts this and kills leaders meanwhile."""
 
 import os
-import sys
-import threading
-import time
 import uuid
 
 import django
@@ -23,11 +16,10 @@ from django.urls import path
 from redis.backoff import ConstantBackoff
 from redis.exceptions import ClusterDownError, TryAgainError
 from redis.retry import Retry
+from steps import run
 
 URL = os.environ["REDIS_URL"]
 NODES = [node.split(":") for node in os.environ["NODES"].split(",")]
-# How long a step may fail.
-PATIENCE = 20
 
 
 class DjangoCache:
@@ -202,49 +194,6 @@ class ClusterClient:
         assert values == [str(number) for number in range(steps)]
 
 
-class Application(threading.Thread):
-    """Repeats the steps of an application until it is told to stop."""
-
-    stopping = threading.Event()
-
-    def __init__(self, kind):
-        super().__init__(name=f"python {kind.__name__}")
-        self.kind, self.steps, self.repeated, self.problem = kind, 0, 0, "it has not ended"
-        self.report()
-
-    def run(self):
-        try:
-            application = self.patiently(self.kind)
-            while not self.stopping.is_set():
-                self.patiently(application.step, self.steps)
-                self.steps += 1
-                self.report()
-                time.sleep(0.01)
-            self.patiently(application.check, self.steps)
-            self.problem = None
-        except Exception as error:
-            self.problem = repr(error)
-            print(f"{self.name} failed after {self.steps} steps: {self.problem}", flush=True)
-
-    def report(self):
-        # One string, because the threads share the output.
-        print(f"{self.name} {self.steps}\n", end="", flush=True)
-
-    def patiently(self, action, *arguments):
-        end = time.monotonic() + PATIENCE
-        while True:
-            try:
-                return action(*arguments)
-            except AssertionError:
-                raise
-            except Exception as error:
-                if time.monotonic() > end:
-                    raise
-                self.repeated += 1
-                self.last = repr(error)
-                time.sleep(0.05)
-
-
 def main():
     settings.configure(
         ALLOWED_HOSTS=["testserver"],
@@ -265,18 +214,7 @@ def main():
         SESSION_ENGINE="django.contrib.sessions.backends.cache",
     )
     django.setup()
-    kinds = [DjangoCache, DjangoRedis, DjangoSessions, FlaskSession, Pipeline, Lock, RateLimiter, ClusterClient]
-    # Arguments name the applications to run.
-    applications = [Application(kind) for kind in kinds if kind.__name__ in sys.argv[1:] or not sys.argv[1:]]
-    for application in applications:
-        application.start()
-    sys.stdin.read()
-    Application.stopping.set()
-    for application in applications:
-        application.join()
-        if application.problem is None:
-            print(f"{application.name}: {application.steps} steps, {application.repeated} repeated, nothing lost")
-    sys.exit(any(application.problem for application in applications))
+    run([DjangoCache, DjangoRedis, DjangoSessions, FlaskSession, Pipeline, Lock, RateLimiter, ClusterClient])
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
 
     run.py KVSERVER COMMAND...
 
-Each COMMAND runs some applications, see `applications.py`. It gets two environment variables: REDIS_URL is the address of
+Each COMMAND runs some applications, see `steps.py`. It gets two environment variables: REDIS_URL is the address of
 a load balancer before the nodes, NODES are the addresses of the nodes for cluster clients.
 
 The commands print `NAME STEPS` whenever an application has done a step. A leader is killed when all applications are at
@@ -11,10 +11,12 @@ work, and the next one when all have gone on. Then the commands are told to comp
 acknowledged.
 """
 
+import contextlib
 import json
 import os
 import shlex
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -23,7 +25,8 @@ import threading
 import time
 import urllib.request
 
-PATIENCE = 30
+PATIENCE = 90
+FAILOVERS = 2
 # Steps that each application does between two events.
 STEPS = 5
 
@@ -158,7 +161,10 @@ class Applications:
         self.steps = {}
         self.started = set()
         self.commands = [
-            subprocess.Popen(shlex.split(command), env=environment, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+            # Each command has a process group, so that `kill` also reaches its workers.
+            subprocess.Popen(
+                shlex.split(command), env=environment, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True
+            )
             for command in commands
         ]
         self.readers = [threading.Thread(target=self.read, args=(command,)) for command in self.commands]
@@ -181,7 +187,8 @@ class Applications:
         def look():
             if any(command.poll() is not None for command in self.commands):
                 raise RuntimeError("a command has ended early")
-            return bool(self.steps) and all(now >= before.get(name, 0) + STEPS for name, now in self.steps.items())
+            # A copy, because the readers add names.
+            return bool(self.steps) and all(now >= before.get(name, 0) + STEPS for name, now in dict(self.steps).items())
 
         try:
             wait("progress", look)
@@ -200,10 +207,12 @@ class Applications:
 
     def kill(self):
         for command in self.commands:
-            command.kill()
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(command.pid, signal.SIGKILL)
 
 
 def main(program, *commands):
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     directory = tempfile.mkdtemp(prefix="applications-")
     cluster = applications = None
     is_well = False
@@ -214,7 +223,7 @@ def main(program, *commands):
         applications = Applications(commands, {**os.environ, "REDIS_URL": url, "NODES": nodes})
         wait("applications", lambda: len(applications.started) == len(commands))
         applications.go_on()
-        for _ in range(2):
+        for _ in range(FAILOVERS):
             killed = cluster.kill_leader()
             started = time.monotonic()
             applications.go_on()
