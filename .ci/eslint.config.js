@@ -1,0 +1,13 @@
+// The rules of .ci/lint for JavaScript.
+const { configs } = require("@eslint/js");
+const globals = require("globals");
+
+module.exports = [
+  configs.recommended,
+  {
+    languageOptions: { sourceType: "commonjs", globals: globals.node },
+    // Express recognizes an error handler by its fourth parameter.
+    rules: { "no-unused-vars": ["error", { argsIgnorePattern: "^next$" }] },
+  },
+  { files: ["bench/src/page/*.js"], languageOptions: { globals: globals.browser } },
+];
