@@ -11,3 +11,5 @@ if [ ! -e "$packages/complete" ]; then
     npm ci --silent --no-audit --no-fund --prefix "$packages" && wait $! && touch "$packages/complete" || return
 fi
 export PYTHONPATH=$packages/python NODE_PATH=$packages/node_modules
+# Python compiles the modules that are used, once. pip would compile all of them.
+unset PYTHONDONTWRITEBYTECODE

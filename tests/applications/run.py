@@ -65,6 +65,8 @@ class Cluster:
         self.resp, self.http = ports[3:6], ports[6:9]
         self.conf = os.path.join(directory, "kv.conf")
         with open(self.conf, "w") as conf:
+            # Client-side caching of redis-py refuses any other name.
+            conf.write("hello_server=redis\n")
             for node in range(3):
                 conf.write(f"node{node}ip=127.0.0.1\nnode{node}port={ports[node]}\n")
                 conf.write(f"node{node}resp={self.resp[node]}\nnode{node}http={self.http[node]}\n")

@@ -29,7 +29,7 @@ async function repeat(name, start) {
       await patiently(() => application.step(steps));
       steps += 1;
       console.log(`${name} ${steps}`);
-      await pause(10);
+      await pause(40);
     }
     const remark = (await patiently(() => application.check(steps))) ?? "nothing lost";
     console.log(`${name}: ${steps} steps, ${repeated} repeated, ${remark}.`);

@@ -32,7 +32,7 @@ class Application(threading.Thread):
                 self.patiently(application.step, self.steps)
                 self.steps += 1
                 self.report(f" {self.steps}")
-                time.sleep(0.01)
+                time.sleep(0.04)
             remark = self.patiently(application.check, self.steps) or "nothing lost"
             self.report(f": {self.steps} steps, {self.repeated} repeated, {remark}.")
             self.has_passed = True
