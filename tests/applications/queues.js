@@ -26,6 +26,8 @@ async function BullMQ() {
   const events = new QueueEvents(queueName, { connection }).on("error", remember);
   const worker = new Worker(queueName, sum, { connection }).on("error", remember);
   const client = new Redis(url).on("error", remember);
+  // `waitUntilFinished` does not catch an error reply to its own question, which would end the process. Its wait times out.
+  process.on("unhandledRejection", (error) => assert.match(error.message, /^(UNKNOWN|CLUSTERDOWN|TRYAGAIN) /));
   // The expected results of the acknowledged jobs, by job ID.
   const pending = new Map();
   let stalled = 0;
