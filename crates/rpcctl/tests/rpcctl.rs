@@ -271,7 +271,7 @@ fn each_kind_of_failure_has_its_status_and_its_sentence() {
 #[test]
 fn an_address_without_a_listener_means_not_sent() {
     // A port that was free a moment ago.
-    let address = std::net::TcpListener::bind("127.0.0.2:0").unwrap().local_addr().unwrap();
+    let address = std::net::UdpSocket::bind("127.0.0.2:0").unwrap().local_addr().unwrap();
     for command in [&["list"][..], &["ping", "--count", "1"]] {
         let (status, text) = failed(rpcctl(address, command));
         assert_eq!(status, 4, "{text}");

@@ -113,7 +113,7 @@ fn dropped_connection_is_seen_by_the_client() {
 
 #[test]
 fn unreachable_server_closes_the_connection() {
-    let nobody = TcpListener::bind("127.0.0.2:0").unwrap().local_addr().unwrap();
+    let nobody = std::net::UdpSocket::bind("127.0.0.2:0").unwrap().local_addr().unwrap();
     let proxy = Proxy::start(nobody).unwrap();
     let end = connect(&proxy).read(&mut [0; 1]);
     assert!(matches!(end, Ok(0) | Err(_)), "{end:?}");

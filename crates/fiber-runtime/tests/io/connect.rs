@@ -20,9 +20,10 @@ fn listener() -> (TcpListener, SocketAddr) {
     (listener, address)
 }
 
-/// An address without a listener. On 127.0.0.1 another test could get its port.
+/// An address without a listener. On 127.0.0.1 another test could get its port, and a listener that
+/// was just closed lives on in a child that another test has forked.
 fn refusing() -> SocketAddr {
-    StdListener::bind("127.0.0.2:0").unwrap().local_addr().unwrap()
+    std::net::UdpSocket::bind("127.0.0.2:0").unwrap().local_addr().unwrap()
 }
 
 /// A listener whose queue is full, so that the kernel ignores further connections: an address that

@@ -114,7 +114,8 @@ fn a_send_that_connects_waits_for_the_connection() {
 #[test]
 fn connect_leaves_a_socket_as_a_blocking_one_does_and_its_flags_alone() {
     fn check() {
-        let refused = TcpListener::bind("127.0.0.2:0").unwrap().local_addr().unwrap();
+        // A closed listener would live on in a child that another test has forked.
+        let refused = std::net::UdpSocket::bind("127.0.0.2:0").unwrap().local_addr().unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
         set_flags(socket.as_raw_fd(), |flags| flags | libc::O_ASYNC);
