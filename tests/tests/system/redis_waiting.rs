@@ -191,6 +191,7 @@ fn a_blocked_client_that_loses_the_right_to_its_key_takes_no_element() {
     let has = |count| call(&mut cluster.client(0), "INFO").contains(&format!("blocked_clients:{count}"));
     wait_until("a blocked client", PATIENCE, || has(1));
     call(&mut operator, "ACL SETUSER app resetkeys");
+    assert!(!call(&mut operator, "CLIENT LIST").contains("user=app"));
     assert!(client.receive().is_err());
     wait_until("the end of the wait", PATIENCE, || has(0));
     call(&mut operator, "RPUSH jobs job");

@@ -93,6 +93,7 @@ fn set_user(context: &mut Context<'_>, words: Arguments<'_>) {
     match context.door.change_users(|users| Ok((Some(users.change(name, &rules)?), ()))) {
         Ok((users, ())) => {
             tracing::info!(user = %String::from_utf8_lossy(name), by = %by(context), "user changed");
+            context.door.end_gone(&users, Some(context.connection.id));
             // Its own next command finds the new rules.
             context.session.login.follow(&users, true);
             context.out.ok();
