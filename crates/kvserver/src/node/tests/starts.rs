@@ -106,8 +106,9 @@ fn a_node_is_ready_only_when_it_has_caught_up() {
         for id in (0..3).filter(|id| *id != follower) {
             cluster.stop(id);
         }
-        let reason = wait("the loss of the leader", || cluster.node(follower).ready().err());
-        assert!(reason.starts_with("no leader is known"), "{reason}");
+        // For a moment it may still name the leader.
+        let is_alone = |reason: &String| reason.starts_with("no leader is known");
+        wait("the loss of the leader", || cluster.node(follower).ready().err().filter(is_alone));
         let has_advice = |reason: &String| reason.contains("`kvserver recover`");
         wait("the advice", || cluster.node(follower).ready().err().filter(has_advice));
     });
