@@ -19,8 +19,8 @@ pub struct Reply {
     pub is_error: bool,
 }
 
-/// The reply at the front of `buffer`; `None` while its end is missing. Knows the replies of plain
-/// string commands: lines and bulk strings.
+/// The reply at the front of `buffer`; `None` while its end is missing. Knows lines, bulk strings
+/// and arrays of them.
 ///
 /// # Errors
 /// The first byte belongs to no such reply.
@@ -29,15 +29,23 @@ pub fn reply(buffer: &[u8]) -> Result<Option<Reply>, u8> {
     let Some(line_end) = buffer.iter().position(|&byte| byte == b'\n').map(|newline| newline + 1) else {
         return Ok(None);
     };
+    let count = || {
+        let digits = buffer[1..line_end].trim_ascii();
+        std::str::from_utf8(digits).ok().and_then(|digits| digits.parse::<i64>().ok()).ok_or(kind)
+    };
     let length = match kind {
         b'+' | b'-' | b':' | b'_' => line_end,
-        b'$' => {
-            let digits = buffer[1..line_end].trim_ascii();
-            let number = std::str::from_utf8(digits).ok().and_then(|digits| digits.parse::<i64>().ok());
-            match number.ok_or(kind)? {
-                number if number < 0 => line_end,
-                number => line_end + number as usize + 2,
+        b'$' => match count()? {
+            bytes if bytes < 0 => line_end,
+            bytes => line_end + bytes as usize + 2,
+        },
+        b'*' => {
+            let mut end = line_end;
+            for _ in 0..count()? {
+                let Some(element) = reply(&buffer[end..])? else { return Ok(None) };
+                end += element.length;
             }
+            end
         }
         other => return Err(other),
     };
@@ -56,6 +64,7 @@ mod tests {
             (":5\r\n", false),
             ("$-1\r\n", false),
             ("$3\r\na\nb\r\n", false),
+            ("*2\r\n:1\r\n:2\r\n", false),
         ] {
             let whole = format!("{text}+NEXT");
             for cut in 0..text.len() {

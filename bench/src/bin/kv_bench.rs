@@ -54,6 +54,10 @@ struct Arguments {
     /// The keys have values already: gets do not put each of them first.
     #[arg(long)]
     filled: bool,
+    /// Sends `WAITAOF 1 1 0` after the puts that a connection has ready, which finish with its
+    /// reply. For Redis or Valkey with a replica.
+    #[arg(long)]
+    wait_aof: bool,
     /// Seconds that are measured.
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
@@ -321,14 +325,22 @@ fn drive(run: &Run, index: u64, clients: u64, tally: &mut Tally) -> Result<(), B
     let mut taken = 0; // of input
     let mut chunk = vec![0; (clients * (arguments.value_bytes + 64)).clamp(4 * 1024, 256 * 1024) as usize];
     let mut pace = Pace::new(run, index);
+    let waits_for_aof = arguments.wait_aof && arguments.operation == Operation::Put;
+    // The number of puts that each `WAITAOF` in flight covers.
+    let mut covered: VecDeque<usize> = VecDeque::new();
     loop {
         let now = time::now();
         if now < run.measure_until {
             output.clear();
+            let in_flight = sent.len();
             while (sent.len() as u64) < clients {
                 let Some(begin) = pace.as_mut().map_or(Some(now), |pace| pace.due(now)) else { break };
                 template.append(&mut output, random.below(arguments.keys));
                 sent.push_back(begin);
+            }
+            if waits_for_aof && sent.len() > in_flight {
+                resp::put_request(&mut output, &[b"WAITAOF", b"1", b"1", b"0"]);
+                covered.push_back(sent.len() - in_flight);
             }
             (&stream).write_all(&output)?;
         } else if sent.is_empty() {
@@ -350,13 +362,21 @@ fn drive(run: &Run, index: u64, clients: u64, tally: &mut Tally) -> Result<(), B
         input.extend_from_slice(&chunk[..read]);
         let now = time::now();
         while let Some(reply) = resp::reply(&input[taken..]).map_err(|byte| format!("bad reply: {byte}"))? {
-            let began = sent.pop_front().ok_or("a reply without a request")?;
-            if reply.is_error {
-                tally.errors += 1;
-                let text = String::from_utf8_lossy(&input[taken..taken + reply.length]).trim().to_owned();
-                tally.first_error.get_or_insert(text);
-            } else if now >= run.measure_from && now < run.measure_until {
-                tally.latencies.record(now - began);
+            let text = || String::from_utf8_lossy(&input[taken..taken + reply.length]).trim().to_owned();
+            let finished = match input[taken] {
+                _ if !waits_for_aof => 1,
+                b'+' => 0,
+                b'*' => covered.pop_front().ok_or("a reply without a request")?,
+                _ => return Err(text().into()),
+            };
+            for _ in 0..finished {
+                let began = sent.pop_front().ok_or("a reply without a request")?;
+                if reply.is_error {
+                    tally.errors += 1;
+                    tally.first_error.get_or_insert_with(text);
+                } else if now >= run.measure_from && now < run.measure_until {
+                    tally.latencies.record(now - began);
+                }
             }
             taken += reply.length;
         }
