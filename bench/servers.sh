@@ -1,4 +1,4 @@
-# Functions of the scripts that measure servers, which source this file in the root of the repository.
+# The servers of comprehensive_performance_test.sh, which sources this file in the root of the repository.
 # `bin` has the release programs. `dir` is a temporary directory, and `children` are the running servers: both end with the script.
 bin=${CARGO_TARGET_DIR:-$PWD/target}/release
 dir=$(mktemp -d)
@@ -50,18 +50,11 @@ start_kvserver() { # name first-port nodes line...
     address=$(leader "$port")
 }
 
-# Starts a redis-server or valkey-server that syncs every write, and sets `address`.
-start_redis() { # port [valkey]
-    local name=${2:-redis}
-    mkdir -p "$dir/$name"
-    "$name-server" --port "$1" --appendonly yes --appendfsync always --save '' --dir "$dir/$name" > "$dir/$name.log" 2>&1 &
+# Starts a redis-server that syncs every write, and sets `address`.
+start_redis() { # port
+    mkdir -p "$dir/redis"
+    redis-server --port "$1" --appendonly yes --appendfsync always --save '' --dir "$dir/redis" > "$dir/redis.log" 2>&1 &
     children+=($!)
     address=127.0.0.1:$1
-    wait_for "$name" bash -c "exec 3<>/dev/tcp/127.0.0.1/$1"
-}
-
-# Prints "rate p50 p99" in operations per second and microseconds, from the JSON of kv_bench.
-figures() { # file
-    awk -F'[:,]' '/"operations_per_second"/ { rate = $2 } /"p50_us"/ { p50 = $2 } /"p99_us"/ { p99 = $2 }
-        END { print rate, p50, p99 }' "$1"
+    wait_for redis bash -c "exec 3<>/dev/tcp/127.0.0.1/$1"
 }

@@ -1,0 +1,16 @@
+"""What the scripts that measure servers share. In reading order:
+
+- `script`: the common options, and the frame of a run.
+- `programs`: where the programs are, and how missing ones are built or installed.
+- `resp`: a client for single commands.
+- `usage`: what Linux counts for a process and for the machine.
+- `network`, `delay_line`: the sites where servers run, and delayed packets between them.
+- `servers`: kvserver and its rivals.
+- `loads`: the load generators.
+- `turns`: runs in turns, and their medians.
+- `tables`, `plot`: the output.
+"""
+
+
+class Failure(Exception):
+    """Ends a script, or one of its measurements, with a message for the user."""

@@ -1,0 +1,344 @@
+"""Starts, inspects and stops kvserver and its rivals. Every server has each write on disk before its reply."""
+
+import contextlib
+import http.client
+import itertools
+import json
+import math
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any, Self
+
+from harness import Failure, programs, usage
+from harness.network import Site
+from harness.resp import Client
+from harness.script import Session, progress
+
+# How long a server may take to start, to stop, to answer or to become idle, in seconds.
+PATIENCE = 120
+# Below the ports that Linux gives to outgoing connections.
+PORTS = itertools.count(24_000 + os.getpid() % 40 * 200)
+
+CONTESTANTS = {
+    "kvserver": "three nodes; a write is on the disks of two before its reply",
+    "lease": "the same with read_mode=lease",
+    "single": "one node of kvserver",
+    "etcd": "three nodes of etcd",
+    "valkey3": "Valkey with two replicas; WAITAOF 1 1 0 follows the writes that a connection sends at once",
+    "redis": "the redis-server on the PATH",
+    "redis8": "one Redis 8",
+    "valkey": "one Valkey",
+    "floor": "three processes that only write, sync and copy (bench/peers/floor): what a replicated write costs at least",
+}
+INSTALLATION = """\
+Redis and Valkey run with `appendfsync always`. Valkey and Redis 8 are installed from conda-forge with micromamba, into the user's cache,
+unless VALKEY_DIR and REDIS8_DIR name directories with their programs. A server that is not available is left out."""
+
+
+def describe(names: Sequence[str]) -> str:
+    return "\n".join(f"  {name:10} {CONTESTANTS[name]}" for name in names)
+
+
+def free_port() -> int:
+    while True:
+        port = next(PORTS)
+        with socket.socket() as probe, contextlib.suppress(OSError):
+            probe.bind(("127.0.0.1", port))
+            return port
+
+
+class Node:
+    """A process of a server. `port` is the one for clients, and `http` the one for status and metrics."""
+
+    def __init__(self, command: Sequence[object], log: Path, port: int, http: int = 0, site: Site | None = None) -> None:
+        self.command, self.log, self.port, self.http, self.site = [str(word) for word in command], log, port, http, site or Site()
+        self.start()
+
+    @property
+    def pid(self) -> int:
+        return self.process.pid
+
+    @property
+    def address(self) -> str:
+        return f"127.0.0.1:{self.port}"
+
+    def start(self) -> None:
+        with self.log.open("ab") as log:
+            self.process: subprocess.Popen[bytes] = self.site.call(
+                lambda: subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            )
+        self.should_run = True
+
+    def stop(self) -> None:
+        """Shuts the process down gracefully."""
+        self.process.terminate()
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self.process.wait(PATIENCE)
+        self.kill()
+
+    def kill(self) -> None:
+        self.should_run = False
+        children = usage.children(self.pid) if self.process.poll() is None else []
+        self.process.kill()
+        self.process.wait()
+        for child in children:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(child, signal.SIGKILL)
+
+    def client(self, timeout: float = PATIENCE) -> Client:
+        return Client(self.site.connect(self.port, timeout))
+
+    def call(self, *command: bytes | str | int) -> Any:
+        with self.client() as client:
+            return client.call(*command)
+
+    def info(self, section: str) -> dict[str, str]:
+        with self.client() as client:
+            return client.info(section)
+
+    def page(self, path: str) -> str:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.http)) as connection:
+            connection.sock = self.site.connect(self.http, 10)
+            connection.request("GET", path)
+            return connection.getresponse().read().decode()
+
+    def status(self) -> dict[str, Any]:
+        return json.loads(self.page("/status"))
+
+    def metric(self, name: str) -> float:
+        for line in self.page("/metrics").splitlines():
+            if line.startswith(f"{name} "):
+                return float(line.split()[1])
+        raise Failure(f"{self.address} has no metric {name}")
+
+
+class Server(contextlib.AbstractContextManager["Server"]):
+    """A contestant of one or more processes. They run from `__enter__` to `__exit__`, which also removes their files."""
+
+    # Whether clients must send WAITAOF to have their writes on a second disk.
+    needs_waitaof = False
+
+    def __init__(self, session: Session, title: str) -> None:
+        self.title = title
+        self.directory = Path(tempfile.mkdtemp(dir=session.directory))
+        self.nodes: list[Node] = []
+        self.has_ended = False
+
+    def __enter__(self) -> Self:
+        try:
+            self.start()
+            self.wait_for("start", self.is_ready)
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.has_ended = True
+        for node in self.nodes:
+            node.kill()
+        shutil.rmtree(self.directory, ignore_errors=True)
+
+    def start(self) -> None:
+        raise NotImplementedError
+
+    def is_ready(self) -> bool:
+        """Returns whether the server answers reads and writes. May also raise what `wait_for` retries."""
+        raise NotImplementedError
+
+    def is_leader(self, node: Node) -> bool:
+        return node is self.nodes[0]
+
+    def add(self, command: Sequence[object], port: int, http: int = 0, site: Site | None = None) -> None:
+        self.nodes.append(Node(command, self.directory / f"{len(self.nodes)}.log", port, http, site))
+
+    def leader(self) -> Node:
+        """Returns the node that leads now. That may change on a busy machine."""
+        return self.wait_for("elect a leader", lambda: next(filter(self.is_leader, self.nodes), None))
+
+    def followers(self) -> list[Node]:
+        leader = self.leader()
+        return [node for node in self.nodes if node is not leader]
+
+    def wait_for(self, what: str, look: Callable[[], Any], patience: float = PATIENCE) -> Any:
+        """Repeats `look` until it returns a true value without an error, and returns that."""
+        deadline, last_error = time.monotonic() + patience, ""
+        # Another thread may end the server, after a signal.
+        while time.monotonic() < deadline and not self.has_ended:
+            for node in self.nodes:
+                if node.should_run and node.process.poll() is not None:
+                    raise Failure(f"{self.title} has exited:\n{node.log.read_text(errors='replace')[-1000:]}")
+            try:
+                if found := look():
+                    return found
+            except (Failure, OSError, ValueError, http.client.HTTPException) as error:
+                last_error = f": {error}"
+            time.sleep(0.02)
+        raise Failure(f"{self.title} does not {what} within {patience:.0f} s{last_error}")
+
+    def is_saving(self) -> bool:
+        """Returns whether a snapshot or a rewrite of the log is in progress."""
+        return False
+
+    def settle(self) -> None:
+        """Waits until the work that a load has left is done, so that it counts for this load and not for the next contestant."""
+
+        def is_idle() -> bool:
+            before = sum(usage.cpu_seconds(node.pid) for node in self.nodes)
+            time.sleep(0.03)
+            return sum(usage.cpu_seconds(node.pid) for node in self.nodes) - before < 0.005 and not self.is_saving()
+
+        self.wait_for("become idle", is_idle)
+
+    def restart(self) -> float:
+        """Shuts all nodes down and starts them again. Returns the seconds from the start until the server is ready."""
+        for node in self.nodes:
+            node.stop()
+        began = time.monotonic()
+        for node in self.nodes:
+            node.start()
+        self.wait_for("restart", self.is_ready, 5 * PATIENCE)
+        return time.monotonic() - began
+
+
+class Kvserver(Server):
+    """Nodes of kvserver, which share the cores as those of `kvserver cluster` do. `sites` has a site for each node."""
+
+    def __init__(self, session: Session, nodes: int, *settings: str, title: str = "", sites: Sequence[Site] = ()) -> None:
+        super().__init__(session, title or ("1 node" if nodes == 1 else f"{nodes} nodes"))
+        self.program = session.programs.own("kvserver")
+        self.sites = sites or [Site()] * nodes
+        workers = math.ceil(len(os.sched_getaffinity(0)) / nodes)
+        self.settings = {line.partition("=")[0]: line for line in (f"workers={workers}", *settings, *session.options.set)}
+
+    def start(self) -> None:
+        conf = self.directory / "kv.conf"
+        lines = list(self.settings.values())
+        ports = [(free_port(), free_port()) for _ in self.sites]
+        for id, (site, (resp, status)) in enumerate(zip(self.sites, ports)):
+            lines += [f"node{id}ip={site.ip}", f"node{id}port={free_port()}"]
+            lines += [f"node{id}resp=127.0.0.1:{resp}", f"node{id}http=127.0.0.1:{status}"]
+        conf.write_text("\n".join(lines) + "\n")
+        for id, (site, (resp, status)) in enumerate(zip(self.sites, ports)):
+            self.add([self.program, "--id", id, "-f", conf, "--data", self.directory], resp, status, site)
+
+    def is_ready(self) -> bool:
+        """Also requires that all nodes know the same leader, and have applied what it had committed."""
+        leader = next(filter(self.is_leader, self.nodes), None)
+        if not leader:
+            return False
+        leader.call("EXISTS", "ready")
+        led = leader.status()
+        states = [node.status() for node in self.nodes if node.should_run]
+        return all(state["leader_id"] == led["id"] and state["applied_index"] >= led["commit_index"] for state in states)
+
+    def is_leader(self, node: Node) -> bool:
+        return node.should_run and node.status()["role"] == "leader"
+
+    def is_saving(self) -> bool:
+        return any(self.directory.glob("node-*/snapshots/*.tmp"))
+
+
+class Redis(Server):
+    """Redis or Valkey with `appendfsync always`, and maybe with replicas."""
+
+    def __init__(self, session: Session, name: str, program: Path, replicas: int = 0) -> None:
+        super().__init__(session, f"{name} {programs.version(program)}" + (f" x{replicas + 1}" if replicas else ""))
+        self.program, self.replicas, self.needs_waitaof = program, replicas, replicas > 0
+
+    def start(self) -> None:
+        for number in range(self.replicas + 1):
+            directory, port = self.directory / str(number), free_port()
+            directory.mkdir()
+            command = [self.program, "--bind", "127.0.0.1", "--port", port, "--dir", directory, "--save", ""]
+            command += ["--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", 0]
+            self.add(command + (["--replicaof", "127.0.0.1", self.nodes[0].port] if number else []), port)
+
+    def is_ready(self) -> bool:
+        with self.nodes[0].client() as client:
+            if not self.replicas:
+                return client.call("EXISTS", "ready") == 0
+            return client.pipeline([["SET", "ready", 1], ["DEL", "ready"], ["WAITAOF", 1, self.replicas, 100]])[2] == [1, self.replicas]
+
+    def is_saving(self) -> bool:
+        return any(usage.children(node.pid) for node in self.nodes)
+
+
+class Etcd(Server):
+    """Three nodes of etcd, and the program that drives them."""
+
+    def __init__(self, session: Session) -> None:
+        self.program = programs.installed("etcd", "etcd-server")
+        self.generator = session.programs.peer("peer-etcd")
+        super().__init__(session, f"etcd {programs.version(self.program)}")
+
+    def start(self) -> None:
+        peers = {name: f"http://127.0.0.1:{free_port()}" for name in "abc"}
+        for name, peer in peers.items():
+            port = free_port()
+            command = [self.program, "--log-level", "error", "--name", name, "--data-dir", self.directory / name]
+            command += ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]
+            command += ["--listen-client-urls", f"http://127.0.0.1:{port}", "--advertise-client-urls", f"http://127.0.0.1:{port}"]
+            command += ["--initial-cluster", ",".join(f"{name}={peer}" for name, peer in peers.items()), "--initial-cluster-state", "new"]
+            self.add(command, port, port)
+
+    def is_ready(self) -> bool:
+        return all(node.metric("etcd_server_has_leader") for node in self.nodes)
+
+    def is_leader(self, node: Node) -> bool:
+        return node.metric("etcd_server_is_leader") == 1
+
+
+class Floor(Server):
+    """The bare replicated log of `bench/peers/floor`. Its first process starts the two others."""
+
+    def __init__(self, session: Session) -> None:
+        self.program = session.programs.peer("peer-floor")
+        super().__init__(session, "bare replicated log")
+
+    def start(self) -> None:
+        port = free_port()
+        self.add([self.program, port, self.directory], port)
+
+    def is_ready(self) -> bool:
+        return self.nodes[0].call("SET", "ready", 1) == "OK"
+
+
+def contestant(session: Session, name: str) -> Server:
+    """Returns the server that has this name on the command line, not yet started."""
+    recipes: dict[str, Callable[[], Server]] = {
+        "kvserver": lambda: Kvserver(session, 3),
+        "lease": lambda: Kvserver(session, 3, "read_mode=lease", title="3 nodes with leases"),
+        "single": lambda: Kvserver(session, 1),
+        "valkey3": lambda: Redis(session, "Valkey", programs.valkey("valkey-server"), replicas=2),
+        "redis": lambda: Redis(session, "Redis", programs.installed("redis-server", "redis-server")),
+        "redis8": lambda: Redis(session, "Redis", programs.redis8()),
+        "valkey": lambda: Redis(session, "Valkey", programs.valkey("valkey-server")),
+        "etcd": lambda: Etcd(session),
+        "floor": lambda: Floor(session),
+    }
+    return recipes[name]()
+
+
+def start_all(session: Session, names: Sequence[str]) -> dict[str, Server]:
+    """Starts these servers for the rest of the session. Reports and leaves out the rivals whose programs are missing."""
+    session.programs.own("kvserver")
+    servers = {}
+    for name in names:
+        try:
+            servers[name] = contestant(session, name)
+        except (Failure, OSError) as failure:
+            progress(f"{name} is left out: {failure}")
+    if not servers:
+        raise Failure("no server is available for these loads")
+    for server in servers.values():
+        progress(f"starting {server.title}")
+        session.enter_context(server)
+    return servers
