@@ -1,6 +1,7 @@
 //! `FiberBuilder`: settings for one fiber.
 
 use std::borrow::Cow;
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::CancelToken;
@@ -25,7 +26,8 @@ use crate::engine::scheduler::worker::Worker;
 pub struct FiberBuilder {
     options: SpawnOptions,
     worker: Option<usize>,
-    balanced: bool,
+    /// The workers of which the load chooses one.
+    balanced: Option<Range<usize>>,
 }
 
 impl FiberBuilder {
@@ -65,8 +67,14 @@ impl FiberBuilder {
     /// assert_eq!(session.join().unwrap(), "served");
     /// # });
     /// ```
-    pub fn balanced(mut self) -> Self {
-        self.balanced = true;
+    pub fn balanced(self) -> Self {
+        self.balanced_among(0..usize::MAX)
+    }
+
+    /// As [`balanced`](Self::balanced), among these workers only. Workers that do not exist are
+    /// ignored. If none of them exists, all workers are considered.
+    pub fn balanced_among(mut self, workers: Range<usize>) -> Self {
+        self.balanced = Some(workers);
         self
     }
 
@@ -77,7 +85,7 @@ impl FiberBuilder {
     #[track_caller]
     #[inline(always)]
     fn aim(&mut self, shared: &Shared) -> Placement {
-        if self.balanced && self.worker.is_none() {
+        if self.balanced.is_some() && self.worker.is_none() {
             self.aim_by_load(shared);
         }
         let placement = self.placement();
@@ -87,7 +95,7 @@ impl FiberBuilder {
 
     #[cold]
     fn aim_by_load(&mut self, shared: &Shared) {
-        let arrival = shared.least_loaded();
+        let arrival = shared.least_loaded(self.balanced.take().unwrap_or_default());
         self.worker = Some(arrival.worker());
         self.options.arrival = Some(arrival);
     }

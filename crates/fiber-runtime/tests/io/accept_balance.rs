@@ -123,6 +123,22 @@ fn fibers_are_placed_by_load_when_asked_for_from_inside_and_outside() {
 }
 
 #[test]
+fn fibers_are_placed_among_the_given_workers_that_exist() {
+    let runtime = runtime(3);
+    runtime.block_on(|| {
+        let worker = |among| {
+            let name = || std::thread::current().name().unwrap().to_owned();
+            FiberBuilder::new().balanced_among(among).spawn(name).join().unwrap()
+        };
+        for _ in 0..20 {
+            assert_eq!(worker(1..2), "test-1");
+            assert_eq!(worker(2..9), "test-2");
+            assert!(worker(5..9).starts_with("test-"));
+        }
+    });
+}
+
+#[test]
 fn a_worker_asked_for_by_number_is_not_overruled() {
     let runtime = runtime(2);
     let name = runtime.block_on(|| {

@@ -12,6 +12,7 @@
 //! any worker ([`super::shared`]) needs none of this, since idle workers steal what has not
 //! started.
 
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use super::port::{Port, State};
@@ -42,17 +43,21 @@ impl Drop for Arrival {
 }
 
 impl Shared {
-    /// The least loaded worker, which counts one fiber more from now on.
-    pub(crate) fn least_loaded(&self) -> Arrival {
-        let count = self.ports().len();
+    /// The least loaded worker of `among`, or of all if none of these exists. It counts one fiber
+    /// more from now on.
+    pub(crate) fn least_loaded(&self, among: Range<usize>) -> Arrival {
+        let all = self.ports().len();
+        let existing = among.start..among.end.min(all);
+        let (first, count) = if existing.is_empty() { (0, all) } else { (existing.start, existing.len()) };
         let random = thread_random();
         let start = (random >> 32) as usize % count;
         let worker = if count <= SCAN {
             // From a random one on, so that equals get the same share.
-            (0..count).map(|at| (start + at) % count).min_by_key(|&worker| self.load(worker)).unwrap_or(0)
+            let workers = (0..count).map(|at| first + (start + at) % count);
+            workers.min_by_key(|&worker| self.load(worker)).unwrap_or(first)
         } else {
             let other = (start + 1 + random as u32 as usize % (count - 1)) % count;
-            if self.load(other) < self.load(start) { other } else { start }
+            first + if self.load(first + other) < self.load(first + start) { other } else { start }
         };
         let port = self.ports()[worker];
         port.arriving.fetch_add(1, Ordering::Relaxed);
