@@ -32,7 +32,7 @@ pub(super) fn run(shared: &Arc<Shared>) {
                 match session::admit(shared, &stream, peer) {
                     Ok(admitted) => {
                         let builder = FiberBuilder::new().name(format!("rpc connection of {peer}"));
-                        drop(builder.spawn(move || admitted.run()));
+                        drop(builder.balanced_among(shared.workers.clone()).spawn(move || admitted.run()));
                     }
                     Err(message) => turn_away(&stream, Code::Overloaded, message),
                 }

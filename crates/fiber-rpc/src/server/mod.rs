@@ -25,6 +25,7 @@ mod turns;
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -63,6 +64,7 @@ pub struct ServerBuilder {
     pub(crate) own_service: Option<Arc<dyn OwnService>>,
     tls: Option<ServerTls>,
     plaintext: Plaintext,
+    workers: Range<usize>,
 }
 
 type Describe = fn(&[Arc<dyn Service>]) -> Arc<dyn Service>;
@@ -96,6 +98,7 @@ impl Default for ServerBuilder {
             own_service: None,
             tls: None,
             plaintext: Plaintext::default(),
+            workers: 0..usize::MAX,
         }
     }
 }
@@ -160,6 +163,15 @@ impl ServerBuilder {
         self
     }
 
+    /// Serves connections on these workers only, counted from 0. Workers that do not exist are
+    /// ignored, and if none of them exists, all are used. By default all are used. A connection
+    /// goes to the one with the lowest load. Methods with [`Dispatch::Fiber`](crate::Dispatch::Fiber)
+    /// may still run on any worker.
+    pub fn workers(mut self, workers: Range<usize>) -> ServerBuilder {
+        self.workers = workers;
+        self
+    }
+
     /// Listens on `address`; port 0 lets the system choose. Connections wait until
     /// [`Server::serve`] is called.
     ///
@@ -192,6 +204,7 @@ impl ServerBuilder {
             interceptors: builder.interceptors,
             metrics: builder.metrics,
             tls: builder.tls,
+            workers: builder.workers,
             listener,
             local_addr,
             state: Signalled::new(State {
@@ -238,6 +251,7 @@ struct Shared {
     interceptors: Vec<Box<dyn Interceptor>>,
     metrics: Option<CallMetrics>,
     tls: Option<ServerTls>,
+    workers: Range<usize>,
     listener: TcpListener,
     local_addr: SocketAddr,
     state: Signalled<State>,
