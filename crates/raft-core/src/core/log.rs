@@ -23,6 +23,9 @@
 use super::slots::{Slot, Slots};
 use super::types::{Entry, EntryId, Index, Term};
 
+/// Memory of an entry besides [`Entry::size`], whose fixed part stands for the allocation.
+const SLOT_BYTES: u64 = size_of::<Slot>() as u64;
+
 /// See the module's documentation.
 ///
 /// # Invariants
@@ -144,6 +147,12 @@ impl Log {
     /// Bytes of the entries in `(after, up_to]` that are in memory.
     pub(super) fn bytes_between(&self, after: Index, up_to: Index) -> u64 {
         self.end_of(up_to).saturating_sub(self.end_of(after))
+    }
+
+    /// The memory that the entries in `(after, up_to]` take.
+    pub(super) fn memory_between(&self, after: Index, up_to: Index) -> u64 {
+        let after = after.max(self.base.index);
+        self.bytes_between(after, up_to) + up_to.saturating_sub(after) * SLOT_BYTES
     }
 
     fn end_of(&self, index: Index) -> u64 {

@@ -47,7 +47,8 @@
 //! leader that hears from no majority for an election timeout steps down (CheckQuorum). So does a
 //! leader whose own disk is much slower than those of a majority, after it has tried to transfer
 //! the leadership. A sync may take longer than an election timeout; the module `node/candidate`
-//! describes how elections succeed nevertheless.
+//! describes how elections succeed nevertheless. On far links the timeouts grow with the round-trip
+//! time (`node/distance`).
 //!
 //! # The log (paper §5.3, §5.4.2)
 //!
@@ -126,7 +127,8 @@ pub use event::{ChangeRefused, Event, RejectReason, TransferRefused};
 #[cfg(feature = "replica")]
 pub(crate) use membership::MAX_MEMBERSHIP_BYTES;
 pub use membership::{
-    MAX_MEMBERS, Member, Membership, MembershipDecodeError, MembershipError, PROTOCOL, Standing,
+    MAX_MEMBERS, MAX_ZONE_BYTES, Member, Membership, MembershipDecodeError, MembershipError, PROTOCOL,
+    Standing,
 };
 pub use message::{
     AppendEntries, AppendRejection, AppendResponse, Body, Heartbeat, HeartbeatResponse, Message, ReadToken,

@@ -13,7 +13,7 @@
 //!
 //! - *Probe*: where the logs agree is not known. One append at a time is sent; the next one follows
 //!   after an answer. It also follows after the answer to a heartbeat, which shows that the peer is
-//!   alive and the probe was lost.
+//!   alive and the probe may be lost. A large or slow probe is followed by an empty one.
 //! - *Replicate*: appends are pipelined (thesis §10.2.1) within a window of messages and bytes.
 //!   `next_index` runs ahead of `match_index`.
 //! - *Snapshot*: the peer needs entries that were dropped; nothing is sent until the transfer ends.
@@ -132,12 +132,19 @@ impl Progress {
         }
     }
 
+    /// In `Probe`: the bytes of the append without an answer.
+    pub(super) fn probed_bytes(&self) -> u64 {
+        self.probed.map_or(0, |(_, bytes)| bytes)
+    }
+
     /// Notes that an append with entries up to `last` (possibly none) was sent.
     pub(super) fn sent(&mut self, last: Index, bytes: u64) {
         match self.state {
             ReplicationState::Probe => {
                 self.paused = true;
-                self.probed = Some((last, bytes));
+                if bytes > 0 || self.probed.is_none() {
+                    self.probed = Some((last, bytes));
+                }
             }
             ReplicationState::Replicate if last >= self.next_index => {
                 self.next_index = last + 1;

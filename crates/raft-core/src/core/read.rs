@@ -11,9 +11,11 @@
 //! The leader makes the tokens: numbers, one per round of heartbeats. All reads that wait when a
 //! round starts share its token. An echo confirms its own token and smaller ones only, so a late
 //! answer to an older round never confirms a newer read. Implementations that identified rounds by
-//! a value from the client served stale reads (etcd-io/raft pull request 397). A leader has one
-//! round under way at a time, so reads are batched under load. Tokens of another term never arrive
-//! here, because each message carries its term.
+//! a value from the client served stale reads (etcd-io/raft pull request 397). Tokens of another
+//! term never arrive here, because each message carries its term.
+//!
+//! On near links one round is in flight at a time, so reads are batched under load. On far links
+//! several are, or a read would wait for the rest of a round before its own (`node/distance`).
 //!
 //! With leases no round is needed, where clocks are reliable: see `node/lease`.
 
@@ -74,9 +76,9 @@ impl ReadQueue {
         }
     }
 
-    /// Whether reads wait for a round and none is under way.
-    pub(super) fn wants_round(&self) -> bool {
-        self.newest == self.confirmed && self.has_unsent()
+    /// Whether reads wait for a round and fewer than `max_rounds` are in flight.
+    pub(super) fn wants_round(&self, max_rounds: u64) -> bool {
+        self.newest - self.confirmed < max_rounds && self.has_unsent()
     }
 
     /// Whether reads wait for a round.

@@ -20,6 +20,8 @@
 //! forward   u32 count, commands of: u32 bytes, data
 //! result    two numbers; `count` = 0 index | 1 unreachable | 2 overloaded | 3 timed out | 4 too large: bytes, limit
 //!           | 5 unsupported | others: outcome unknown
+//! read      term, serial, two numbers; `count` = 0 question, 1 question for a round: fingerprint of the voters
+//!           | 2 term | 3 index, 4 index with a lease, 5 index after a round: index, stamp
 //! answer    `count` = 0 wanted: offset | 1 complete: last term, last index, u32 voters, u64 each | 2.. refused
 //! ```
 //!
@@ -36,6 +38,7 @@ use crate::snapshot::{ChunkRefusal, SnapshotAck, SnapshotChunk};
 use crate::wal::{entry_kind, entry_kind_byte};
 
 use super::leader::ForwardError;
+use super::reads::{Proof, ReadBody, ReadMessage};
 use super::transport::Forwarded;
 
 const VERSION: u8 = 1;
@@ -51,6 +54,7 @@ const KIND_ANSWER: u8 = 3;
 const KIND_PROTOCOL: u8 = 4;
 const KIND_FORWARD: u8 = 5;
 const KIND_RESULT: u8 = 6;
+const KIND_READ: u8 = 7;
 
 /// More voters than any cluster has; checked before memory is taken.
 const MAX_VOTERS: usize = 1024;
@@ -267,6 +271,41 @@ pub fn decode_result(cluster: u64, frame: Bytes) -> Result<Result<Index, Forward
         5 => Err(ForwardError::Unsupported),
         _ => Err(ForwardError::OutcomeUnknown(format!("node {} does not know the outcome", head.from))),
     })
+}
+
+/// Encodes a question for a read point, or an answer.
+pub fn encode_read(cluster: u64, message: &ReadMessage) -> Bytes {
+    let (code, [first, second]) = match message.body {
+        ReadBody::Question { voters, wants_round } => (u16::from(wants_round), [voters, 0]),
+        ReadBody::Term => (2, [0, 0]),
+        ReadBody::Index { index, stamp, proof: Proof::None } => (3, [index, stamp]),
+        ReadBody::Index { index, stamp, proof: Proof::Lease } => (4, [index, stamp]),
+        ReadBody::Index { index, stamp, proof: Proof::Round } => (5, [index, stamp]),
+    };
+    let mut out = begin(KIND_READ, code, cluster, message.from, message.to, 32);
+    [message.term, message.serial, first, second].into_iter().for_each(|number| out.put_u64_le(number));
+    finish(out)
+}
+
+/// Decodes the result of [`encode_read`].
+///
+/// # Errors
+/// If the bytes do not have this format.
+pub fn decode_read(cluster: u64, frame: Bytes) -> Result<ReadMessage, CodecError> {
+    let (head, mut rest) = open(cluster, KIND_READ, frame)?;
+    let (term, serial) = (get_u64(&mut rest)?, get_u64(&mut rest)?);
+    let (first, second) = (get_u64(&mut rest)?, get_u64(&mut rest)?);
+    finished(&rest)?;
+    let index = |proof| ReadBody::Index { index: first, stamp: second, proof };
+    let body = match head.count {
+        0 | 1 => ReadBody::Question { voters: first, wants_round: head.count == 1 },
+        2 => ReadBody::Term,
+        3 => index(Proof::None),
+        4 => index(Proof::Lease),
+        5 => index(Proof::Round),
+        code => return Err(CodecError::Impossible { field: "kind of read", value: u64::from(code) }),
+    };
+    Ok(ReadMessage { from: head.from, to: head.to, term, serial, body })
 }
 
 struct Head {

@@ -13,6 +13,7 @@ use super::apply::ApplyJob;
 use super::error::{ProposeError, ReadError};
 use super::members::{ChangeRequest, TransferRequest};
 use super::pending::Admission;
+use super::reads::{PointRequest, ReadMessage};
 use super::snapshots::TransferEnd;
 
 /// An input of the owner fiber.
@@ -26,6 +27,10 @@ pub(super) enum ReplicaEvent<O> {
     Propose(Proposal<O>),
     /// A client wants to read.
     Read(ReadRequest),
+    /// A client wants a read point.
+    Point(PointRequest),
+    /// Another node asks for a read point, or answers.
+    ReadMessage(ReadMessage),
     /// A job for the apply fiber, of a client whose request is forwarded.
     Apply(ApplyJob<O>),
     /// An own snapshot is durable.

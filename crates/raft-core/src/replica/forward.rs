@@ -9,7 +9,8 @@
 //!   and takes the results of these entries
 //! ```
 //!
-//! Results are not sent: every node computes the same ones (thesis §6.4 for the reads).
+//! Results are not sent: every node computes the same ones (thesis §6.4 for the reads). A
+//! read is forwarded only if the leader gives no [read point](Replica::read_point).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,13 +25,13 @@ use crate::core::{Index, NodeId};
 use super::apply::ApplyJob;
 use super::error::{ProposeError, ReadError};
 use super::event::ReplicaEvent;
-use super::handle::{Replica, await_read, await_results};
+use super::handle::{Replica, await_results};
 use super::leader::{Failed, ForwardError, Route, until_executed};
 use super::results::Claim;
 use super::state_machine::StateMachine;
 use super::transport::Forwarded;
 
-/// A read that gets no answer for so many election timeouts goes to the next leader.
+/// A read that gets no answer for so many election timeouts and round trips goes to the next leader.
 const READ_PATIENCE: u32 = 4;
 
 type Proposed<O> = Result<(Index, Vec<O>), Failed<ProposeError>>;
@@ -46,8 +47,8 @@ impl<S: StateMachine> Replica<S> {
     /// has none, or if the [`Transport`](super::Transport) cannot forward, the error is
     /// `NotLeader`.
     ///
-    /// A follower may have applied more than its leader. So do not combine reads on followers with
-    /// reads by [`Replica::has_lease`].
+    /// A follower may have applied more than its leader. So combine reads on followers with
+    /// [`Replica::lease_barrier`], and not with [`Replica::has_lease`] alone.
     #[must_use = "only the returned handle forwards"]
     pub fn with_forwarding(self) -> Replica<S> {
         Replica { forwards: true, ..self }
@@ -136,7 +137,14 @@ impl<S: StateMachine> Replica<S> {
     }
 
     fn read_at(&self, leader: NodeId, deadline: Instant) -> Result<Index, Failed<ReadError>> {
-        let patience = self.config.tick * self.config.core.election_ticks * READ_PATIENCE;
+        match self.read_point(deadline) {
+            // The leader or the transport may have no read points.
+            Err(ReadError::NotLeader { leader: known }) if known == Some(leader) => {}
+            Err(error @ ReadError::NotLeader { .. }) => return Err(Failed::Retry(error)),
+            result => return result.map(|point| point.index).map_err(Failed::Final),
+        }
+        let election_timeout = self.config.tick * self.config.core.election_ticks;
+        let patience = (election_timeout + self.longest_round_trip()) * READ_PATIENCE;
         let request = Forwarded { from: self.id(), to: leader, commands: Vec::new() };
         let answer = self.transport.forward(request, deadline.min(time::now() + patience));
         let index = answer.map_err(|error| match error {
@@ -144,11 +152,6 @@ impl<S: StateMachine> Replica<S> {
             ForwardError::Overloaded => Failed::Final(ReadError::Overloaded),
             _ => Failed::Retry(ReadError::TimedOut),
         })?;
-        if index <= self.shared.applied() {
-            return Ok(index);
-        }
-        let (reply, client) = oneshot::channel();
-        let wait = ReplicaEvent::Apply(ApplyJob::Read { index, replies: vec![reply] });
-        await_read(self.events.send_until(wait, deadline), &client, deadline).map_err(Failed::Final)
+        self.wait_applied(index, deadline).map(|()| index).map_err(Failed::Final)
     }
 }

@@ -31,6 +31,9 @@ use super::transport::Transport;
 /// How long a node may take to answer which protocol its program knows.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Round trips that the question may take in addition: it may need a new connection.
+const ASK_ROUND_TRIPS: u32 = 6;
+
 /// Pause before a node that did not answer is asked again.
 const ASK_PAUSE: Duration = Duration::from_millis(20);
 
@@ -228,7 +231,7 @@ impl<S: StateMachine> Replica<S> {
     }
 
     /// The span of a step of the calling fiber, if that is traced.
-    fn span(&self, name: &'static str) -> Option<OpenSpan> {
+    pub(super) fn span(&self, name: &'static str) -> Option<OpenSpan> {
         OpenSpan::in_current(self.spans.as_ref()?, name, SpanKind::Internal)
     }
 
@@ -237,7 +240,7 @@ impl<S: StateMachine> Replica<S> {
     /// [`Prepared::with_lease`](super::Prepared::with_lease).
     ///
     /// The state then has every command that was acknowledged before this call. Another node may
-    /// have applied more, so its state must not be shown before this node has applied as much.
+    /// have applied more, so if followers answer reads, use [`Replica::lease_barrier`].
     ///
     /// This depends on clocks: none may run more than 10 % faster or slower than real time, and the
     /// clock of a virtual machine must continue while the machine is paused.
@@ -248,6 +251,29 @@ impl<S: StateMachine> Replica<S> {
     /// The role of this node, the term, and its leader. Cheaper than [`Replica::status`].
     pub fn standing(&self) -> (Role, Term, Option<NodeId>) {
         self.shared.standing()
+    }
+
+    /// The measured round-trip time to another member, on any node. `None` before the first
+    /// measurement, and if the [`Transport`] measures none. It keeps its last value while the
+    /// member does not answer.
+    pub fn round_trip(&self, to: NodeId) -> Option<Duration> {
+        self.transport.round_trip(to).filter(|_| to != self.id())
+    }
+
+    /// The longest round-trip time to a member; zero if none is known.
+    pub(super) fn longest_round_trip(&self) -> Duration {
+        let members = self.members();
+        members.members().iter().filter_map(|member| self.round_trip(member.id)).max().unwrap_or_default()
+    }
+
+    /// The highest index that the state machine has applied. Cheaper than [`Replica::status`].
+    pub fn applied_index(&self) -> Index {
+        self.shared.applied()
+    }
+
+    /// Bytes that the entries of the log take in memory, their bookkeeping included.
+    pub fn log_memory_bytes(&self) -> u64 {
+        self.shared.log_memory_bytes.load(Ordering::Relaxed)
     }
 
     /// Waits until this node knows a leader, which may be itself. Returns `None` at `deadline`, or
@@ -410,8 +436,9 @@ impl<S: StateMachine> Replica<S> {
         client.recv().unwrap_or(Err(ChangeError::OutcomeUnknown { reason: "the replica stopped" }))
     }
 
-    /// Asks members for the protocol that their programs know: those for which the list does not
-    /// have it, and those that `edit` adds.
+    /// Asks members for the protocol that their programs know: those whose recorded one is too old
+    /// for the list that `edit` makes, and all before the first zone. Nodes without an answer are
+    /// left out.
     fn ask_protocols(&self, edit: &dyn Fn(&mut Membership), deadline: Instant) -> Vec<(NodeId, u16)> {
         let members = self.members();
         let mut target = Membership::clone(&members);
@@ -419,9 +446,11 @@ impl<S: StateMachine> Replica<S> {
             edit(&mut target);
         }
         let removed = members.members().iter().filter(|member| target.get(member.id).is_none());
-        let unknown: Vec<Member> =
-            target.members().iter().chain(removed).filter(|member| member.protocol == 0).cloned().collect();
-        let (id, deadline) = (self.id(), deadline.min(time::now() + ASK_TIMEOUT));
+        let needed = target.needed_protocol();
+        let is_asked = |member: &&Member| member.protocol < needed || members.needed_protocol() < needed;
+        let unknown: Vec<Member> = target.members().iter().chain(removed).filter(is_asked).cloned().collect();
+        let timeout = ASK_TIMEOUT + self.longest_round_trip() * ASK_ROUND_TRIPS;
+        let (id, deadline) = (self.id(), deadline.min(time::now() + timeout));
         let ask = |member: Member| {
             let transport = self.transport.clone();
             FiberBuilder::new().name("ask-protocol").spawn(move || {
@@ -432,15 +461,15 @@ impl<S: StateMachine> Replica<S> {
                             Ok(protocol) => break protocol,
                             // The node may be about to start.
                             Err(_) if time::now() + ASK_PAUSE < deadline => time::sleep(ASK_PAUSE),
-                            Err(_) => break 0,
+                            Err(_) => return None,
                         }
                     },
                 };
-                (member.id, protocol)
+                Some((member.id, protocol))
             })
         };
         let asked: Vec<_> = unknown.into_iter().map(ask).collect();
-        asked.into_iter().filter_map(|asked| asked.join().ok()).collect()
+        asked.into_iter().filter_map(|asked| asked.join().ok().flatten()).collect()
     }
 
     /// Starts an election now. For tests and operators.
@@ -485,11 +514,11 @@ pub(super) fn await_results<T>(
 }
 
 /// Waits for the answer to a read, if its event was `queued`.
-pub(super) fn await_read<E>(
+pub(super) fn await_read<T, E>(
     queued: Result<(), SendTimeoutError<E>>,
-    client: &oneshot::Receiver<Result<Index, ReadError>>,
+    client: &oneshot::Receiver<Result<T, ReadError>>,
     deadline: Instant,
-) -> Result<Index, ReadError> {
+) -> Result<T, ReadError> {
     match queued {
         Ok(()) => {}
         Err(SendTimeoutError::Timeout(_)) => return Err(ReadError::Overloaded),

@@ -33,10 +33,10 @@ pub enum ChangeError {
     /// Nothing was changed: no allowed change leads to the requested list.
     #[error(transparent)]
     Impossible(#[from] MembershipError),
-    /// Nothing was changed: a program of an earlier release would ignore the change, and could lead
-    /// with the old members.
+    /// Nothing was changed: a program of an earlier release would ignore the change and could lead
+    /// with the old members, or it does not know zones.
     #[error(
-        "node {0} runs a release that cannot change members, or does not answer. Start it with this release, or remove it"
+        "node {0} runs a release that cannot change members or record zones, or does not answer. Start it with this release, or remove it"
     )]
     Outdated(NodeId),
     /// Nothing was changed: an earlier change, or a new leader's first entry, was not committed in
@@ -115,7 +115,7 @@ pub(super) struct Steward {
 
 impl Steward {
     /// Makes the state for node `id`. A learner has caught up if the entries that it lacks take
-    /// less than an election timeout.
+    /// less than an election timeout and two round trips.
     pub(super) fn new(id: NodeId, election_timeout: Duration) -> Steward {
         Steward {
             id,
@@ -167,11 +167,11 @@ impl Steward {
                 None => self.transfers.push((request, begun)),
             }
         }
-        if let Some(learner) = self.promoter.ready(core, now) {
+        if let Some(learner) = self.promoter.ready(core, transport, now) {
             // If the core refuses it now, the next round tries again.
             let _ = change(core, id, &|members| promote(members, learner), &[]);
         }
-        self.preference.work(core, now);
+        self.preference.work(core, transport, now);
         self.publish(core, shared, transport, now);
     }
 
@@ -184,7 +184,7 @@ impl Steward {
             let members = core.membership();
             if *members != *shared.members() {
                 tracing::info!(id = %self.id, %members, index, "the members changed");
-                shared.set_members(members.clone());
+                shared.set_members(members);
             }
             // The addresses of the members with which a log begins are in the configuration.
             if index > 0 {
@@ -233,7 +233,8 @@ fn change(
     for (id, protocol) in protocols {
         next.set_protocol(*id, *protocol);
     }
-    if let Some(outdated) = next.members().iter().find(|member| member.protocol == 0) {
+    let needed = next.needed_protocol();
+    if let Some(outdated) = next.members().iter().find(|member| member.protocol < needed) {
         return Err(ChangeError::Outdated(outdated.id));
     }
     core.change_members(&next).map(Some).map_err(|refused| match refused {

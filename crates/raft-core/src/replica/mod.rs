@@ -35,6 +35,7 @@ mod owner;
 mod pending;
 mod preference;
 mod promoter;
+mod reads;
 mod results;
 mod snapshots;
 mod start;
@@ -44,6 +45,7 @@ mod storage;
 mod observer;
 mod origin;
 mod outbox;
+mod published;
 mod repair;
 mod sender;
 mod shared;
@@ -51,11 +53,17 @@ mod ticker;
 mod traces;
 
 pub mod codec;
-mod rpc_transport;
+mod rpc;
 
 /// The worker of the owner fiber and of the channels to the peers. On different workers, each
 /// heartbeat would wake two threads.
 const WORKER: usize = 0;
+
+/// The worker of the apply fiber, in a runtime with at least [`MANY_WORKERS`].
+const APPLY_WORKER: usize = 1;
+
+/// With fewer workers, none can be spared for the apply fiber.
+const MANY_WORKERS: usize = 4;
 
 pub use appender::{Appender, Appending};
 pub use config::ReplicaConfig;
@@ -65,8 +73,9 @@ pub use leader::ForwardError;
 pub use members::{ChangeError, TransferError};
 pub use observer::Observer;
 pub use origin::Origin;
+pub use reads::{ReadMessage, ReadPoint};
 pub use repair::set_aside;
-pub use rpc_transport::{RaftService, RpcTransport};
+pub use rpc::{RaftService, RpcTransport};
 pub use start::Prepared;
 pub use state_machine::{FrozenState, StateMachine};
 pub use status::{ReplicaCounters, ReplicaStatus};

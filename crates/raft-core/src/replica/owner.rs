@@ -28,6 +28,7 @@ use super::group::{Client, Group};
 use super::members::Steward;
 use super::outbox::Outbox;
 use super::pending::Expectation;
+use super::reads::Points;
 use super::shared::Shared;
 use super::snapshots::{Transfer, TransferEnd};
 use super::status::ReplicaCounters;
@@ -106,6 +107,7 @@ pub(super) struct Owner<O, D: Disk> {
     named: Option<EntryId>,
     counters: ReplicaCounters,
     steward: Steward,
+    points: Points,
     /// Memory for the next status.
     peers: Vec<PeerStatus>,
     traces: Traces,
@@ -131,6 +133,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         core.use_leases(election_timeout, parts.asks_for_lease);
         let mut owner = Owner {
             steward: Steward::new(parts.config.core.id, election_timeout),
+            points: Points::new(&parts.config, parts.shared.clone(), parts.transport.clone(), time::now()),
             ticker: Ticker::new(parts.config.tick, time::now()),
             max_planned_ticks: heartbeat.saturating_mul(2).min(election / 2).max(1),
             config: parts.config,
@@ -192,9 +195,12 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                 self.core.step(Event::Unreachable { peer });
             }
             if ticks > 0 {
+                self.measure_distance();
                 self.core.step(Event::Tick);
             }
-            self.steward.work(&mut self.core, &self.shared, &*self.transport, time::now());
+            let now = time::now();
+            self.points.work(&mut self.core, now);
+            self.steward.work(&mut self.core, &self.shared, &*self.transport, now);
             self.carry_out();
             if !self.traces.is_empty() {
                 self.traces.advance(self.core.persisted_index(), self.core.commit_index());
@@ -207,9 +213,10 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
     }
 
     /// Takes the queued events. If there are none, waits for them until the next tick that has an
-    /// effect. Returns when that tick is due.
+    /// effect, or the next read point. Returns when that is due.
     fn wait(&mut self, gathered: &mut Vec<ReplicaEvent<O>>) -> Instant {
         let until = self.ticker.plan(self.core.ticks_until_due().min(self.max_planned_ticks));
+        let until = self.points.next_renewal(&self.core).map_or(until, |renewal| renewal.min(until));
         if self.unreachable.is_empty() {
             // An error means that the tick is due, or that every handle is dropped; a nudge reports
             // the latter.
@@ -227,9 +234,16 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         let proposes = !self.proposals.is_empty()
             || gathered.iter().any(|event| matches!(event, ReplicaEvent::Propose(_)));
         let reads = self.core.waiting_reads() > 0
-            || gathered.iter().any(|event| matches!(event, ReplicaEvent::Read(_)));
+            || gathered.iter().any(|event| matches!(event, ReplicaEvent::Read(_) | ReplicaEvent::Point(_)));
         let may_write = self.writing <= self.shared.persisted();
         (proposes && may_write || reads) && gathered.len() + self.proposals.len() < ENOUGH_REQUESTS
+    }
+
+    /// Tells the core how far away the farthest voter is.
+    fn measure_distance(&mut self) {
+        let others = self.core.membership().quorum().voters().filter(|id| *id != self.config.core.id);
+        let farthest = others.filter_map(|id| self.transport.round_trip(id)).max();
+        self.core.set_round_trip(farthest.unwrap_or_default(), self.config.tick);
     }
 
     /// Reports the progress of storage and state machine to the core.
@@ -258,6 +272,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             }
             ReplicaEvent::Propose(proposal) => self.proposals.push(proposal),
             ReplicaEvent::Read(request) => self.reads.push(request),
+            ReplicaEvent::Point(request) => self.points.request(request),
+            ReplicaEvent::ReadMessage(message) => self.points.receive(&mut self.core, message),
             ReplicaEvent::Apply(job) => self.apply.push(job),
             ReplicaEvent::SnapshotSaved(meta) => {
                 self.counters.snapshots_saved += 1;
@@ -393,6 +409,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         self.shared.let_answers_wait(!self.core.awaits_heartbeat_answers());
         // Must happen before any message is sent that helps another leader.
         self.shared.set_lease(self.core.lease_until());
+        // Must happen before any other node can show what is committed.
+        self.shared.set_commit_index(self.core.commit_index());
         if let Some(observer) = &self.config.observer {
             observer.stepped(&effects);
         }
@@ -469,18 +487,21 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             };
             let _ = client.reply.send(Err(error));
         }
+        let error = match reason {
+            RejectReason::NotLeader { leader } => ReadError::NotLeader { leader },
+            RejectReason::Transferring { to } => ReadError::NotLeader { leader: Some(to) },
+            RejectReason::Overloaded => ReadError::Overloaded,
+        };
         for read in self.reading.remove(&tag).unwrap_or_default() {
-            let error = match reason {
-                RejectReason::NotLeader { leader } => ReadError::NotLeader { leader },
-                RejectReason::Transferring { to } => ReadError::NotLeader { leader: Some(to) },
-                RejectReason::Overloaded => ReadError::Overloaded,
-            };
-            let _ = read.reply.send(Err(error));
+            let _ = read.reply.send(Err(error.clone()));
         }
+        self.points.confirmed(tag, self.core.term(), Err(error));
     }
 
     fn read_ready(&mut self, tag: Tag, index: u64) {
-        let reads = self.reading.remove(&tag).unwrap_or_default();
+        let Some(reads) = self.reading.remove(&tag) else {
+            return self.points.confirmed(tag, self.core.term(), Ok(index));
+        };
         self.counters.reads += reads.len() as u64;
         let replies = reads.into_iter().map(|read| read.reply);
         if index <= self.shared.applied() {
@@ -564,6 +585,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         let snapshot_index = self.newest.as_ref().map_or(0, |meta| meta.last.index);
         self.shared.set_caught_up(self.core.is_caught_up());
         self.shared.set_remembers(self.core.remembers());
+        self.shared.set_last_entry(core.last());
+        self.shared.log_memory_bytes.store(core.log_memory_bytes(), Ordering::Relaxed);
         let mut shrunk = Vec::new();
         self.shared.publish(|status| {
             if (status.role, status.term) == (role, term) {
@@ -577,7 +600,6 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             status.leader = core.leader();
             status.commit_index = core.commit_index();
             status.last_log_index = core.last().index;
-            self.shared.last_term.store(core.last().term, Ordering::Relaxed);
             status.persisted_index = core.persisted_index();
             status.snapshot_index = snapshot_index;
             status.backlog_bytes = core.leading_bytes();
@@ -599,7 +621,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
     /// Publishes whether the core must be notified of the next applied entries. Without this,
     /// entries that the core does not know yet would wait for the next tick.
     fn await_applied(&self) {
-        let awaits = self.core.awaits_applied();
+        let awaits = self.core.awaits_applied() || self.points.awaits_applied();
         self.shared.await_applied(awaits);
         if awaits && self.shared.applied() > self.applied {
             self.shared.nudge();

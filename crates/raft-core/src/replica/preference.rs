@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 
 use crate::core::{Core, Index, Member, NodeId, ReplicationState, Role};
 
+use super::transport::Transport;
+
 /// Shortest time, in election timeouts, in which a node that lost the leadership does not get it
 /// back.
 const SHORTEST_REST: u32 = 10;
@@ -63,7 +65,7 @@ impl Preference {
     }
 
     /// Records the leader, and starts a transfer if another voter should lead and keeps up.
-    pub(super) fn work(&mut self, core: &mut Core, now: Instant) {
+    pub(super) fn work(&mut self, core: &mut Core, transport: &dyn Transport, now: Instant) {
         self.watch(core, now);
         if core.role() != Role::Leader {
             self.trials.clear();
@@ -77,7 +79,7 @@ impl Preference {
             // The node did not take over.
             self.rest(heir, Duration::ZERO, now);
         }
-        if let Some(heir) = self.ready(core, now)
+        if let Some(heir) = self.ready(core, transport, now)
             && core.transfer(heir).is_ok()
         {
             let id = self.id;
@@ -112,7 +114,7 @@ impl Preference {
     }
 
     /// Returns the voter that should lead, if it keeps up.
-    fn ready(&mut self, core: &Core, now: Instant) -> Option<NodeId> {
+    fn ready(&mut self, core: &Core, transport: &dyn Transport, now: Instant) -> Option<NodeId> {
         let members = core.membership();
         let own = priority(core, self.id);
         let rests = |id| self.rests.get(&id).is_some_and(|rest| now < rest.end);
@@ -122,7 +124,6 @@ impl Preference {
             return None;
         }
         let status = core.status();
-        let limit = self.election_timeout / 2;
         self.trials.retain(|id, _| members.get(*id).as_ref().is_some_and(better));
         let mut heir: Option<&Member> = None;
         for member in members.members().iter().filter(better) {
@@ -132,6 +133,7 @@ impl Preference {
             if peer.is_some_and(|peer| peer.recent_active) {
                 trial.heard = now;
             }
+            let limit = self.election_timeout / 2 + transport.round_trip(member.id).unwrap_or_default() * 2;
             let is_fed = peer.is_some_and(|peer| peer.state == ReplicationState::Replicate);
             if !is_fed || now.saturating_duration_since(trial.heard.min(trial.round_began)) > limit {
                 trial.since = now;
@@ -140,7 +142,7 @@ impl Preference {
                 continue;
             }
             (trial.round_began, trial.last) = (now, status.last.index);
-            let keeps_up = now.saturating_duration_since(trial.since) >= self.election_timeout;
+            let keeps_up = now.saturating_duration_since(trial.since) >= limit * 2;
             if keeps_up && heir.is_none_or(|heir| heir.priority < member.priority) {
                 heir = Some(member);
             }

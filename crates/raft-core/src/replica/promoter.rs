@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 
 use crate::core::{Core, Index, Member, NodeId, Role};
 
+use super::transport::Transport;
+
 struct Round {
     began: Instant,
     /// The last entry of the leader's log at that time.
@@ -17,7 +19,7 @@ struct Round {
 
 /// See the module's documentation.
 pub(super) struct Promoter {
-    /// A round that takes at most this long is short enough.
+    /// A round that takes at most this long, besides two round trips, is short enough.
     limit: Duration,
     rounds: BTreeMap<NodeId, Round>,
 }
@@ -28,7 +30,7 @@ impl Promoter {
     }
 
     /// Returns a learner that is to be promoted and has caught up.
-    pub(super) fn ready(&mut self, core: &Core, now: Instant) -> Option<NodeId> {
+    pub(super) fn ready(&mut self, core: &Core, transport: &dyn Transport, now: Instant) -> Option<NodeId> {
         let waits = |member: &&Member| member.promote && !member.votes();
         let members = core.membership();
         if core.role() != Role::Leader || members.is_joint() || !members.members().iter().any(|it| waits(&it))
@@ -47,7 +49,8 @@ impl Promoter {
             if matched < round.last {
                 continue;
             }
-            if now.saturating_duration_since(round.began) <= self.limit {
+            let limit = self.limit + transport.round_trip(learner.id).unwrap_or_default() * 2;
+            if now.saturating_duration_since(round.began) <= limit {
                 ready = ready.or(Some(learner.id));
             }
             *round = Round { began: now, last: status.last.index };

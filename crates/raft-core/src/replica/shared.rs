@@ -13,10 +13,14 @@ use crate::wal::WalStats;
 
 use super::error::ReplicaError;
 use super::pending::Gauge;
+use super::published::{Copies, Numbers};
+use super::reads::{Freshness, Stamp};
 use super::status::{ReplicaCounters, ReplicaStatus};
 
 /// Most answers to heartbeats that are set aside. More go to the queue of the owner and wake it.
 const MAX_WAITING_ANSWERS: usize = 256;
+
+const ROLES: [Role; 4] = [Role::Follower, Role::PreCandidate, Role::Candidate, Role::Leader];
 
 /// State shared by the parts of one replica.
 pub(super) struct Shared {
@@ -28,8 +32,18 @@ pub(super) struct Shared {
     awaits_applied: AtomicBool,
     /// Until when the state may be read without asking the others, in nanoseconds since the machine
     /// has booted; 0 if not. Written by the owner.
-    lease_until: AtomicU64,
-    term: AtomicU64,
+    lease_until: Numbers<1>,
+    /// Written by the owner, before it tells any other node.
+    commit_index: Numbers<1>,
+    /// The role's place in [`ROLES`], the term, whether a leader is known, and the leader. Written
+    /// by the owner, as is `last_entry`.
+    standing: Numbers<4>,
+    last_entry: Numbers<2>,
+    pub(super) freshness: Freshness,
+    /// See [`Replica::set_read_stamp`](super::Replica::set_read_stamp).
+    pub(super) stamp: Stamp,
+    /// Written by the owner.
+    pub(super) log_memory_bytes: AtomicU64,
     /// Whether a nudge is queued and not handled yet.
     nudged: AtomicBool,
     stopping: AtomicBool,
@@ -53,12 +67,10 @@ pub(super) struct Shared {
     /// The parts that still run.
     pub(super) running: WaitGroup,
     status: Spin<ReplicaStatus>,
-    /// The term of the last entry. Written and read under the lock of `status`.
-    pub(super) last_term: AtomicU64,
     /// Notified when another leader becomes known, and when the replica is asked to stop.
     leader_changed: Notify,
     /// The members in effect. Written by the owner.
-    members: Spin<Arc<Membership>>,
+    members: Copies<Membership>,
     /// See [`Replica::cluster`](super::Replica::cluster). Written by the apply fiber.
     cluster: AtomicU64,
     wal: Spin<WalStats>,
@@ -80,7 +92,7 @@ impl Shared {
         id: NodeId,
         gauge: Gauge,
         applied: Index,
-        members: Membership,
+        members: &Membership,
         nudge: Box<dyn Fn() + Send + Sync>,
     ) -> Shared {
         let status = ReplicaStatus {
@@ -107,8 +119,13 @@ impl Shared {
             persisted: AtomicU64::new(0),
             applied: AtomicU64::new(applied),
             awaits_applied: AtomicBool::new(true),
-            lease_until: AtomicU64::new(0),
-            term: AtomicU64::new(0),
+            lease_until: Numbers::new(),
+            commit_index: Numbers::new(),
+            standing: Numbers::new(),
+            last_entry: Numbers::new(),
+            freshness: Freshness::new(),
+            stamp: Stamp::new(),
+            log_memory_bytes: AtomicU64::new(0),
             nudged: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             caught_up: AtomicBool::new(false),
@@ -123,10 +140,9 @@ impl Shared {
             gauge: Arc::new(gauge),
             running: WaitGroup::new(),
             status: Spin::new(status),
-            last_term: AtomicU64::new(0),
             leader_changed: Notify::new(),
             cluster: AtomicU64::new(members.cluster()),
-            members: Spin::new(Arc::new(members)),
+            members: Copies::new(members),
             wal: Spin::new(WalStats::default()),
             ending: Spin::new(Ending::default()),
             nudge,
@@ -207,7 +223,15 @@ impl Shared {
 
     pub(super) fn set_lease(&self, until: Option<Duration>) {
         let until = until.map_or(0, |until| u64::try_from(until.as_nanos()).unwrap_or(u64::MAX));
-        self.lease_until.store(until, Ordering::SeqCst);
+        self.lease_until.set([until]);
+    }
+
+    pub(super) fn commit_index(&self) -> Index {
+        self.commit_index.get()[0]
+    }
+
+    pub(super) fn set_commit_index(&self, index: Index) {
+        self.commit_index.set([index]);
     }
 
     /// Whether this node leads, and no other leader could have acknowledged anything before this
@@ -215,19 +239,19 @@ impl Shared {
     pub(super) fn has_lease(&self) -> bool {
         // Most nodes have no lease, and reading the clock takes longer. A lease that ends after
         // this check was valid at the time that the clock showed.
-        if self.lease_until.load(Ordering::SeqCst) == 0 {
+        if self.lease_until.get() == [0] {
             return false;
         }
         let now = time::since_boot().as_nanos();
-        now < u128::from(self.lease_until.load(Ordering::SeqCst))
+        now < u128::from(self.lease_until.get()[0])
     }
 
     pub(super) fn term(&self) -> Term {
-        self.term.load(Ordering::SeqCst)
+        self.standing().1
     }
 
     pub(super) fn leader(&self) -> Option<NodeId> {
-        self.status.lock(|status| status.leader)
+        self.standing().2
     }
 
     /// Waits until a leader is known. `None` at `deadline`, or if the replica ends before.
@@ -242,20 +266,25 @@ impl Shared {
     }
 
     pub(super) fn standing(&self) -> (Role, Term, Option<NodeId>) {
-        self.status.lock(|status| (status.role, status.term, status.leader))
+        let [role, term, has_leader, leader] = self.standing.get();
+        (ROLES[role as usize], term, (has_leader != 0).then_some(NodeId(leader)))
     }
 
     pub(super) fn last_entry(&self) -> EntryId {
-        let term = || self.last_term.load(Ordering::Relaxed);
-        self.status.lock(|status| EntryId { term: term(), index: status.last_log_index })
+        let [term, index] = self.last_entry.get();
+        EntryId { term, index }
+    }
+
+    pub(super) fn set_last_entry(&self, last: EntryId) {
+        self.last_entry.set([last.term, last.index]);
     }
 
     pub(super) fn members(&self) -> Arc<Membership> {
-        self.members.lock(|members| members.clone())
+        self.members.get()
     }
 
-    pub(super) fn set_members(&self, next: Membership) {
-        drop(self.members.lock(|members| std::mem::replace(members, Arc::new(next))));
+    pub(super) fn set_members(&self, next: &Membership) {
+        self.members.set(next);
     }
 
     pub(super) fn cluster(&self) -> u64 {
@@ -268,12 +297,14 @@ impl Shared {
 
     /// Updates the published status.
     pub(super) fn publish(&self, update: impl FnOnce(&mut ReplicaStatus)) {
-        let (term, has_new_leader) = self.status.lock(|status| {
+        let has_new_leader = self.status.lock(|status| {
             let before = status.leader;
             update(status);
-            (status.term, status.leader != before)
+            let role = ROLES.iter().position(|role| *role == status.role).expect("all roles are listed");
+            let leader = status.leader.unwrap_or_default().0;
+            self.standing.set([role as u64, status.term, status.leader.is_some().into(), leader]);
+            status.leader != before
         });
-        self.term.store(term, Ordering::SeqCst);
         if has_new_leader {
             self.leader_changed.notify_all();
         }

@@ -6,13 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use fiber_rpc::trace::SpanSink;
 use fiber_runtime::sync::channel::{self, Receiver, Sender};
 use fiber_runtime::sync::{Mutex, WaitToken};
-use fiber_runtime::{FiberBuilder, offload, sim};
+use fiber_runtime::{FiberBuilder, Handle, offload, sim};
 
 use crate::core::{EntryId, Membership, Restored};
 use crate::snapshot::Spool;
 use crate::wal::{self, Disk, Recovered, Wal, WalEvent, WalJob};
 
-use super::WORKER;
 use super::apply::Apply;
 use super::config::ReplicaConfig;
 use super::error::ReplicaError;
@@ -27,6 +26,7 @@ use super::snapshots::Receiving;
 use super::state_machine::StateMachine;
 use super::storage::{self, Storage};
 use super::transport::Transport;
+use super::{APPLY_WORKER, MANY_WORKERS, WORKER};
 
 /// Most writes in the queue of the log thread, and most jobs in that of the apply fiber; more wait
 /// with the owner.
@@ -178,7 +178,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             let _ = nudger.try_send(ReplicaEvent::Nudge);
         });
         let gauge = Gauge::new(config.max_pending_commands, config.max_pending_bytes);
-        let shared = Arc::new(Shared::new(id, gauge, last.index, members.clone(), nudge));
+        let shared = Arc::new(Shared::new(id, gauge, last.index, &members, nudge));
         shared.set_wal_stats(wal.stats());
 
         transport.identify(&identity, incarnation);
@@ -223,7 +223,11 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             is_missing: Arc::new(AtomicBool::new(false)),
         };
         let (guard, token) = (stop_on_panic("apply"), shared.running.enter());
-        drop(FiberBuilder::new().name("raft-apply").stack_size(STACK_BYTES).spawn(move || {
+        let mut builder = FiberBuilder::new().name("raft-apply").stack_size(STACK_BYTES);
+        if Handle::current().workers() >= MANY_WORKERS {
+            builder = builder.worker(APPLY_WORKER);
+        }
+        drop(builder.spawn(move || {
             let _guards = (guard, token);
             apply.run(machine, &apply_inbox);
         }));

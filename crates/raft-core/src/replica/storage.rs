@@ -130,6 +130,6 @@ fn refuse_missing_log<D: Disk>(disk: &D, wal_dir: &Path, snapshot_dir: &Path) ->
 }
 
 /// Returns a unique number: drawn from the seed in a simulation, else from the system's randomness.
-fn fresh_id() -> u64 {
+pub(super) fn fresh_id() -> u64 {
     if sim::is_simulated() { sim::random_u64() } else { RandomState::new().build_hasher().finish() }
 }

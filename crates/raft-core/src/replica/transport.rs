@@ -1,6 +1,6 @@
 //! The connection between replicas, as the replica uses it.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
@@ -9,6 +9,7 @@ use crate::snapshot::{SnapshotAck, SnapshotChunk};
 use crate::wal::Identity;
 
 use super::leader::ForwardError;
+use super::reads::ReadMessage;
 use super::traces::EntryTrace;
 
 /// Carries messages and snapshot chunks to other nodes. The receiving side passes them to
@@ -42,6 +43,24 @@ pub trait Transport: Send + Sync + 'static {
     fn send_traced(&self, to: NodeId, messages: Vec<Message>, traces: &[EntryTrace]) -> Result<(), Dropped> {
         let _ = traces;
         self.send_all(to, messages)
+    }
+
+    /// Sends a message to [`Replica::deliver_read`](super::Replica::deliver_read) of `message.to`.
+    /// Never blocks. The message may be lost, doubled or reordered on its way.
+    ///
+    /// # Errors
+    /// [`Dropped`] if it was not queued, or the receiver does not know such messages. That is the
+    /// default: only leaders have read points then.
+    fn send_read(&self, message: ReadMessage) -> Result<(), Dropped> {
+        let _ = message;
+        Err(Dropped)
+    }
+
+    /// The measured round-trip time to a node, without the time that data waits in queues. Never
+    /// blocks. By default `None`: the timeouts are those of the configuration then.
+    fn round_trip(&self, to: NodeId) -> Option<Duration> {
+        let _ = to;
+        None
     }
 
     /// Sends a piece of a snapshot to `chunk.to` and waits for the answer. Blocks the calling fiber

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::harness::{id, voters};
-use raft_core::core::{Member, Membership, NodeId, Standing};
+use raft_core::core::{MAX_ZONE_BYTES, Member, Membership, MembershipError, NodeId, Standing};
 
 /// These nodes as voters, and those as learners.
 pub(crate) fn members(voters: &[u64], learners: &[u64]) -> Membership {
@@ -60,6 +60,7 @@ fn memberships_are_decoded_from_their_bytes_and_from_no_others() {
     (second.incarnation, second.priority, second.promote) = (u64::MAX, -7, true);
     (second.protocol, second.application) = (2, 9);
     second.addresses = vec!["db-2.example.com:21920".to_owned(), String::new()];
+    second.zone = "eu-west".to_owned();
     let plain =
         Membership::new(77, [Member::new(id(1)).with(Standing::Voter), second.clone(), Member::new(id(9))]);
     let mut target = members(&[3, 9], &[]);
@@ -96,9 +97,9 @@ fn fields_of_later_versions_are_passed_over_and_other_versions_refused() {
     longer.splice(17 + 26..17 + 26, [9, 9]);
     assert_eq!(Membership::decode(&longer).unwrap(), membership);
     let mut newer = bytes;
-    newer[0] = 2;
+    newer[0] = 3;
     let error = Membership::decode(&newer).unwrap_err().to_string();
-    assert!(error.contains("version 2"), "{error}");
+    assert!(error.contains("version 3"), "{error}");
 }
 
 #[test]
@@ -107,4 +108,36 @@ fn a_list_without_voters_follows_nothing() {
     assert!(!members(&[], &[1]).may_follow(&one));
     assert!(!Membership::default().may_follow(&one));
     assert!(one.may_follow(&Membership::default()));
+}
+
+/// Voters in these zones, numbered from `first`.
+fn zoned(first: u64, zones: &[&str]) -> Membership {
+    let voter = |(zone, number): (&&str, u64)| {
+        let mut member = Member::new(id(number)).with(Standing::Voter);
+        member.zone = (*zone).to_owned();
+        member
+    };
+    Membership::new(0, zones.iter().zip(first..).map(voter))
+}
+
+#[test]
+fn a_zone_may_fail_if_the_others_have_a_majority() {
+    let survived = |members: &Membership| ["a", "b", "c"].map(|zone| members.survives_loss_of(zone));
+    let five = zoned(1, &["a", "a", "b", "b", "c"]);
+    assert_eq!((survived(&five), five.tolerated_failures()), ([true; 3], 2));
+    assert_eq!(five.zones(), ["a", "b", "c"]);
+    let four = zoned(1, &["a", "a", "b", "c"]);
+    assert_eq!((survived(&four), four.tolerated_failures()), ([false, true, true], 1));
+    let joint = five.enter(&zoned(6, &["b", "b", "c"]), true).unwrap();
+    assert_eq!((survived(&joint), joint.tolerated_failures()), ([true, false, true], 1));
+    assert_eq!(survived(&Membership::default()), [false; 3]);
+}
+
+#[test]
+fn only_a_list_with_zones_needs_a_newer_program() {
+    let versions = |members: Membership| (members.encode()[0], members.needed_protocol());
+    assert_eq!(versions(zoned(1, &["", ""])), (1, 1));
+    assert_eq!(versions(zoned(1, &["", "a"])), (2, 2));
+    let long = zoned(1, &[&"z".repeat(MAX_ZONE_BYTES + 1)]);
+    assert_eq!(zoned(1, &[""]).towards(&long), Err(MembershipError::Zone(id(1))));
 }

@@ -2,18 +2,20 @@
 //! between nodes.
 //!
 //! ```text
-//!  0  u8   version: 1                                      4  u64  cluster
+//!  0  u8   version: 1, or 2 with zones                     4  u64  cluster
 //!  1  u8   flags: 1 joint, 2 left by the leader itself    12  u16  number of members
 //!  2  u16  bytes of this head: 14                         14  members, each:
 //!
-//!      0  u16  bytes of this member after these two       19  u8   flags: 1 to be promoted
+//!      0  u16  bytes of this member after these two       19  u8   flags: 1 to be promoted, 2 has a zone
 //!      2  u64  number                                     20  i8   priority
 //!     10  u64  incarnation                                21  u16  protocol
 //!     18  u8   standing: 0 learner, 1 voter, 2 incoming,  23  u16  application
 //!              3 outgoing, 4 demoted                      25  u8   number of addresses, each u16 bytes, text
+//!                                                         then, with the flag 2: u8 bytes of the zone, text
 //! ```
 //!
-//! All numbers are little-endian.
+//! All numbers are little-endian. A list has version 2 only if a member has a zone. Programs that
+//! would drop the zones refuse it, and all others read a list without zones.
 //!
 //! # Later versions
 //!
@@ -25,10 +27,13 @@ use bytes::{Buf, BufMut, Bytes};
 
 use crate::core::types::NodeId;
 
-use super::{MAX_MEMBERS, Member, Membership, Standing};
+use super::{MAX_MEMBERS, MAX_ZONE_BYTES, Member, Membership, Standing};
 
-/// The version that this file writes, and the only one that it reads.
-const VERSION: u8 = 1;
+/// The version of a list without zones.
+const PLAIN_VERSION: u8 = 1;
+
+/// The version of a list with zones, and the newest that this file reads.
+const VERSION: u8 = 2;
 
 /// The most bytes of one address: a DNS name and a port fit.
 const MAX_ADDRESS_BYTES: usize = 512;
@@ -42,6 +47,7 @@ pub(crate) const MAX_BYTES: usize = 256 << 10;
 const FLAG_JOINT: u8 = 1;
 const FLAG_AUTO_LEAVE: u8 = 2;
 const FLAG_PROMOTE: u8 = 1;
+const FLAG_ZONE: u8 = 2;
 
 /// Bytes of a list before its members.
 const HEAD: usize = 1 + 1 + 2 + 8 + 2;
@@ -58,6 +64,10 @@ pub struct MembershipDecodeError(String);
 
 fn fail<T>(what: impl Into<String>) -> Result<T, MembershipDecodeError> {
     Err(MembershipDecodeError(what.into()))
+}
+
+fn flag(is_set: bool, flag: u8) -> u8 {
+    if is_set { flag } else { 0 }
 }
 
 fn take<'a>(bytes: &mut &'a [u8], count: usize) -> Result<&'a [u8], MembershipDecodeError> {
@@ -87,28 +97,30 @@ impl Standing {
 }
 
 impl Member {
-    /// Whether the addresses fit the binary form.
+    /// Whether the addresses and the zone fit the binary form.
     pub(super) fn fits(&self) -> bool {
         self.addresses.len() <= MAX_ADDRESSES
+            && self.zone.len() <= MAX_ZONE_BYTES
             && self.addresses.iter().all(|address| address.len() <= MAX_ADDRESS_BYTES)
     }
 
     /// Bytes of the binary form, without its length.
     fn bytes(&self) -> usize {
-        MEMBER_HEAD + self.addresses.iter().map(|address| 2 + address.len()).sum::<usize>()
+        let zone = if self.zone.is_empty() { 0 } else { 1 + self.zone.len() };
+        MEMBER_HEAD + zone + self.addresses.iter().map(|address| 2 + address.len()).sum::<usize>()
     }
 
     /// Appends the binary form.
     ///
     /// # Panics
-    /// If the addresses do not fit.
+    /// If the addresses or the zone do not fit.
     pub fn encode(&self, out: &mut impl BufMut) {
-        assert!(self.fits(), "the addresses {:?} of node {} are too long", self.addresses, self.id);
+        assert!(self.fits(), "the addresses or the zone of {self:?} are too long");
         out.put_u16_le(self.bytes() as u16);
         out.put_u64_le(self.id.0);
         out.put_u64_le(self.incarnation);
         out.put_u8(self.standing.byte());
-        out.put_u8(if self.promote { FLAG_PROMOTE } else { 0 });
+        out.put_u8(flag(self.promote, FLAG_PROMOTE) | flag(!self.zone.is_empty(), FLAG_ZONE));
         out.put_i8(self.priority);
         out.put_u16_le(self.protocol);
         out.put_u16_le(self.application);
@@ -116,6 +128,10 @@ impl Member {
         for address in &self.addresses {
             out.put_u16_le(address.len() as u16);
             out.put_slice(address.as_bytes());
+        }
+        if !self.zone.is_empty() {
+            out.put_u8(self.zone.len() as u8);
+            out.put_slice(self.zone.as_bytes());
         }
     }
 
@@ -134,7 +150,8 @@ impl Member {
             return fail(format!("standing {standing}"));
         };
         member.standing = standing;
-        member.promote = head.get_u8() & FLAG_PROMOTE != 0;
+        let flags = head.get_u8();
+        member.promote = flags & FLAG_PROMOTE != 0;
         member.priority = head.get_i8();
         member.protocol = head.get_u16_le();
         member.application = head.get_u16_le();
@@ -145,7 +162,18 @@ impl Member {
                 Err(_) => return fail("an address that is not UTF-8"),
             }
         }
-        if member.fits() { Ok(member) } else { fail(format!("the addresses of node {}", member.id)) }
+        if flags & FLAG_ZONE != 0 {
+            let length = take(&mut record, 1)?.get_u8();
+            match std::str::from_utf8(take(&mut record, usize::from(length))?) {
+                Ok(zone) => zone.clone_into(&mut member.zone),
+                Err(_) => return fail("a zone that is not UTF-8"),
+            }
+        }
+        if member.fits() {
+            Ok(member)
+        } else {
+            fail(format!("the addresses or the zone of node {}", member.id))
+        }
     }
 }
 
@@ -158,12 +186,11 @@ impl Membership {
     /// Encodes the membership.
     ///
     /// # Panics
-    /// If there are more than [`MAX_MEMBERS`], or the addresses of a member do not fit.
+    /// If there are more than [`MAX_MEMBERS`], or the addresses or the zone of a member do not fit.
     pub fn encode(&self) -> Bytes {
         assert!(self.members.len() <= MAX_MEMBERS, "{} members do not fit", self.members.len());
         let mut out = Vec::with_capacity(self.bytes());
-        let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
-        out.put_u8(VERSION);
+        out.put_u8(if self.has_zones() { VERSION } else { PLAIN_VERSION });
         out.put_u8(flag(self.is_joint, FLAG_JOINT) | flag(self.auto_leave, FLAG_AUTO_LEAVE));
         out.put_u16_le(HEAD as u16);
         out.put_u64_le(self.cluster);
@@ -179,8 +206,8 @@ impl Membership {
     pub fn decode(mut bytes: &[u8]) -> Result<Membership, MembershipDecodeError> {
         let mut head = take(&mut bytes, HEAD)?;
         let (version, flags) = (head.get_u8(), head.get_u8());
-        if version != VERSION {
-            return fail(format!("version {version}, this program reads version {VERSION}"));
+        if !(PLAIN_VERSION..=VERSION).contains(&version) {
+            return fail(format!("version {version}, this program reads up to version {VERSION}"));
         }
         let later = usize::from(head.get_u16_le()).checked_sub(HEAD);
         let (cluster, count) = (head.get_u64_le(), usize::from(head.get_u16_le()));

@@ -37,6 +37,7 @@
 
 mod encoding;
 mod tracker;
+mod zones;
 
 use super::quorum::{Joint, Majority};
 use super::types::{ConfState, NodeId};
@@ -45,10 +46,11 @@ use super::types::{ConfState, NodeId};
 pub(crate) use encoding::MAX_BYTES as MAX_MEMBERSHIP_BYTES;
 pub use encoding::MembershipDecodeError;
 pub(super) use tracker::Tracker;
+pub use zones::MAX_ZONE_BYTES;
 
 /// The version of entries and messages that this program knows. Version 1 is the first with changes
-/// of the members.
-pub const PROTOCOL: u16 = 1;
+/// of the members. Version 2 adds zones and read points.
+pub const PROTOCOL: u16 = 2;
 
 /// The most members of a cluster.
 pub const MAX_MEMBERS: usize = 1024;
@@ -92,6 +94,9 @@ pub struct Member {
     /// The addresses on which it listens. The first one is for its peers; the application defines
     /// the others.
     pub addresses: Vec<String>,
+    /// The group of members that may fail together, such as a data centre; empty for none. At most
+    /// [`MAX_ZONE_BYTES`]. Only programs of [`PROTOCOL`] 2 read a list that has a zone.
+    pub zone: String,
 }
 
 impl Member {
@@ -146,6 +151,9 @@ pub enum MembershipError {
     /// A member has more than 16 addresses, or one of more than 512 bytes.
     #[error("the addresses of node {0} are too long")]
     Addresses(NodeId),
+    /// The zone of a member is longer than [`MAX_ZONE_BYTES`].
+    #[error("the zone of node {0} is longer than {MAX_ZONE_BYTES} bytes")]
+    Zone(NodeId),
 }
 
 /// A complete list of members. Each change replaces it as a whole.
@@ -235,6 +243,11 @@ impl Membership {
     /// The lowest version of the state machine's commands that all members know.
     pub fn application(&self) -> u16 {
         self.members.iter().map(|member| member.application).min().unwrap_or(0)
+    }
+
+    /// The lowest [`PROTOCOL`] that a member needs to read this list and to keep all of it.
+    pub fn needed_protocol(&self) -> u16 {
+        if self.has_zones() { 2 } else { 1 }
     }
 
     /// Adds or replaces a member. The result is a target for [`Membership::towards`].
@@ -370,6 +383,9 @@ impl Membership {
             || target.bytes() + self.bytes() > encoding::MAX_BYTES
         {
             return Err(MembershipError::TooMany);
+        }
+        if let Some(member) = target.members.iter().find(|member| member.zone.len() > MAX_ZONE_BYTES) {
+            return Err(MembershipError::Zone(member.id));
         }
         if let Some(member) = target.members.iter().find(|member| !member.fits()) {
             return Err(MembershipError::Addresses(member.id));

@@ -26,6 +26,8 @@ use super::{Core, RoleState};
 pub(super) struct Follower {
     verified: Index,
     acknowledged: Index,
+    /// The highest commit index that the leader has named beside its messages.
+    leader_commit: Index,
     answer: Answer,
 }
 
@@ -43,7 +45,7 @@ impl Follower {
     /// Committed entries are the same on every leader (paper §5.4.3), so a term starts with them
     /// verified.
     pub(super) fn new(commit: Index) -> Follower {
-        Follower { verified: commit, acknowledged: 0, answer: Answer::NotDue }
+        Follower { verified: commit, acknowledged: 0, leader_commit: 0, answer: Answer::NotDue }
     }
 
     /// Notes that the log agrees with the leader's up to `index`.
@@ -95,6 +97,7 @@ impl Core {
                 let mut message = self.message(from, response);
                 message.term = term;
                 self.effects.push(Effect::Send(message));
+                self.make_way_for(from, request.last);
             }
             (false, _) => self.send(from, response),
         }
@@ -137,8 +140,18 @@ impl Core {
         }
         let RoleState::Follower(follower) = &mut self.role else { return };
         follower.verify(last_new.max(commit), self.log.persisted());
-        let verified = follower.verified;
-        self.commit_to(commit_index.min(verified));
+        let commit_index = commit_index.max(follower.leader_commit).min(follower.verified);
+        self.commit_to(commit_index);
+    }
+
+    /// Notes a commit index that the leader of the current term has named beside its messages.
+    /// Entries up to it that have not arrived yet are committed when they do.
+    #[cfg(feature = "replica")]
+    pub(crate) fn learn_commit(&mut self, index: Index) {
+        let shared = self.shared_with_leader();
+        let RoleState::Follower(follower) = &mut self.role else { return };
+        follower.leader_commit = follower.leader_commit.max(index);
+        self.commit_to(index.min(shared));
     }
 
     /// Ends the node if a leader has another entry in the place of a committed one. Terms never
@@ -167,7 +180,7 @@ impl Core {
     /// least `commit_index`.
     pub(super) fn handle_heartbeat(&mut self, heartbeat: Heartbeat) {
         let Some(leader) = self.leader else { return };
-        self.catch_up.heard_heartbeat(heartbeat.commit_index, self.config.election_ticks);
+        self.catch_up.heard_heartbeat(heartbeat.commit_index, self.patience());
         let shared = self.shared_with_leader();
         self.commit_to(heartbeat.commit_index.min(shared));
         let response = HeartbeatResponse { read_token: self.answer_token(heartbeat.read_token) };

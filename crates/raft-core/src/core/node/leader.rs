@@ -50,6 +50,9 @@ pub(super) struct Leader {
 /// Election timeouts for which a removed member still receives the log.
 const REMOVED_TIMEOUTS: u32 = 4;
 
+/// A larger probe without an answer is not sent again with each heartbeat: it may be in flight.
+const MAX_REPEATED_BYTES: u64 = 64 << 10;
+
 /// A leadership transfer that is under way (thesis §3.10).
 #[derive(Clone, Copy, Debug)]
 struct Transfer {
@@ -171,8 +174,8 @@ impl Leader {
     }
 
     /// Counts a tick since the removals were committed.
-    fn tick_removed(&mut self, election_ticks: u32) {
-        let limit = election_ticks.saturating_mul(REMOVED_TIMEOUTS);
+    fn tick_removed(&mut self, patience: u32) {
+        let limit = patience.saturating_mul(REMOVED_TIMEOUTS);
         self.peers.retain_mut(|(_, progress)| match &mut progress.removed_ticks {
             Some(ticks) => {
                 *ticks += 1;
@@ -239,6 +242,13 @@ impl Core {
         self.log.bytes_between(done, self.log.last().index)
     }
 
+    /// The commit index, if this node leads and has committed an entry of its term. Only then does
+    /// it cover the entries that earlier leaders have committed.
+    #[cfg(feature = "replica")]
+    pub(crate) fn read_index(&self) -> Option<Index> {
+        matches!(&self.role, RoleState::Leader(leader) if leader.term_committed).then(|| self.log.commit())
+    }
+
     /// Queues a read, see [`ReadQueue`].
     pub(super) fn read(&mut self, tag: Tag) {
         let RoleState::Leader(leader) = &mut self.role else { return self.reject_not_leader(tag) };
@@ -254,7 +264,8 @@ impl Core {
     /// Handles a tick: heartbeats, CheckQuorum, the check of the own disk, and the timeout of a
     /// transfer.
     pub(super) fn tick_leader(&mut self) {
-        if self.election_elapsed >= self.config.election_ticks {
+        let patience = self.patience();
+        if self.election_elapsed >= patience {
             self.election_elapsed = 0;
             if self.config.check_quorum && !self.has_active_quorum() {
                 return self.become_follower(self.term, None);
@@ -264,7 +275,7 @@ impl Core {
         self.step_aside_for_faster_disks();
         let RoleState::Leader(leader) = &mut self.role else { return };
         if self.log.commit() >= self.members.index() {
-            leader.tick_removed(self.config.election_ticks);
+            leader.tick_removed(patience);
         }
         leader.heartbeat_elapsed += 1;
         if leader.heartbeat_elapsed >= self.config.heartbeat_ticks {
@@ -291,6 +302,7 @@ impl Core {
     /// cluster would commit without it, but clients wait until the leader has applied their
     /// commands.
     fn step_aside_for_faster_disks(&mut self) {
+        let transfer_ticks = self.patience();
         let RoleState::Leader(leader) = &mut self.role else { return };
         let disk_check = &mut leader.disk_check;
         if disk_check.index <= self.log.persisted() {
@@ -305,7 +317,7 @@ impl Core {
         // A disk as slow as the others may take up to twice as long, if the entry arrived during a
         // sync.
         let patience = 3 * committed_after + self.config.election_ticks;
-        if disk_check.ticks >= patience + self.config.election_ticks {
+        if disk_check.ticks >= patience + transfer_ticks {
             self.become_follower(self.term, None);
         } else if disk_check.ticks >= patience
             && leader.transfer.is_none()
@@ -325,8 +337,8 @@ impl Core {
             return 1;
         }
         let heartbeat = self.config.heartbeat_ticks.saturating_sub(leader.heartbeat_elapsed);
-        let check = self.config.election_ticks.saturating_sub(self.election_elapsed);
-        let transfer = leader.transfer.map_or(u32::MAX, |it| self.config.election_ticks - it.elapsed);
+        let check = self.patience().saturating_sub(self.election_elapsed);
+        let transfer = leader.transfer.map_or(u32::MAX, |it| self.patience().saturating_sub(it.elapsed));
         heartbeat.min(check).min(transfer)
     }
 
@@ -382,8 +394,9 @@ impl Core {
     /// Starts a round of heartbeats if reads wait for one, and sends each peer the entries that its
     /// window allows.
     pub(super) fn flush_replication(&mut self) {
+        let max_rounds = self.read_rounds();
         let RoleState::Leader(leader) = &mut self.role else { return };
-        if leader.reads.wants_round() {
+        if leader.reads.wants_round(max_rounds) {
             self.begin_round();
             self.broadcast_heartbeat(|_| true);
             self.confirm_reads();
@@ -437,17 +450,18 @@ impl Core {
 
     /// Handles the answer to a heartbeat: the peer was alive after this token was made.
     pub(super) fn handle_heartbeat_response(&mut self, from: NodeId, token: ReadToken) {
+        let max_repeated = if self.is_far() { 0 } else { MAX_REPEATED_BYTES };
         let RoleState::Leader(leader) = &mut self.role else { return };
         let newest = leader.reads.newest();
         let (round, is_promised) = (lease::round(token), lease::is_promised(token));
         let Some(progress) = leader.peer(from) else { return };
         progress.recent_active = true;
         if std::mem::take(&mut progress.resume_on_response) {
-            progress.paused = false;
-            // Earlier appends should have arrived before the heartbeat. If not all of them are
-            // acknowledged, sends an append without entries: it is rejected if something was lost.
-            if progress.state == ReplicationState::Replicate && progress.match_index + 1 < progress.next_index
-            {
+            // Appends without an answer are lost, or the heartbeat has overtaken them. An append
+            // without entries follows them, and its answer shows which is the case.
+            progress.paused = progress.probed_bytes() > max_repeated;
+            let is_streaming = progress.state == ReplicationState::Replicate;
+            if progress.paused || is_streaming && progress.match_index + 1 < progress.next_index {
                 let sender = Sender { from: self.config.id, to: from, term: self.term, config: &self.config };
                 sender.send_empty(&self.log, progress, &mut self.effects);
             }
@@ -541,10 +555,11 @@ impl Core {
 
     /// Ends a transfer that takes an election timeout.
     fn tick_transfer(&mut self) {
+        let patience = self.patience();
         let RoleState::Leader(leader) = &mut self.role else { return };
         let Some(transfer) = &mut leader.transfer else { return };
         transfer.elapsed += 1;
-        if transfer.elapsed >= self.config.election_ticks {
+        if transfer.elapsed >= patience {
             leader.transfer = None;
             leader.transfer_failed = true;
             // The transfer may have been part of a change of the members.

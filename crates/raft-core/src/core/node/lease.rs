@@ -47,7 +47,7 @@ const LONGEST_MS: u64 = (1 << (63 - ROUND_BITS)) - 1;
 
 /// Most rounds without an answer of a majority that are kept. A leader that hears from no majority
 /// soon steps down.
-const MAX_ROUNDS: usize = 64;
+const MAX_ROUNDS: usize = 2 * super::distance::MAX_READ_ROUNDS as usize;
 
 /// The clock and the promises of a node, in any role.
 #[derive(Debug, Default)]

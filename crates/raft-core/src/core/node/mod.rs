@@ -10,6 +10,7 @@
 //! struct, and is dropped when the role ends.
 
 mod candidate;
+mod distance;
 mod follower;
 mod forgotten;
 mod leader;
@@ -115,6 +116,7 @@ pub struct Core {
     /// See [`Core::campaign_only_as`]. Empty if any incarnation will do.
     incarnations: (Vec<u64>, u16),
     promise: lease::Promise,
+    distance: distance::Distance,
     effects: Vec<Effect>,
     failed: bool,
 }
@@ -214,6 +216,7 @@ impl Core {
             withholds_votes: false,
             incarnations: (Vec::new(), 0),
             promise: lease::Promise::default(),
+            distance: distance::Distance::default(),
             effects: Vec::new(),
             failed: false,
             config,
@@ -317,7 +320,7 @@ impl Core {
         }
         let ticks = match &self.role {
             RoleState::Leader(leader) => self.leader_ticks_until_due(leader),
-            _ => self.election_timeout.saturating_sub(self.election_elapsed),
+            _ => self.ticks_until_campaign(),
         };
         ticks.max(1)
     }
@@ -389,6 +392,12 @@ impl Core {
         if matches!(self.role, RoleState::Leader(_)) { self.backlog_bytes() } else { 0 }
     }
 
+    /// Bytes that the entries in memory take, their bookkeeping included.
+    #[cfg(feature = "replica")]
+    pub(crate) fn log_memory_bytes(&self) -> u64 {
+        self.log.memory_between(0, self.log.last().index)
+    }
+
     /// Up to where the log is durable on this node.
     #[cfg(feature = "replica")]
     pub(crate) fn persisted_index(&self) -> Index {
@@ -410,15 +419,13 @@ impl Core {
         self.log.free_some();
         self.commit_write_due = true;
         self.election_elapsed += 1;
+        self.distance.holds_back = self.distance.holds_back.saturating_sub(1);
         self.catch_up.tick(self.leader.is_some());
         if matches!(self.role, RoleState::Leader(_)) {
             self.tick_leader();
         } else if self.take_postponed_campaign() {
             self.campaign_unless_leader();
-        } else if self.election_elapsed >= self.election_timeout
-            && self.gate.is_idle()
-            && !self.has_promised()
-        {
+        } else if self.ticks_until_campaign() == 0 && self.gate.is_idle() && !self.has_promised() {
             self.campaign(false);
         }
     }

@@ -182,3 +182,21 @@ fn forwarded_requests_and_their_results_survive_the_wire_and_no_part_of_them_doe
         assert_eq!(decode_result(7, encode_result(7, to, from, &result)), Ok(result));
     }
 }
+
+#[test]
+fn read_messages_are_decoded_from_their_bytes_and_from_no_others() {
+    let index = |proof| ReadBody::Index { index: 5, stamp: u64::MAX, proof };
+    let question = |wants_round| ReadBody::Question { voters: 6, wants_round };
+    let answers = [ReadBody::Term, index(Proof::None), index(Proof::Lease), index(Proof::Round)];
+    for body in answers.into_iter().chain([question(false), question(true)]) {
+        let message = ReadMessage { from: NodeId(1), to: NodeId(2), term: 3, serial: 4, body };
+        let frame = encode_read(CLUSTER, &message);
+        assert_eq!(decode_read(CLUSTER, frame.clone()), Ok(message));
+        for at in 0..frame.len() {
+            assert!(decode_read(CLUSTER, frame.slice(..at)).is_err(), "cut at {at}");
+            let mut damaged = frame.to_vec();
+            damaged[at] ^= 1 << (at % 8);
+            assert!(decode_read(CLUSTER, damaged.into()).is_err(), "byte {at}");
+        }
+    }
+}

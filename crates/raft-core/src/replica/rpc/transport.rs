@@ -1,9 +1,9 @@
-//! The transport between real nodes: one fiber-rpc channel per peer, and the receiving service.
+//! `RpcTransport` sends to the peers.
 //!
 //! Messages are sent one way. Messages that are sent together share a frame; the channel's writer
 //! fiber gathers frames into one write. If there is no connection or the outbox is full, a message
 //! is dropped and the core is notified: it falls back to probing. Chunks of snapshots and
-//! forwarded requests are calls with a deadline.
+//! forwarded requests are calls with a deadline. Chunks for another zone are compressed.
 //!
 //! Peers are added and removed with the members ([`Transport::add_peers`]). An address in the list
 //! of members has precedence over that of the configuration, because it is newer. It may have a
@@ -11,57 +11,38 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fiber_rpc::{
-    CallContext, CallError, CallOptions, Caller, Channel, ChannelConfig, Code, Dispatch, Login, Request,
-    Service, Status, Target,
-};
+use fiber_rpc::{CallOptions, Caller, Channel, ChannelConfig, Compression, Login, Request, Target};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::{Handle, time};
 
-use crate::core::{Body, Index, Member, Membership, Message, NodeId, PROTOCOL};
+use crate::core::{Body, Index, Member, Membership, Message, NodeId};
+use crate::replica::codec;
+use crate::replica::handle::entry_bytes;
+use crate::replica::leader::ForwardError;
+use crate::replica::reads::ReadMessage;
+use crate::replica::sender::{self, Sender};
+use crate::replica::traces::{self, EntryTrace};
+use crate::replica::transport::{Dropped, Forwarded, Transport, TransportError};
 use crate::snapshot::{SnapshotAck, SnapshotChunk};
 use crate::wal::Identity;
 
-use super::WORKER;
-use super::codec;
-use super::handle::{Replica, entry_bytes};
-use super::leader::ForwardError;
-use super::sender::{self, Sender};
-use super::state_machine::StateMachine;
-use super::traces::{self, EntryTrace};
-use super::transport::{Dropped, Forwarded, Transport, TransportError};
-
-/// Name of the service.
-const SERVICE: &str = "moon.Raft";
-const MESSAGES: &str = "Messages";
-const CHUNK: &str = "Chunk";
-const FORWARD: &str = "Forward";
-const VERSION: &str = "Protocol";
-
-/// Frames up to this size are copied out of the connection's read buffer: an entry lives as long as
-/// the log in memory, and a small one must not keep a whole buffer with it.
-const COPIED_FRAME_BYTES: usize = 8 << 10;
-
-/// If so many bytes wait for a peer, heartbeats get frames of their own, which overtake the
-/// entries.
-const LARGE_BYTES: usize = 256 << 10;
+use super::peer::{self, Peer, Peers};
+use super::{CHUNK, FORWARD, MESSAGES, READ, SERVICE};
 
 /// Most bytes of entries in a frame, whatever the channel would take.
 const MAX_FRAME_BYTES: usize = 4 << 20;
-
-/// How long a leader works on a forwarded request that has no deadline.
-const FORWARD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// While a peer is connected, its name is looked up at this interval: another node may have got the
 /// address.
 const NAME_REFRESH: Duration = Duration::from_secs(10);
 
-/// Sends to peers by their address or host name.
+/// Sends to peers by their address or host name. It keeps two connections to each, so that
+/// heartbeats and votes never wait behind entries, and measures the round-trip time twice a second.
 pub struct RpcTransport {
     cluster: u64,
     config: ChannelConfig,
@@ -70,6 +51,8 @@ pub struct RpcTransport {
     peers: Peers,
     /// Where each peer is. `peers` changes under this lock only.
     places: Spin<BTreeMap<NodeId, Places>>,
+    /// The zones of the members that have one.
+    zones: Spin<BTreeMap<NodeId, String>>,
     /// Most bytes of entries in a frame; one message may exceed it.
     frame_bytes: usize,
     /// Sent with each frame, see [`sender`].
@@ -93,39 +76,6 @@ impl Places {
     fn target(&self) -> Option<Target> {
         let all = self.recorded.iter().chain(&self.further).cloned().reduce(|first, next| first.or(&next));
         all.map(|target| target.refresh_every(NAME_REFRESH))
-    }
-}
-
-/// The channel to a peer.
-struct Peer {
-    id: NodeId,
-    channel: Channel,
-    /// The peer has left. If it comes back, it gets a new entry.
-    is_gone: AtomicBool,
-    next: Peers,
-}
-
-/// A list that only grows, so that references to channels stay valid without a lock. It has one
-/// entry for each time that a peer was added.
-#[derive(Default)]
-struct Peers(OnceLock<Box<Peer>>);
-
-impl Peers {
-    fn iter(&self) -> impl Iterator<Item = &Peer> {
-        std::iter::successors(self.0.get().map(|peer| &**peer), |peer| peer.next.0.get().map(|next| &**next))
-    }
-
-    fn present(&self) -> impl Iterator<Item = &Peer> {
-        self.iter().filter(|peer| !peer.is_gone.load(Ordering::Acquire))
-    }
-
-    fn push(&self, peer: Peer) {
-        let mut peer = Box::new(peer);
-        let mut end = self;
-        while let Err(refused) = end.0.set(peer) {
-            peer = refused;
-            end = &end.0.get().expect("it is set, so the new peer was refused").next;
-        }
     }
 }
 
@@ -153,6 +103,7 @@ impl RpcTransport {
             login,
             peers: Peers::default(),
             places: Spin::new(BTreeMap::new()),
+            zones: Spin::new(BTreeMap::new()),
             frame_bytes,
             sender: OnceLock::new(),
             numbered: OnceLock::new(),
@@ -180,38 +131,40 @@ impl RpcTransport {
         self.change_places(id, |places| places.further = further);
     }
 
-    /// Changes the places of a node, and opens, redirects or closes its channel to match.
+    /// Changes the places of a node, and opens, redirects or closes its channels to match.
     fn change_places(&self, id: NodeId, change: impl FnOnce(&mut Places)) {
-        // Under the lock, so that two changes leave one channel with the later places. Nothing here
+        // Under the lock, so that two changes leave one peer with the later places. Nothing here
         // suspends the fiber.
-        let changed = self.places.lock(|all| {
+        let (added, removed) = self.places.lock(|all| {
             let places = all.entry(id).or_default();
             change(places);
-            let peer = self.peers.present().find(|peer| peer.id == id);
-            match (places.target(), peer) {
-                (Some(target), Some(peer)) => peer.channel.set_target(target),
+            match (places.target(), self.peers.get(id)) {
+                (Some(target), Some(peer)) => {
+                    peer.set_target(target);
+                    (None, None)
+                }
                 (Some(target), None) => {
-                    let channel = Channel::to_on(self.runtime.clone(), target, self.config.clone())
-                        .with_login(self.login.clone());
-                    self.peers.push(Peer {
-                        id,
-                        channel,
-                        is_gone: AtomicBool::new(false),
-                        next: Peers::default(),
-                    });
+                    self.peers.push(Peer::new(id, || self.new_channel(target.clone())));
+                    (self.peers.get(id), None)
                 }
                 (None, peer) => {
                     all.remove(&id);
-                    return peer.inspect(|peer| peer.is_gone.store(true, Ordering::Release));
+                    (None, peer.inspect(|peer| peer.is_gone.store(true, Ordering::Release)))
                 }
             }
-            self.peers.present().find(|peer| peer.id == id)
         });
-        match changed {
-            Some(peer) if peer.is_gone.load(Ordering::Acquire) => peer.channel.close(),
-            Some(peer) => peer.channel.connect_on(WORKER),
-            None => {}
-        }
+        added.inspect(|peer| peer.start(&self.runtime, self.cluster));
+        removed.inspect(|peer| peer.close());
+    }
+
+    fn new_channel(&self, target: Target) -> Channel {
+        Channel::to_on(self.runtime.clone(), target, self.config.clone()).with_login(self.login.clone())
+    }
+
+    /// Whether both nodes have a zone, and not the same.
+    fn are_apart(&self, one: NodeId, other: NodeId) -> bool {
+        self.zones
+            .lock(|zones| zones.get(&one).zip(zones.get(&other)).is_some_and(|(one, other)| one != other))
     }
 
     /// Sends a name and a value with each frame, for a service of the application that checks
@@ -257,14 +210,14 @@ impl RpcTransport {
         Ok(())
     }
 
-    /// The channel to a peer.
+    /// The channel that carries entries and snapshots to a peer.
     pub fn channel(&self, id: NodeId) -> Option<&Channel> {
-        self.peers.present().find(|peer| peer.id == id).map(|peer| &peer.channel)
+        self.peers.get(id).map(|peer| &peer.data)
     }
 
     /// Closes all channels.
     pub fn close(&self) {
-        self.peers.present().for_each(|peer| peer.channel.close());
+        self.peers.present().for_each(Peer::close);
     }
 }
 
@@ -278,24 +231,36 @@ impl Transport for RpcTransport {
     }
 
     fn send_traced(&self, to: NodeId, messages: Vec<Message>, traces: &[EntryTrace]) -> Result<(), Dropped> {
-        let channel = self.channel(to).ok_or(Dropped)?;
-        let waiting = channel.stats().outbox_bytes + messages.iter().map(entry_bytes).sum::<usize>();
-        if waiting < LARGE_BYTES {
-            // One frame costs less than two.
-            return self.send_frames(channel, &messages, traces);
+        let peer = self.peers.get(to).ok_or(Dropped)?;
+        if messages.iter().all(is_append) {
+            return self.send_frames(&peer.data, &messages, traces);
         }
         let (appends, others): (Vec<_>, Vec<_>) = messages.into_iter().partition(is_append);
-        self.send_frames(channel, &others, traces)?;
-        self.send_frames(channel, &appends, traces)
+        self.send_frames(peer.control(), &others, traces).and(self.send_frames(&peer.data, &appends, traces))
+    }
+
+    fn send_read(&self, message: ReadMessage) -> Result<(), Dropped> {
+        let peer = self.peers.get(message.to).ok_or(Dropped)?;
+        if message.is_question() && !peer.may_know_read_points() {
+            return Err(Dropped);
+        }
+        let request = self.request(READ, codec::encode_read(self.cluster, &message), time::now());
+        peer.control().one_way(request).map_err(|_| Dropped)
+    }
+
+    fn round_trip(&self, to: NodeId) -> Option<Duration> {
+        self.peers.get(to)?.round_trip()
     }
 
     fn snapshot_chunk(&self, chunk: SnapshotChunk, deadline: Instant) -> Result<SnapshotAck, TransportError> {
         let to = chunk.to;
         let failed = |reason: String| TransportError { to, reason };
         let channel = self.channel(to).ok_or_else(|| failed("its address is not known".to_owned()))?;
-        let frame = codec::encode_chunk(self.cluster, &chunk);
-        let answer =
-            channel.unary(self.request(CHUNK, frame, deadline)).map_err(|error| failed(error.to_string()))?;
+        let mut request = self.request(CHUNK, codec::encode_chunk(self.cluster, &chunk), deadline);
+        if self.are_apart(chunk.from, to) {
+            request.options.compression = Some(Compression::Lz4);
+        }
+        let answer = channel.unary(request).map_err(|error| failed(error.to_string()))?;
         codec::decode_ack(self.cluster, answer.payload).map_err(|error| failed(error.to_string()))
     }
 
@@ -318,6 +283,9 @@ impl Transport for RpcTransport {
     }
 
     fn add_peers(&self, members: &Membership) {
+        let zoned = members.members().iter().filter(|member| !member.zone.is_empty());
+        let next = zoned.map(|member| (member.id, member.zone.clone())).collect();
+        drop(self.zones.lock(|zones| std::mem::replace(zones, next)));
         for member in members.members() {
             if let Some(target) = recorded(member) {
                 self.set_target(member.id, target);
@@ -333,19 +301,15 @@ impl Transport for RpcTransport {
 
     fn protocol(&self, from: NodeId, to: &Member, deadline: Instant) -> Result<u16, TransportError> {
         let failed = |reason: String| TransportError { to: to.id, reason };
-        let question = codec::encode_protocol(self.cluster, from, to.id, PROTOCOL);
-        let ask = |channel: &Channel| match channel.call(SERVICE, VERSION, question, deadline) {
-            Ok(answer) => codec::decode_protocol(self.cluster, answer)
-                .map(|(_, _, protocol)| protocol)
-                .map_err(|error| failed(error.to_string())),
-            Err(CallError::Remote(status)) if status.code() == Code::UnknownMethod => Ok(0),
-            Err(error) => Err(failed(error.to_string())),
+        let ask = |channel: &Channel| {
+            peer::ask_protocol(channel, self.cluster, from, to.id, deadline)
+                .map_err(|error| failed(error.to_string()))
         };
         match (recorded(to), self.channel(to.id)) {
             (None, Some(channel)) => ask(channel),
             (Some(target), Some(channel)) if channel.target().contains(&target) => ask(channel),
             (Some(target), _) => {
-                let channel = Channel::to(target, self.config.clone()).with_login(self.login.clone());
+                let channel = self.new_channel(target);
                 let answer = ask(&channel);
                 channel.close();
                 answer
@@ -358,11 +322,6 @@ impl Transport for RpcTransport {
 /// Returns where a member listens for its peers, if the list has it.
 fn recorded(member: &Member) -> Option<Target> {
     member.addresses.first()?.parse().ok()
-}
-
-/// Copies a small frame out of the read buffer, see [`COPIED_FRAME_BYTES`].
-fn detached(frame: Bytes) -> Bytes {
-    if frame.len() <= COPIED_FRAME_BYTES { Bytes::copy_from_slice(&frame) } else { frame }
 }
 
 fn is_append(message: &Message) -> bool {
@@ -378,119 +337,4 @@ fn fitting(messages: &[Message], max_bytes: usize) -> usize {
         bytes <= max_bytes
     };
     messages.iter().take(codec::MAX_MESSAGES).take_while(fits).count().max(1)
-}
-
-/// Receives messages for a replica. Register it with the node's RPC server.
-pub struct RaftService<S: StateMachine> {
-    replica: Replica<S>,
-    cluster: u64,
-    refused: AtomicU64,
-    filter: Option<Filter>,
-}
-
-/// See [`RaftService::with_filter`].
-type Filter = Box<dyn Fn(u64, &Message) -> bool + Send + Sync>;
-
-impl<S: StateMachine> RaftService<S> {
-    /// Receives the messages that members of `cluster` send to `replica`.
-    pub fn new(replica: Replica<S>, cluster: u64) -> RaftService<S> {
-        RaftService { replica, cluster, refused: AtomicU64::new(0), filter: None }
-    }
-
-    /// Drops each message for which `filter` returns false. It gets the incarnation of the sender's
-    /// data directory, or 0 if the sender names none, and must not block.
-    pub fn with_filter(
-        self,
-        filter: impl Fn(u64, &Message) -> bool + Send + Sync + 'static,
-    ) -> RaftService<S> {
-        RaftService { filter: Some(Box::new(filter)), ..self }
-    }
-
-    /// Refuses a frame that cannot be decoded or is not for this node: peers are not trusted.
-    fn refuse(&self, cx: &CallContext, reason: &dyn std::fmt::Display) -> Status {
-        // The first one and then every 1024th: a broken peer must not fill the disk with log lines.
-        if self.refused.fetch_add(1, Ordering::Relaxed).is_multiple_of(1024) {
-            tracing::warn!(peer = %cx.peer(), %reason, "refused a raft frame");
-        }
-        Status::not_executed(Code::InvalidArgument, reason.to_string())
-    }
-
-    /// Refuses a frame of another cluster. Returns the incarnation of the sender, or 0.
-    fn check_sender(&self, cx: &CallContext) -> Result<u64, Status> {
-        let replica = &self.replica;
-        let own = Sender::new(replica.identity(), replica.cluster(), replica.incarnation());
-        let sender = cx.metadata().get(sender::METADATA).and_then(Sender::decode);
-        match sender.and_then(|sender| own.refusal(&sender)) {
-            Some(reason) => Err(self.refuse(cx, &reason)),
-            None => Ok(sender.map_or(0, |sender| sender.incarnation)),
-        }
-    }
-
-    /// Checks that the frame comes from another node and is for this one. The core decides which
-    /// messages it accepts from a node that is not a member here: the node may have become one by a
-    /// change that this node does not know yet.
-    fn check(&self, cx: &CallContext, from: NodeId, to: NodeId) -> Result<(), Status> {
-        let id = self.replica.id();
-        if to != id {
-            return Err(self.refuse(cx, &format_args!("it is for node {to}, this is node {id}")));
-        }
-        if from == id {
-            return Err(self.refuse(cx, &format_args!("node {from} is no peer of node {id}")));
-        }
-        Ok(())
-    }
-}
-
-impl<S: StateMachine> Service for RaftService<S> {
-    fn name(&self) -> &str {
-        SERVICE
-    }
-
-    fn dispatch(&self, method: &str) -> Dispatch {
-        // Delivering messages never blocks; storing a chunk and proposing do.
-        if method == MESSAGES { Dispatch::Inline } else { Dispatch::Fiber }
-    }
-
-    fn call(&self, cx: &CallContext, method: &str, payload: Bytes) -> Result<Bytes, Status> {
-        let incarnation = self.check_sender(cx)?;
-        match method {
-            MESSAGES => {
-                let payload = detached(payload);
-                let mut messages =
-                    codec::decode_messages(self.cluster, payload).map_err(|error| self.refuse(cx, &error))?;
-                if let Some(first) = messages.first() {
-                    self.check(cx, first.from, first.to)?;
-                }
-                if let Some(filter) = &self.filter {
-                    messages.retain(|message| filter(incarnation, message));
-                }
-                self.replica.deliver_traced(messages, cx);
-                Ok(Bytes::new())
-            }
-            CHUNK => {
-                let chunk =
-                    codec::decode_chunk(self.cluster, payload).map_err(|error| self.refuse(cx, &error))?;
-                self.check(cx, chunk.from, chunk.to)?;
-                let (from, to) = (chunk.from, chunk.to);
-                let ack = self.replica.deliver_chunk(chunk);
-                Ok(codec::encode_ack(self.cluster, to, from, &ack))
-            }
-            FORWARD => {
-                let request = codec::decode_forwarded(self.cluster, detached(payload))
-                    .map_err(|error| self.refuse(cx, &error))?;
-                let (from, to) = (request.from, request.to);
-                self.check(cx, from, to)?;
-                let deadline = cx.deadline().unwrap_or_else(|| time::now() + FORWARD_TIMEOUT);
-                let result = self.replica.deliver_forwarded(request, deadline);
-                Ok(codec::encode_result(self.cluster, to, from, &result))
-            }
-            VERSION => {
-                let (from, to, _) =
-                    codec::decode_protocol(self.cluster, payload).map_err(|error| self.refuse(cx, &error))?;
-                self.check(cx, from, to)?;
-                Ok(codec::encode_protocol(self.cluster, to, from, PROTOCOL))
-            }
-            _ => Err(Status::unknown_method(SERVICE, method)),
-        }
-    }
 }

@@ -7,6 +7,7 @@ mod durable;
 mod faults;
 mod forwarding;
 mod members;
+mod reads;
 mod real;
 mod snapshots;
 
@@ -114,13 +115,23 @@ struct Net {
     chunks: Spin<u64>,
     /// A node that never receives the request to take over.
     deaf: Spin<Option<NodeId>>,
-    /// Nodes that know neither changes of the members nor forwarded requests.
+    /// Nodes that know no changes of the members, no forwarded requests and no read points.
     old_programs: Spin<Vec<NodeId>>,
     /// How long the answer to a forwarded request takes.
     answer_time: Spin<Duration>,
+    /// How long a message takes in addition, one way.
+    distance: Spin<Duration>,
+    /// The sender and receiver of each message for a read point.
+    read_messages: Spin<Vec<(NodeId, NodeId)>>,
+    /// A node that receives no entries and no heartbeats.
+    starved: Spin<Option<NodeId>>,
 }
 
 impl Net {
+    fn delay(&self) -> Duration {
+        self.distance.lock(|distance| *distance) + Duration::from_micros(50 + sim::random_u64() % 1000)
+    }
+
     fn reach(&self, from: NodeId, to: NodeId) -> Option<Replica<Ledger>> {
         if self.cut.lock(|cut| cut.contains(&from) || cut.contains(&to)) {
             return None;
@@ -140,10 +151,11 @@ impl Transport for End {
         }
         let loss = net.loss.lock(|loss| *loss);
         let is_unheard = message.body == Body::TimeoutNow && net.deaf.lock(|deaf| *deaf == Some(to));
-        if is_unheard || sim::random_u64() % 100 < loss {
+        let is_starved = net.starved.lock(|starved| *starved == Some(to));
+        if is_unheard || is_starved || sim::random_u64() % 100 < loss {
             return Ok(());
         }
-        let delay = Duration::from_micros(50 + sim::random_u64() % 1000);
+        let delay = net.delay();
         drop(fiber_runtime::spawn(move || {
             time::sleep(delay);
             if let Some(replica) = net.reach(from, to) {
@@ -153,8 +165,25 @@ impl Transport for End {
         Ok(())
     }
 
+    fn send_read(&self, message: ReadMessage) -> Result<(), Dropped> {
+        let (net, from, to) = (self.0.clone(), message.from, message.to);
+        if net.old_programs.lock(|old| old.contains(&to)) {
+            return Err(Dropped);
+        }
+        net.read_messages.lock(|all| all.push((from, to)));
+        drop(fiber_runtime::spawn(move || {
+            time::sleep(net.delay());
+            net.reach(from, to).inspect(|replica| replica.deliver_read(message));
+        }));
+        Ok(())
+    }
+
+    fn round_trip(&self, _: NodeId) -> Option<Duration> {
+        Some(self.0.distance.lock(|distance| *distance) * 2)
+    }
+
     fn snapshot_chunk(&self, chunk: SnapshotChunk, _: Instant) -> Result<SnapshotAck, TransportError> {
-        time::sleep(Duration::from_micros(500));
+        time::sleep(Duration::from_micros(500) + self.0.distance.lock(|distance| *distance) * 2);
         let lost = |reason: &str| TransportError { to: chunk.to, reason: reason.to_owned() };
         let replica = self.0.reach(chunk.from, chunk.to).ok_or(lost("unreachable"))?;
         self.0.chunks.lock(|chunks| *chunks += 1);

@@ -1,0 +1,17 @@
+//! The transport between real nodes, on fiber-rpc: `transport` sends, `peer` has the connections to
+//! one node, and `service` receives.
+
+mod peer;
+mod service;
+mod transport;
+
+pub use service::RaftService;
+pub use transport::RpcTransport;
+
+/// Name of the service.
+const SERVICE: &str = "moon.Raft";
+const MESSAGES: &str = "Messages";
+const CHUNK: &str = "Chunk";
+const FORWARD: &str = "Forward";
+const VERSION: &str = "Protocol";
+const READ: &str = "Read";

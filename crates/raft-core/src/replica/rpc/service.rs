@@ -1,0 +1,155 @@
+//! `RaftService` checks the frames of peers and passes them to the replica.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use fiber_rpc::{CallContext, Code, Dispatch, Service, Status};
+use fiber_runtime::time;
+
+use crate::core::{Message, NodeId, PROTOCOL};
+use crate::replica::codec;
+use crate::replica::handle::Replica;
+use crate::replica::sender::{self, Sender};
+use crate::replica::state_machine::StateMachine;
+
+use super::{CHUNK, FORWARD, MESSAGES, READ, SERVICE, VERSION};
+
+/// Frames up to this size are copied out of the connection's read buffer: an entry lives as long as
+/// the log in memory, and a small one must not keep a whole buffer with it.
+const COPIED_FRAME_BYTES: usize = 8 << 10;
+
+/// How long a leader works on a forwarded request that has no deadline.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Receives messages for a replica. Register it with the node's RPC server.
+pub struct RaftService<S: StateMachine> {
+    replica: Replica<S>,
+    cluster: u64,
+    refused: AtomicU64,
+    filter: Option<Filter>,
+}
+
+/// See [`RaftService::with_filter`].
+type Filter = Box<dyn Fn(u64, &Message) -> bool + Send + Sync>;
+
+impl<S: StateMachine> RaftService<S> {
+    /// Receives the messages that members of `cluster` send to `replica`.
+    pub fn new(replica: Replica<S>, cluster: u64) -> RaftService<S> {
+        RaftService { replica, cluster, refused: AtomicU64::new(0), filter: None }
+    }
+
+    /// Drops each message for which `filter` returns false. It gets the incarnation of the sender's
+    /// data directory, or 0 if the sender names none, and must not block. A sender counts in the
+    /// majority of a read point only if its answer to a heartbeat would pass.
+    pub fn with_filter(
+        self,
+        filter: impl Fn(u64, &Message) -> bool + Send + Sync + 'static,
+    ) -> RaftService<S> {
+        RaftService { filter: Some(Box::new(filter)), ..self }
+    }
+
+    /// Refuses a frame that cannot be decoded or is not for this node: peers are not trusted.
+    fn refuse(&self, cx: &CallContext, reason: &dyn std::fmt::Display) -> Status {
+        // The first one and then every 1024th: a broken peer must not fill the disk with log lines.
+        if self.refused.fetch_add(1, Ordering::Relaxed).is_multiple_of(1024) {
+            tracing::warn!(peer = %cx.peer(), %reason, "refused a raft frame");
+        }
+        Status::not_executed(Code::InvalidArgument, reason.to_string())
+    }
+
+    /// Refuses a frame of another cluster. Returns the incarnation of the sender, or 0.
+    fn check_sender(&self, cx: &CallContext) -> Result<u64, Status> {
+        let replica = &self.replica;
+        let own = Sender::new(replica.identity(), replica.cluster(), replica.incarnation());
+        let sender = cx.metadata().get(sender::METADATA).and_then(Sender::decode);
+        match sender.and_then(|sender| own.refusal(&sender)) {
+            Some(reason) => Err(self.refuse(cx, &reason)),
+            None => Ok(sender.map_or(0, |sender| sender.incarnation)),
+        }
+    }
+
+    /// Checks that the frame comes from another node and is for this one. The core decides which
+    /// messages it accepts from a node that is not a member here: the node may have become one by a
+    /// change that this node does not know yet.
+    fn check(&self, cx: &CallContext, from: NodeId, to: NodeId) -> Result<(), Status> {
+        let id = self.replica.id();
+        if to != id {
+            return Err(self.refuse(cx, &format_args!("it is for node {to}, this is node {id}")));
+        }
+        if from == id {
+            return Err(self.refuse(cx, &format_args!("node {from} is no peer of node {id}")));
+        }
+        Ok(())
+    }
+}
+
+impl<S: StateMachine> Service for RaftService<S> {
+    fn name(&self) -> &str {
+        SERVICE
+    }
+
+    fn dispatch(&self, method: &str) -> Dispatch {
+        // Delivering messages never blocks; storing a chunk and proposing do.
+        if matches!(method, MESSAGES | READ | VERSION) { Dispatch::Inline } else { Dispatch::Fiber }
+    }
+
+    fn call(&self, cx: &CallContext, method: &str, payload: Bytes) -> Result<Bytes, Status> {
+        let incarnation = self.check_sender(cx)?;
+        match method {
+            MESSAGES => {
+                let payload = detached(payload);
+                let mut messages =
+                    codec::decode_messages(self.cluster, payload).map_err(|error| self.refuse(cx, &error))?;
+                if let Some(first) = messages.first() {
+                    self.check(cx, first.from, first.to)?;
+                }
+                if let Some(filter) = &self.filter {
+                    messages.retain(|message| filter(incarnation, message));
+                }
+                self.replica.deliver_traced(messages, cx);
+                Ok(Bytes::new())
+            }
+            READ => {
+                let message =
+                    codec::decode_read(self.cluster, payload).map_err(|error| self.refuse(cx, &error))?;
+                self.check(cx, message.from, message.to)?;
+                let counts =
+                    |echo: &Message| self.filter.as_ref().is_none_or(|filter| filter(incarnation, echo));
+                if let Some(message) = message.filtered(counts) {
+                    self.replica.deliver_read(message);
+                }
+                Ok(Bytes::new())
+            }
+            CHUNK => {
+                let chunk =
+                    codec::decode_chunk(self.cluster, payload).map_err(|error| self.refuse(cx, &error))?;
+                self.check(cx, chunk.from, chunk.to)?;
+                let (from, to) = (chunk.from, chunk.to);
+                let ack = self.replica.deliver_chunk(chunk);
+                Ok(codec::encode_ack(self.cluster, to, from, &ack))
+            }
+            FORWARD => {
+                let request = codec::decode_forwarded(self.cluster, detached(payload))
+                    .map_err(|error| self.refuse(cx, &error))?;
+                let (from, to) = (request.from, request.to);
+                self.check(cx, from, to)?;
+                let deadline = cx.deadline().unwrap_or_else(|| time::now() + FORWARD_TIMEOUT);
+                let result = self.replica.deliver_forwarded(request, deadline);
+                Ok(codec::encode_result(self.cluster, to, from, &result))
+            }
+            VERSION => {
+                let (from, to, _) =
+                    codec::decode_protocol(self.cluster, payload).map_err(|error| self.refuse(cx, &error))?;
+                self.check(cx, from, to)?;
+                Ok(codec::encode_protocol(self.cluster, to, from, PROTOCOL))
+            }
+            _ => Err(Status::unknown_method(SERVICE, method)),
+        }
+    }
+}
+
+/// Copies a small frame out of the read buffer, see [`COPIED_FRAME_BYTES`].
+fn detached(frame: Bytes) -> Bytes {
+    if frame.len() <= COPIED_FRAME_BYTES { Bytes::copy_from_slice(&frame) } else { frame }
+}

@@ -1,0 +1,187 @@
+//! Read points at followers and learners, and local reads.
+
+use super::*;
+use crate::core::{Member, Membership};
+
+const ROUND_TRIP: Duration = Duration::from_millis(80);
+
+/// Runs `body` on a cluster with far links, and passes the leader and a follower.
+fn far(seed: u64, voters: usize, all: usize, body: impl FnOnce(&mut Cluster, usize, usize) + Send + 'static) {
+    Sim::new(seed).run(move || {
+        let mut cluster = Cluster::with(seed, voters, all, plain);
+        cluster.net.distance.lock(|distance| *distance = ROUND_TRIP / 2);
+        let leader = cluster.leader();
+        for learner in voters..all {
+            let add = move |members: &mut Membership| members.set(Member::new(NodeId(learner as u64)));
+            cluster.replica(leader).change_members(add, soon()).unwrap();
+        }
+        cluster.propose(leader, &[0]).unwrap();
+        cluster.wait_equal(Some(&[0]));
+        body(&mut cluster, leader, (leader + 1) % voters);
+        cluster.end();
+    });
+}
+
+fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
+    let began = time::now();
+    (work(), time::now() - began)
+}
+
+fn messages(cluster: &Cluster) -> Vec<(NodeId, NodeId)> {
+    cluster.net.read_messages.lock(std::mem::take)
+}
+
+#[test]
+fn every_node_sees_an_acknowledged_write_after_one_round_trip() {
+    for (voters, all) in [(3, 4), (5, 5)] {
+        far(1, voters, all, move |cluster, leader, _| {
+            cluster.replica(leader).set_read_stamp(|| 77);
+            for node in 0..all {
+                let index = cluster.propose(leader, &[node as u64]).unwrap()[0];
+                let began = time::now();
+                let (point, took) = timed(|| cluster.replica(node).read_point(soon()).unwrap());
+                assert_eq!((point.index, point.stamp, point.asked), (index, 77, began));
+                assert_eq!(cluster.lines(node).last(), Some(&(node as u64)));
+                assert!(took >= ROUND_TRIP && took < ROUND_TRIP * 11 / 10, "node {node}: {took:?}");
+            }
+        });
+    }
+}
+
+#[test]
+fn readers_share_a_question_and_a_follower_of_three_asks_only_the_leader() {
+    far(2, 3, 3, |cluster, leader, follower| {
+        let read = |_| {
+            let replica = cluster.replica(follower).clone();
+            let at = time::now() + Duration::from_millis(1);
+            fiber_runtime::spawn(move || {
+                time::sleep_until(at);
+                replica.read_point(soon()).unwrap()
+            })
+        };
+        let readers: Vec<_> = (0..100).map(read).collect();
+        readers.into_iter().for_each(|reader| assert!(reader.join().unwrap().index > 0));
+        let (sent, pair) = (messages(cluster), [leader, follower].map(|node| NodeId(node as u64)));
+        assert!(sent.len() <= 40, "{} messages", sent.len());
+        assert!(sent.iter().all(|(from, to)| pair.contains(from) && pair.contains(to)), "{sent:?}");
+    });
+}
+
+#[test]
+fn reads_of_sixteen_clients_do_not_wait_for_each_other() {
+    far(3, 3, 3, |cluster, leader, follower| {
+        for node in [leader, follower] {
+            let client = |number: u32| {
+                let replica = cluster.replica(node).clone().with_forwarding();
+                fiber_runtime::spawn(move || {
+                    time::sleep(ROUND_TRIP * number / 16);
+                    (0..5).map(|_| timed(|| replica.read_barrier(soon()).unwrap()).1).max().unwrap()
+                })
+            };
+            for client in (0..16).map(client).collect::<Vec<_>>() {
+                let slowest = client.join().unwrap();
+                assert!(slowest < ROUND_TRIP * 11 / 10, "node {node}: {slowest:?}");
+            }
+        }
+    });
+}
+
+#[test]
+fn the_answer_of_the_leader_commits_at_the_follower() {
+    far(4, 3, 3, |cluster, leader, follower| {
+        let index = cluster.propose(leader, &[1]).unwrap()[0];
+        cluster.net.starved.lock(|starved| *starved = Some(NodeId(follower as u64)));
+        assert!(cluster.replica(follower).applied_index() < index);
+        assert_eq!(cluster.replica(follower).read_point(soon()).unwrap().index, index);
+    });
+}
+
+#[test]
+fn a_leader_and_a_follower_without_a_majority_give_no_point() {
+    far(5, 5, 5, |cluster, leader, follower| {
+        let others = (0..5).filter(|node| ![leader, follower].contains(node));
+        cluster.net.cut.lock(|cut| cut.extend(others.map(|node| NodeId(node as u64))));
+        let result = cluster.replica(follower).read_point(soon());
+        assert!(matches!(result, Err(ReadError::NotLeader { .. })), "{result:?}");
+    });
+}
+
+#[test]
+fn a_follower_with_an_old_list_of_members_does_not_count_by_it() {
+    far(6, 3, 4, |cluster, leader, follower| {
+        let (replica, asker) = (cluster.replica(leader).clone(), cluster.replica(follower));
+        cluster.net.starved.lock(|starved| *starved = Some(NodeId(follower as u64)));
+        let promote = |members: &mut Membership| {
+            members.set(members.get(NodeId(3)).unwrap().clone().with(crate::core::Standing::Voter));
+        };
+        let change = fiber_runtime::spawn(move || replica.change_members(promote, soon()));
+        let (point, took) = timed(|| asker.ask_point(false, soon()));
+        // The follower may miss its leader before the answer arrives.
+        assert!(point.is_err() || took >= ROUND_TRIP * 2, "{point:?} after {took:?}");
+        change.join().unwrap().unwrap();
+    });
+}
+
+#[test]
+fn a_leader_of_an_older_release_is_named_at_once() {
+    far(7, 3, 3, |cluster, leader, follower| {
+        let leader = NodeId(leader as u64);
+        cluster.net.old_programs.lock(|old| old.push(leader));
+        let result = timed(|| cluster.replica(follower).read_point(soon()));
+        assert_eq!(result, (Err(ReadError::NotLeader { leader: Some(leader) }), Duration::ZERO));
+    });
+}
+
+#[test]
+fn local_reads_do_not_wait_and_an_idle_node_asks_nothing() {
+    far(8, 3, 4, |cluster, leader, follower| {
+        let staleness = ROUND_TRIP * 2;
+        for node in [leader, follower, 3] {
+            let read = || cluster.replica(node).read_point_within(staleness, 0, soon()).unwrap();
+            read();
+            for pause in [1, 7, 50, 130, 900, 3, 990, 20] {
+                time::sleep(Duration::from_millis(pause));
+                let (point, took) = timed(read);
+                assert!(took.is_zero() && time::now() - point.asked < staleness, "node {node}: {took:?}");
+            }
+        }
+        time::sleep(Duration::from_millis(2500));
+        messages(cluster);
+        time::sleep(Duration::from_secs(1));
+        assert_eq!(messages(cluster), []);
+    });
+}
+
+#[test]
+fn a_local_read_waits_for_the_write_of_its_client_and_fails_beyond_its_bound() {
+    far(9, 3, 3, |cluster, leader, follower| {
+        let staleness = Duration::from_secs(1);
+        let read = |at_least| cluster.replica(follower).read_point_within(staleness, at_least, soon());
+        read(0).unwrap();
+        let index = cluster.propose(leader, &[1]).unwrap()[0];
+        assert_eq!((read(index).unwrap().index, cluster.lines(follower)), (index, vec![0, 1]));
+        cluster.net.cut.lock(|cut| cut.push(NodeId(follower as u64)));
+        assert!(read(index).is_ok());
+        time::sleep(staleness);
+        assert_eq!(read(index), Err(ReadError::NotLeader { leader: None }));
+    });
+}
+
+#[test]
+fn zones_are_recorded_only_when_all_members_know_them() {
+    far(10, 3, 3, |cluster, leader, follower| {
+        let old = NodeId(follower as u64);
+        let set_zone = move |members: &mut Membership| {
+            let mut member = members.get(old).unwrap().clone();
+            member.zone = "west".to_owned();
+            members.set(member);
+        };
+        cluster.net.old_programs.lock(|programs| programs.push(old));
+        assert_eq!(cluster.replica(leader).change_members(set_zone, soon()), Err(ChangeError::Outdated(old)));
+        cluster.net.old_programs.lock(Vec::clear);
+        cluster.replica(leader).change_members(set_zone, soon()).unwrap();
+        cluster.wait("the zone", |cluster| {
+            (cluster.replica(follower).members().zones() == ["west"]).then_some(())
+        });
+    });
+}
