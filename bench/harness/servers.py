@@ -234,7 +234,8 @@ class Kvserver(Server):
         leader = next(filter(self.is_leader, self.nodes), None)
         if not leader:
             return False
-        leader.call("EXISTS", "ready")
+        with leader.client(timeout=10) as client:
+            client.call("EXISTS", "ready")
         led = leader.status()
         states = [node.status() for node in self.nodes if node.should_run]
         return all(state["leader_id"] == led["id"] and state["applied_index"] >= led["commit_index"] for state in states)
