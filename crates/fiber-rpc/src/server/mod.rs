@@ -165,8 +165,8 @@ impl ServerBuilder {
 
     /// Serves connections on these workers only, counted from 0. Workers that do not exist are
     /// ignored, and if none of them exists, all are used. By default all are used. A connection
-    /// goes to the one with the lowest load. Methods with [`Dispatch::Fiber`](crate::Dispatch::Fiber)
-    /// may still run on any worker.
+    /// goes to the one with the lowest load. Methods with
+    /// [`Dispatch::Fiber`](crate::Dispatch::Fiber) may still run on any worker.
     pub fn workers(mut self, workers: Range<usize>) -> ServerBuilder {
         self.workers = workers;
         self

@@ -26,6 +26,7 @@ mod pool;
 mod reflection;
 mod server_fairness;
 mod server_limits;
+mod server_workers;
 mod shutdown;
 mod slow_peers;
 mod streams;
