@@ -37,11 +37,12 @@ pub struct Config {
     pub max_waiting_reads: usize,
     /// Largest sum of bytes in one `Effect::Apply`; one entry may exceed it.
     pub max_apply_bytes: usize,
-    /// Entries kept in memory behind a snapshot, so that a follower that is a little behind needs
+    /// Entries kept behind a snapshot, so that a follower that is a little behind needs
     /// no snapshot.
     pub trailing_entries: u64,
     /// Bytes kept behind a snapshot at most; the smaller of the two bounds holds. While a peer is
-    /// sent a snapshot, the leader keeps what follows it, up to `max_uncommitted_bytes`.
+    /// sent a snapshot, the leader keeps what follows it, up to `max_uncommitted_bytes`. A replica
+    /// keeps such entries on disk, and back to the snapshot before if that is more.
     pub trailing_bytes: usize,
     /// Seeds the election timeouts. Nodes of one cluster need different seeds.
     pub seed: u64,

@@ -1,14 +1,13 @@
-//! The log in memory: every entry after the last compaction, and the progress of each stage of a
-//! write.
+//! The log: the entries after the last compaction, and the progress of each stage of a write.
 //!
 //! ```text
-//!            base         applied  applying  commit                 last
-//!              │             │        │        │                      │
-//!   (dropped)  ▼             ▼        ▼        ▼                      ▼
-//!   ── ─ ─ ─ ─ ┼─────────────┼────────┼────────┼──────────────────────┤
-//!              │                              ▲               ▲
-//!          snapshot or                     persisted        issued
-//!          trailing cut                    (durable)   (given to storage)
+//!            base           edge    applied  applying  commit                 last
+//!              │              │        │        │        │                      │
+//!   (dropped)  ▼ only on disk ▼        ▼        ▼        ▼                      ▼
+//!   ── ─ ─ ─ ─ ┼ ─ ─ ─ ─ ─ ─ ─┼────────┼────────┼────────┼──────────────────────┤
+//!              │                                         ▲               ▲
+//!          snapshot or                                persisted        issued
+//!          trailing cut                               (durable)   (given to storage)
 //! ```
 //!
 //! The upper row is the progress of the state machine, the lower row that of storage. An entry that
@@ -16,10 +15,14 @@
 //! may be past `persisted`. The state machine gets only entries that are both committed and
 //! durable. This module also finds conflicts (paper §5.3).
 //!
-//! Left out: reading old entries back from disk (the whole log after `base` is in memory; snapshots
-//! bound it), and applying entries that are committed but not yet durable here. The latter would
-//! save a slow leader some latency, but would let snapshots run ahead of the log.
+//! With a limit of memory, the oldest applied entries are *evicted*: only their terms and sizes
+//! stay (`marks`), and the driver reads them back for a follower that lags. Without a limit the
+//! edge is the base.
+//!
+//! Left out: applying entries that are committed but not yet durable here. It would save a slow
+//! leader some latency, but would let snapshots run ahead of the log.
 
+use super::marks::Marks;
 use super::slots::{Slot, Slots};
 use super::types::{Entry, EntryId, Index, Term};
 
@@ -30,15 +33,21 @@ const SLOT_BYTES: u64 = size_of::<Slot>() as u64;
 ///
 /// # Invariants
 /// - Entries are contiguous, the first one follows `base`, and their terms never decrease.
-/// - `applied <= applying <= commit <= last` and `base <= applying`.
-/// - `persisted <= issued <= last` and `base <= issued`.
+/// - `applied <= applying <= commit <= last` and `base <= edge <= applying`.
+/// - `persisted <= issued <= last` and `edge <= issued`.
 /// - `applying <= persisted`, except right after a snapshot was received.
 /// - Entries up to `commit` are never cut off or replaced.
+/// - Evicted entries come after `stored_after`.
 #[derive(Debug)]
 pub(super) struct Log {
-    base: EntryId,
-    base_end: u64,
+    evicted: Marks,
     slots: Slots,
+    /// The most memory of applied entries.
+    memory_limit: Option<u64>,
+    /// Storage may have removed the entries up to here.
+    stored_after: Index,
+    /// The last entry of the newest snapshot.
+    snapshot: Index,
     commit: Index,
     applying: Index,
     applied: Index,
@@ -47,17 +56,21 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// Makes a log whose entries, the first one right after `base`, are all durable.
-    pub(super) fn new(base: EntryId, entries: Vec<Entry>, commit: Index, applied: Index) -> Log {
+    /// Makes a log whose entries are all durable. `entries` follow the `evicted` ones, which the
+    /// driver gives to the state machine itself.
+    pub(super) fn new(evicted: Marks, entries: Vec<Entry>, commit: Index, applied: Index) -> Log {
+        let (base, edge) = (evicted.base().index, evicted.edge().index);
         let mut log = Log {
-            base,
-            base_end: 0,
+            evicted,
             slots: Slots::default(),
+            memory_limit: None,
+            stored_after: base,
+            snapshot: base,
             commit,
-            applying: applied,
+            applying: applied.max(edge),
             applied,
-            persisted: base.index,
-            issued: base.index,
+            persisted: edge,
+            issued: edge,
         };
         for entry in entries {
             log.push(entry);
@@ -65,22 +78,38 @@ impl Log {
         log.issued = log.last().index;
         log.persisted = log.issued;
         assert!(
-            base.index <= applied && applied <= commit && commit <= log.issued,
-            "restored log is out of order: base {}, applied {applied}, commit {commit}, last {}",
-            base.index,
+            base <= applied && log.applying <= commit && commit <= log.issued,
+            "restored log is out of order: base {base}, edge {edge}, applied {applied}, commit {commit}, last {}",
             log.issued
         );
         log
     }
 
-    /// The entry before the first one in memory.
+    /// Evicts applied entries from now on, so that they take at most `bytes` of memory.
+    #[cfg(feature = "replica")]
+    pub(super) fn limit_memory(&mut self, bytes: u64) {
+        self.memory_limit = Some(bytes);
+    }
+
+    /// The entry before the first one.
     pub(super) fn base(&self) -> EntryId {
-        self.base
+        self.evicted.base()
+    }
+
+    /// The index before that of the first entry in memory.
+    pub(super) fn edge(&self) -> Index {
+        self.evicted.edge().index
+    }
+
+    /// Storage must keep the entries after this index.
+    #[cfg(feature = "replica")]
+    pub(super) fn stored_after(&self) -> Index {
+        self.stored_after.max(self.base().index)
     }
 
     /// The last entry.
     pub(super) fn last(&self) -> EntryId {
-        self.slots.back().map_or(self.base, |slot| slot.entry.id)
+        self.slots.back().map_or_else(|| self.evicted.edge(), |slot| slot.entry.id)
     }
 
     /// Highest committed index.
@@ -108,13 +137,12 @@ impl Log {
         self.issued
     }
 
-    /// The term of the entry at `index`, if that is `base` or in memory.
+    /// The term of the entry at `index`, if that is `base` or in the log.
     pub(super) fn term_at(&self, index: Index) -> Option<Term> {
-        if index == self.base.index {
-            return Some(self.base.term);
+        match index.checked_sub(self.edge() + 1) {
+            None => self.evicted.term_at(index),
+            Some(position) => self.slots.get(usize::try_from(position).ok()?).map(|slot| slot.entry.id.term),
         }
-        let position = index.checked_sub(self.base.index + 1)?;
-        self.slots.get(usize::try_from(position).ok()?).map(|slot| slot.entry.id.term)
     }
 
     /// Whether the log holds this entry, with this term.
@@ -129,52 +157,55 @@ impl Log {
         (other.term, other.index) >= (last.term, last.index)
     }
 
-    /// The last entry at or below `index` whose term is at most `term`, if that is `base` or in
-    /// memory. Both sides of a conflict use it to skip the entries that cannot match (paper §5.3,
+    /// The last entry at or below `index` whose term is at most `term`, if that is `base` or in the
+    /// log. Both sides of a conflict use it to skip the entries that cannot match (paper §5.3,
     /// end).
     pub(super) fn last_at_most(&self, index: Index, term: Term) -> Option<EntryId> {
-        if index < self.base.index || self.base.term > term {
+        if index < self.base().index || self.base().term > term {
             return None;
         }
-        let within = usize::try_from(index - self.base.index).unwrap_or(usize::MAX).min(self.slots.len());
-        let older = self.slots.partition_point(|slot| slot.entry.id.term <= term);
-        match within.min(older) {
-            0 => Some(self.base),
-            count => self.slots.get(count - 1).map(|slot| slot.entry.id),
-        }
+        let index = self.last_where(|at| at <= index && self.term_at(at) <= Some(term));
+        self.term_at(index).map(|term| EntryId { term, index })
     }
 
-    /// Bytes of the entries in `(after, up_to]` that are in memory.
+    /// The last entry that fulfils `predicate`, or `base`. Those that do stand before the others.
+    fn last_where(&self, predicate: impl Fn(Index) -> bool) -> Index {
+        let (mut low, mut high) = (self.base().index, self.last().index);
+        while low < high {
+            let middle = high - (high - low) / 2;
+            (low, high) = if predicate(middle) { (middle, high) } else { (low, middle - 1) };
+        }
+        low
+    }
+
+    /// Bytes of the entries in `(after, up_to]` that are in the log; an estimate for evicted ones.
     pub(super) fn bytes_between(&self, after: Index, up_to: Index) -> u64 {
         self.end_of(up_to).saturating_sub(self.end_of(after))
     }
 
     /// The memory that the entries in `(after, up_to]` take.
     pub(super) fn memory_between(&self, after: Index, up_to: Index) -> u64 {
-        let after = after.max(self.base.index);
+        let after = after.max(self.edge());
         self.bytes_between(after, up_to) + up_to.saturating_sub(after) * SLOT_BYTES
     }
 
     fn end_of(&self, index: Index) -> u64 {
-        match index.checked_sub(self.base.index + 1) {
-            None => self.base_end,
-            Some(position) => {
-                let position = usize::try_from(position).unwrap_or(usize::MAX);
-                self.slots.get(position).or(self.slots.back()).map_or(self.base_end, |slot| slot.end)
-            }
-        }
+        let position = index.checked_sub(self.edge() + 1).map(|it| usize::try_from(it).unwrap_or(usize::MAX));
+        let slot = position.and_then(|position| self.slots.get(position).or_else(|| self.slots.back()));
+        slot.map_or_else(|| self.evicted.end_of(index), |slot| slot.end)
     }
 
     /// Entries from `first` up to `last`, as many as fit into `max_bytes`, but at least one if
     /// there is one.
     pub(super) fn slice(&self, first: Index, last: Index, max_bytes: usize) -> Vec<Entry> {
-        assert!(first > self.base.index, "entry {first} is compacted up to {}", self.base.index);
+        let edge = self.edge();
+        assert!(first > edge, "entry {first} is not in memory, which begins after {edge}");
         let last = last.min(self.last().index);
         if first > last {
             return Vec::new();
         }
-        let start = (first - self.base.index - 1) as usize;
-        let stop = (last - self.base.index) as usize;
+        let start = (first - edge - 1) as usize;
+        let stop = (last - edge) as usize;
         let limit = self.end_of(first - 1).saturating_add(max_bytes as u64);
         let fitting = self.slots.partition_point(|slot| slot.end <= limit);
         let stop = fitting.clamp(start + 1, stop);
@@ -200,9 +231,9 @@ impl Log {
             from > self.commit,
             "entry {from} is to be cut off, but {} is committed (base {})",
             self.commit,
-            self.base.index
+            self.base().index
         );
-        self.slots.truncate((from - self.base.index - 1) as usize);
+        self.slots.truncate((from - self.edge() - 1) as usize);
         self.issued = self.issued.min(from - 1);
         self.persisted = self.persisted.min(from - 1);
     }
@@ -249,12 +280,30 @@ impl Log {
     pub(super) fn applied_to(&mut self, index: Index) {
         assert!(index <= self.applying, "applied up to {index}, but only {} was handed out", self.applying);
         self.applied = self.applied.max(index);
+        self.evict();
+    }
+
+    /// Evicts the oldest entries if the applied ones take too much memory. It frees an eighth of
+    /// the limit in addition, so that it is seldom needed.
+    fn evict(&mut self) {
+        let done = self.applied.min(self.persisted);
+        let Some(limit) = self.memory_limit.filter(|limit| self.memory_between(0, done) > *limit) else {
+            return;
+        };
+        let edge = self.edge();
+        let target = self.last_where(|index| self.memory_between(index, done) > limit / 8 * 7).max(edge) + 1;
+        let count = (target - edge) as usize;
+        for place in 0..count {
+            self.evicted.push(&self.slots.get(place).expect("applied entries are in the log").entry);
+        }
+        self.slots.remove_first(count);
+        self.drop_to(self.stored_after.min(target));
     }
 
     /// Drops entries before a snapshot at `snapshot`, but keeps up to `trailing_entries` of them,
     /// and no more than `trailing_bytes`. Entries that are not yet durable and applied are kept.
     /// `needed` is an index after which all entries are kept as well, with the most bytes that
-    /// these may have.
+    /// these may have. With a limit of memory they may reach back to the snapshot before, too.
     pub(super) fn compact(
         &mut self,
         snapshot: Index,
@@ -264,13 +313,17 @@ impl Log {
     ) {
         let before_last = |bytes: usize| {
             let start = self.end_of(snapshot).saturating_sub(bytes as u64);
-            self.base.index + self.slots.partition_point(|slot| slot.end <= start) as u64
+            self.last_where(|index| self.end_of(index) <= start)
         };
         let trailing = snapshot.saturating_sub(trailing_entries).max(before_last(trailing_bytes));
-        let needed = needed.map_or(Index::MAX, |(after, bytes)| after.max(before_last(bytes)));
-        let target = trailing.min(needed).min(snapshot).min(self.applied).min(self.persisted);
-        if target > self.base.index {
-            self.drop_to(target);
+        let earlier = if self.memory_limit.is_some() { self.snapshot } else { Index::MAX };
+        let needed = needed.map_or(Index::MAX, |(after, bytes)| after.max(before_last(bytes).min(earlier)));
+        self.drop_to(trailing.min(needed).min(snapshot).min(self.applied).min(self.persisted));
+        self.snapshot = self.snapshot.max(snapshot);
+        // A short tail stays in memory only, so that a small log takes little disk.
+        let is_short = |limit| self.memory_between(0, self.last().index) <= limit / 2;
+        if self.base().index == self.edge() && needed >= snapshot && self.memory_limit.is_none_or(is_short) {
+            self.stored_after = self.snapshot;
         }
     }
 
@@ -283,13 +336,13 @@ impl Log {
             Index::MAX
         } else {
             self.slots.clear();
-            self.base = last;
-            self.base_end = 0;
+            self.evicted = Marks::new(last);
             self.issued = last.index;
             self.persisted = self.persisted.min(self.commit);
             self.commit
         };
         self.issued = self.issued.max(last.index);
+        self.snapshot = last.index;
         self.commit = last.index;
         self.applying = last.index;
         valid
@@ -300,10 +353,13 @@ impl Log {
         self.slots.free_some();
     }
 
-    fn drop_to(&mut self, index: Index) {
-        let count = (index - self.base.index) as usize;
-        let slot = self.slots.get(count - 1).expect("the log has this entry");
-        (self.base, self.base_end) = (slot.entry.id, slot.end);
-        self.slots.remove_first(count);
+    /// Drops the entries up to `index`, if there are any.
+    pub(super) fn drop_to(&mut self, index: Index) {
+        if index > self.base().index {
+            let term = self.term_at(index).expect("the log has this entry");
+            let (end, in_memory) = (self.end_of(index), index.saturating_sub(self.edge()));
+            self.evicted.drop_to_end(EntryId { term, index }, end);
+            self.slots.remove_first(in_memory as usize);
+        }
     }
 }

@@ -102,7 +102,9 @@
 //! - Forwarding of proposals and reads by followers: the driver knows the leader.
 //! - A node does not detect that it has lost its disk. The driver must report it, see
 //!   [`Core::withhold_votes`].
-//! - Applying entries before the own disk has them, and reading entries back from disk; see `log`.
+//! - Applying entries before the own disk has them; see `log`.
+//! - Reading entries back from disk, for other drivers than the `replica` module. Their core keeps
+//!   the log since the last snapshot in memory.
 
 mod catch_up;
 mod config;
@@ -110,6 +112,7 @@ mod effect;
 mod event;
 mod gate;
 mod log;
+mod marks;
 mod membership;
 mod message;
 mod node;
@@ -124,6 +127,8 @@ mod types;
 pub use config::{Config, ConfigError};
 pub use effect::{Effect, Invariant};
 pub use event::{ChangeRefused, Event, RejectReason, TransferRefused};
+#[cfg(feature = "replica")]
+pub(crate) use marks::Marks;
 #[cfg(feature = "replica")]
 pub(crate) use membership::MAX_MEMBERSHIP_BYTES;
 pub use membership::{

@@ -36,7 +36,7 @@
 use std::collections::VecDeque;
 
 use super::message::{AppendRejection, ReadToken};
-use super::types::{EntryId, Index};
+use super::types::{Entry, EntryId, Index};
 
 /// Questions are appends after indices from here on. No log reaches them.
 pub(super) const QUESTIONS: Index = 1 << 61;
@@ -56,7 +56,8 @@ pub enum ReplicationState {
 ///
 /// # Invariants
 /// - `match_index < next_index`.
-/// - Outside of `Replicate` the window is empty.
+/// - Outside of `Replicate` the window is empty, and nothing is loaded.
+/// - The first loaded entry is that at `next_index`.
 #[derive(Debug)]
 pub(super) struct Progress {
     /// Highest index at which the peer's durable log is known to agree (paper Figure 2).
@@ -81,7 +82,8 @@ pub(super) struct Progress {
     /// the log for a while, so that it learns of its removal, and its clients learn of writes that
     /// were committed before.
     pub(super) removed_ticks: Option<u32>,
-    /// The peer was sent a snapshot in this term: the entries after this one are kept for it.
+    /// The peer was sent a snapshot or evicted entries in this term: the entries after this one are
+    /// kept for it.
     pub(super) needed_after: Option<Index>,
     /// The peer rejected an append after an entry that it has acknowledged: it is asked with the
     /// next heartbeat.
@@ -91,6 +93,8 @@ pub(super) struct Progress {
     /// In `Probe`: the last index and the bytes of the append without an answer.
     probed: Option<(Index, u64)>,
     window: Window,
+    /// In `Replicate`: evicted entries from `next_index` on that the driver has read back.
+    pub(super) loaded: VecDeque<Entry>,
 }
 
 impl Progress {
@@ -113,6 +117,7 @@ impl Progress {
             question: None,
             probed: None,
             window: Window::default(),
+            loaded: VecDeque::new(),
         }
     }
 
@@ -130,6 +135,22 @@ impl Progress {
             }
             ReplicationState::Snapshot => false,
         }
+    }
+
+    /// Takes the next loaded entries, as many as fit into `max_bytes`, but at least one if there is
+    /// one.
+    pub(super) fn take_loaded(&mut self, max_bytes: usize) -> Vec<Entry> {
+        let mut bytes = 0;
+        let fits = |entry: &&Entry| {
+            bytes += entry.size();
+            bytes <= max_bytes
+        };
+        let count = self.loaded.iter().take_while(fits).count().max(1).min(self.loaded.len());
+        let entries = self.loaded.drain(..count).collect();
+        if self.loaded.is_empty() {
+            self.loaded = VecDeque::new();
+        }
+        entries
     }
 
     /// In `Probe`: the bytes of the append without an answer.
@@ -160,6 +181,7 @@ impl Progress {
         self.match_index = self.match_index.max(index);
         self.next_index = self.next_index.max(index + 1);
         self.window.free_to(index);
+        while self.loaded.pop_front_if(|entry| entry.id.index <= index).is_some() {}
         news
     }
 
@@ -240,6 +262,7 @@ impl Progress {
         self.paused = false;
         self.probed = None;
         self.window.clear();
+        self.loaded = VecDeque::new();
     }
 }
 

@@ -24,7 +24,7 @@ pub struct Status {
     pub last: EntryId,
     /// Highest index up to which the log is durable on this node.
     pub persisted_index: Index,
-    /// The entry before the first one in memory: earlier ones are in the snapshot only.
+    /// The entry before the first one of the log: earlier ones are in the snapshot only.
     pub compacted: EntryId,
     /// The members.
     pub conf: ConfState,

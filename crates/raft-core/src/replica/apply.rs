@@ -2,9 +2,10 @@
 //! wait for them.
 
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
+use fiber_runtime::sync::Spin;
 use fiber_runtime::sync::channel::{Receiver, Sender};
 use fiber_runtime::{FiberBuilder, offload, time};
 
@@ -15,8 +16,10 @@ use crate::wal::{Disk, WalError};
 use super::config::ReplicaConfig;
 use super::error::ReplicaError;
 use super::event::{ReadReply, ReplicaEvent};
+use super::evicted::Backlog;
 use super::pending::{Admission, Expectation, Readers, Waiting};
 use super::results::{Claim, Results};
+use super::schedule::{Since, Sizes};
 use super::shared::Shared;
 use super::snapshots;
 use super::state_machine::StateMachine;
@@ -46,13 +49,6 @@ const ENTRIES_PER_SLICE: usize = 32;
 /// then a state machine may have to keep the old state beside the new one.
 const BYTES_PER_SHOW: u64 = 64 << 10;
 
-/// A snapshot is due when the log since the last one is so many times as long. The log stays in
-/// memory, and would take more than a small state does.
-const LOG_TO_SNAPSHOT: u64 = 8;
-
-/// No snapshot is due before the log has so many bytes, unless the settings say so.
-const MIN_LOG_BYTES: u64 = 8 << 20;
-
 /// Jobs taken from the queue at once.
 const MAX_GATHERED_JOBS: usize = 256;
 
@@ -77,8 +73,7 @@ pub(super) struct Apply<S: StateMachine, D: Disk> {
     pub(super) bytes_since: u64,
     /// The value of [`Shared::wal_written`] at the last snapshot.
     pub(super) wal_mark: u64,
-    /// Size of the last snapshot.
-    pub(super) snapshot_bytes: Arc<AtomicU64>,
+    pub(super) sizes: Arc<Spin<Sizes>>,
     /// A snapshot is being written.
     pub(super) is_saving: Arc<AtomicBool>,
     /// Much was written since the snapshot began that is being written.
@@ -88,8 +83,14 @@ pub(super) struct Apply<S: StateMachine, D: Disk> {
 }
 
 impl<S: StateMachine, D: Disk> Apply<S, D> {
-    /// Works until the owner has ended.
-    pub(super) fn run(mut self, mut machine: S, jobs: &Receiver<ApplyJob<S::Output>>) {
+    /// Applies the backlog, and then works until the owner has ended.
+    pub(super) fn run(mut self, mut machine: S, backlog: Backlog<D>, jobs: &Receiver<ApplyJob<S::Output>>) {
+        if let Err(error) = self.apply_backlog(&mut machine, &backlog) {
+            return self.shared.fail(error);
+        }
+        // If a snapshot of the leader has replaced the backlog, its job is in the queue.
+        let backlog_end = backlog.marks.edge().index;
+        drop(backlog);
         let mut gathered = Vec::new();
         while jobs.recv_many(&mut gathered, MAX_GATHERED_JOBS).is_ok() {
             for job in gathered.drain(..) {
@@ -98,6 +99,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                     return;
                 }
                 match job {
+                    ApplyJob::Entries(_) if self.last.index < backlog_end => {}
                     ApplyJob::Entries(entries) => match self.apply(&mut machine, entries) {
                         Ok(()) => self.snapshot_if_due(&mut machine),
                         Err(error) => return self.shared.fail(error),
@@ -123,6 +125,15 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                 self.shared.nudge();
             }
         }
+    }
+
+    fn apply_backlog(&mut self, machine: &mut S, backlog: &Backlog<D>) -> Result<(), ReplicaError> {
+        while !self.shared.is_stopping()
+            && let Some(entries) = backlog.after(self.last.index)?.filter(|entries| !entries.is_empty())
+        {
+            self.apply(machine, entries)?;
+        }
+        Ok(())
     }
 
     /// # Errors
@@ -202,11 +213,12 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         if meta.last.index <= self.last.index {
             return Ok(machine);
         }
-        let (store, id, size) = (self.store.clone(), meta.last, self.snapshot_bytes.clone());
+        let (store, id, sizes) = (self.store.clone(), meta.last, self.sizes.clone());
         let durable = self.durable;
         let (restored, result) = offload(move || {
             let result = snapshots::restore(&store, id, &mut machine, durable);
-            size.store(store.file(id).map_or(0, |file| file.bytes()), Ordering::Relaxed);
+            let bytes = store.file(id).map_or(0, |file| file.bytes());
+            sizes.lock(|sizes| *sizes = Sizes::new(bytes));
             (machine, result)
         });
         machine = restored;
@@ -224,18 +236,13 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
     }
 
     fn snapshot_if_due(&mut self, machine: &mut S) {
-        let snapshot_bytes = self.snapshot_bytes.load(Ordering::Relaxed);
-        let log_bytes = snapshot_bytes.saturating_mul(LOG_TO_SNAPSHOT).max(MIN_LOG_BYTES);
-        let log_bytes = log_bytes.min(self.config.snapshot_log_bytes);
+        let wal_bytes = self.shared.wal_written() - self.wal_mark;
+        let since = Since { entries: self.entries_since, command_bytes: self.bytes_since, wal_bytes };
+        let sizes = self.sizes.lock(|sizes| *sizes);
         // The log cannot be shortened before the snapshot is complete that is being written.
-        let (wal_bytes, max_wal_bytes) =
-            (self.shared.wal_written() - self.wal_mark, self.config.snapshot_wal_bytes);
-        let is_late = self.bytes_since >= log_bytes / 4 || wal_bytes >= max_wal_bytes / 2;
-        self.is_late.store(is_late && self.is_saving.load(Ordering::SeqCst), Ordering::Relaxed);
-        if self.entries_since >= self.config.snapshot_entries
-            || self.bytes_since >= log_bytes
-            || wal_bytes >= max_wal_bytes
-        {
+        let is_late = self.is_saving.load(Ordering::SeqCst) && sizes.is_late(&self.config, since);
+        self.is_late.store(is_late, Ordering::Relaxed);
+        if sizes.is_due(&self.config, since) {
             self.snapshot(machine);
         }
     }
@@ -256,17 +263,18 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         let meta = SnapshotMeta { last: self.last, conf: members.conf_state() };
         let (store, events) = (self.store.clone(), self.events.clone());
         let (is_saving, is_missing) = (self.is_saving.clone(), self.is_missing.clone());
-        let (size, is_late) = (self.snapshot_bytes.clone(), self.is_late.clone());
+        let (sizes, is_late) = (self.sizes.clone(), self.is_late.clone());
         drop(FiberBuilder::new().name("snapshot-save").spawn(move || {
             let written = {
                 let meta = meta.clone();
                 offload(move || snapshots::save_aside(store, meta, members, frozen, is_late))
             };
+            // Before the next snapshot may begin, which is due by this size.
+            written.iter().for_each(|bytes| sizes.lock(|sizes| sizes.saved(*bytes)));
             is_missing.store(written.is_err(), Ordering::SeqCst);
             is_saving.store(false, Ordering::SeqCst);
             match written {
                 Ok(bytes) => {
-                    size.store(bytes, Ordering::Relaxed);
                     tracing::info!(index = meta.last.index, bytes, "saved a snapshot");
                     // The owner may have ended; then the event is not needed.
                     let _ = events.send(ReplicaEvent::SnapshotSaved(meta));

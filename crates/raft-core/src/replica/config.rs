@@ -23,17 +23,19 @@ pub struct ReplicaConfig {
     pub fill_bytes: u64,
     /// Alignment of log batches; see [`WalConfig`](crate::wal::WalConfig).
     pub block_bytes: u32,
-    /// A snapshot is taken after this many entries since the last one.
+    /// A snapshot is taken after this many entries since the last one. This limit and the next two
+    /// are lower bounds: a snapshot also waits until the log since the last one is as large as that
+    /// snapshot, or twice as large while the state grows.
     pub snapshot_entries: u64,
     /// ... or after this many bytes of commands: earlier if that is eight times the size of the
     /// last snapshot, but not before 8 MiB,
     pub snapshot_log_bytes: u64,
-    /// ... or after this many bytes of log, which is more: each batch takes whole blocks. Bounds
-    /// the size of the log on disk, and with it the time of a restart.
+    /// ... or after this many bytes of log, which is more: each batch takes whole blocks. The
+    /// log on disk stays below this size or twice that of the last snapshot, whichever is more.
     pub snapshot_wal_bytes: u64,
     /// How many snapshots are kept and how large they may be.
     pub snapshots: SnapshotStoreConfig,
-    /// Bytes of a snapshot sent at once.
+    /// Bytes of a chunk of a snapshot. On far links, chunks of up to 16 MiB in all are in flight.
     pub chunk_bytes: usize,
     /// How long a chunk may take before its transfer ends.
     pub chunk_timeout: Duration,

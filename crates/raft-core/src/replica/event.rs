@@ -11,10 +11,11 @@ use crate::core::{EntryId, Index, Membership, Message, NodeId, SnapshotMeta, Ter
 use super::appender::Place;
 use super::apply::ApplyJob;
 use super::error::{ProposeError, ReadError};
+use super::evicted::Loaded;
 use super::members::{ChangeRequest, TransferRequest};
 use super::pending::Admission;
 use super::reads::{PointRequest, ReadMessage};
-use super::snapshots::TransferEnd;
+use super::transfer::TransferEnd;
 
 /// An input of the owner fiber.
 pub(super) enum ReplicaEvent<O> {
@@ -33,6 +34,8 @@ pub(super) enum ReplicaEvent<O> {
     ReadMessage(ReadMessage),
     /// A job for the apply fiber, of a client whose request is forwarded.
     Apply(ApplyJob<O>),
+    /// Old entries were read for a follower.
+    Loaded(Loaded),
     /// An own snapshot is durable.
     SnapshotSaved(SnapshotMeta),
     /// The log names this snapshot: older ones are no longer needed.

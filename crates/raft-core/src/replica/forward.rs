@@ -31,7 +31,8 @@ use super::results::Claim;
 use super::state_machine::StateMachine;
 use super::transport::Forwarded;
 
-/// A read that gets no answer for so many election timeouts and round trips goes to the next leader.
+/// A read that gets no answer for so many election timeouts and round trips goes to the next
+/// leader.
 const READ_PATIENCE: u32 = 4;
 
 type Proposed<O> = Result<(Index, Vec<O>), Failed<ProposeError>>;

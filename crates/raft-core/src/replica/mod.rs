@@ -14,6 +14,9 @@
 //! waits for any of them, or a slow disk would stop the heartbeats: items that a full channel does
 //! not accept stay in a queue, whose length is bounded by the windows of the core.
 //!
+//! Only the end of the log is in memory. Older entries are read from disk when they are needed
+//! (`evicted`).
+//!
 //! All of this code runs in a simulation as in production ([`fiber_runtime::sim`]): time, order and
 //! randomness come from the runtime and the settings.
 
@@ -26,6 +29,7 @@ mod transport;
 mod appender;
 mod apply;
 mod event;
+mod evicted;
 mod forward;
 mod group;
 mod handle;
@@ -37,10 +41,12 @@ mod preference;
 mod promoter;
 mod reads;
 mod results;
+mod schedule;
 mod snapshots;
 mod start;
 mod stopped;
 mod storage;
+mod transfer;
 
 mod observer;
 mod origin;

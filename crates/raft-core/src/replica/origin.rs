@@ -93,7 +93,7 @@ pub(super) fn check_cluster(
 }
 
 /// Refuses a configuration that has neither the current members nor those with which the log began.
-/// `members` are those at the newest snapshot, or at the beginning of the log. Also refuses a
+/// `members` are those before the entries of `recovered`. Also refuses a
 /// directory that a newer release of `node` has written.
 pub(super) fn check_members(
     dir: &Path,

@@ -13,27 +13,28 @@ use fiber_runtime::sync::channel::{Receiver, Sender};
 use fiber_runtime::{FiberBuilder, offload, time, yield_last};
 
 use crate::core::{
-    Core, Effect, EntryId, Event, Membership, Message, NodeId, PeerStatus, RejectReason, Restored, Role,
-    SnapshotMeta, Tag, Term, Ticket,
+    Core, Effect, EntryId, Event, Index, Marks, Membership, Message, NodeId, PeerStatus, RejectReason,
+    Restored, Role, SnapshotMeta, Tag, Term, Ticket,
 };
 use crate::snapshot::SnapshotStore;
-use crate::wal::{Disk, Identity, WalJob, Write};
+use crate::wal::{Disk, Identity, LogReader, WalJob, Write};
 
 use super::appender::Place;
 use super::apply::ApplyJob;
 use super::config::ReplicaConfig;
 use super::error::{ProposeError, ReadError, ReplicaError};
 use super::event::{Proposal, ReadRequest, ReplicaEvent};
+use super::evicted::Loads;
 use super::group::{Client, Group};
 use super::members::Steward;
 use super::outbox::Outbox;
 use super::pending::Expectation;
 use super::reads::Points;
 use super::shared::Shared;
-use super::snapshots::{Transfer, TransferEnd};
 use super::status::ReplicaCounters;
 use super::ticker::Ticker;
 use super::traces::Traces;
+use super::transfer::{Transfer, TransferEnd};
 use super::transport::Transport;
 
 /// Proposals wait for the log while they have fewer bytes than this.
@@ -58,8 +59,13 @@ pub(super) struct Parts<O, D: Disk> {
     pub(super) apply: Sender<ApplyJob<O>>,
     /// The newest durable snapshot.
     pub(super) newest: Option<SnapshotMeta>,
-    /// The members at that snapshot, or at the beginning of the log.
-    pub(super) members: Membership,
+    /// The entries after it that are only on disk.
+    pub(super) evicted: Marks,
+    /// The members at the last of these, and the index since which they are in effect.
+    pub(super) members: (Index, Membership),
+    pub(super) reader: Arc<LogReader<D>>,
+    /// The most memory of applied entries.
+    pub(super) log_memory: u64,
     pub(super) identity: Arc<Identity>,
     /// Whether this node asks for a lease when it leads.
     pub(super) asks_for_lease: bool,
@@ -108,6 +114,7 @@ pub(super) struct Owner<O, D: Disk> {
     counters: ReplicaCounters,
     steward: Steward,
     points: Points,
+    loads: Loads<D>,
     /// Memory for the next status.
     peers: Vec<PeerStatus>,
     traces: Traces,
@@ -117,10 +124,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
     /// # Errors
     /// If the core refuses the state in storage.
     pub(super) fn new(parts: Parts<O, D>, restored: Restored) -> Result<Owner<O, D>, ReplicaError> {
-        if let Some(observer) = &parts.config.observer {
-            observer.started(&restored);
-        }
-        let mut core = Core::with_members(parts.config.core.clone(), restored, parts.members)?;
+        let mut core = Core::with_evicted(parts.config.core.clone(), restored, parts.evicted, parts.members)?;
+        core.limit_log_memory(parts.log_memory);
         match parts.identity.forgotten_term {
             0 => {}
             term if parts.identity.votes_at_once => core.note_loss(term),
@@ -134,6 +139,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         let mut owner = Owner {
             steward: Steward::new(parts.config.core.id, election_timeout),
             points: Points::new(&parts.config, parts.shared.clone(), parts.transport.clone(), time::now()),
+            loads: Loads::new(parts.reader),
             ticker: Ticker::new(parts.config.tick, time::now()),
             max_planned_ticks: heartbeat.saturating_mul(2).min(election / 2).max(1),
             config: parts.config,
@@ -202,6 +208,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             self.points.work(&mut self.core, now);
             self.steward.work(&mut self.core, &self.shared, &*self.transport, now);
             self.carry_out();
+            self.loads.start(&self.core, &self.sender);
             if !self.traces.is_empty() {
                 self.traces.advance(self.core.persisted_index(), self.core.commit_index());
             }
@@ -278,8 +285,12 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             ReplicaEvent::SnapshotSaved(meta) => {
                 self.counters.snapshots_saved += 1;
                 self.note_snapshot(&meta);
-                self.wal.push(WalJob::Compact { meta: meta.clone() });
-                self.core.step(Event::SnapshotSaved { meta });
+                self.core.step(Event::SnapshotSaved { meta: meta.clone() });
+                self.compact(meta);
+            }
+            ReplicaEvent::Loaded(loaded) => {
+                let snapshot = self.snapshot_index();
+                self.loads.finish(&mut self.core, loaded, snapshot);
             }
             ReplicaEvent::SnapshotNamed(named) => {
                 self.named = Some(named);
@@ -317,6 +328,16 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         if self.newest.as_ref().is_none_or(|newest| newest.last.index <= meta.last.index) {
             self.newest = Some(meta.clone());
         }
+    }
+
+    fn snapshot_index(&self) -> Index {
+        self.newest.as_ref().map_or(0, |meta| meta.last.index)
+    }
+
+    /// Lets the log remove what a snapshot covers and the core does not need.
+    fn compact(&mut self, meta: SnapshotMeta) {
+        self.loads.reader.keep_after(self.core.stored_after());
+        self.wal.push(WalJob::Compact { meta });
     }
 
     fn receive(&mut self, messages: Vec<Message>) {
@@ -425,7 +446,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                     self.wal.push(WalJob::Persist { ticket, write, must_sync });
                     if let Some(meta) = installed {
                         self.note_snapshot(&meta);
-                        self.wal.push(WalJob::Compact { meta });
+                        self.compact(meta);
                     }
                 }
                 Effect::Send(message) => self.outgoing.entry(message.to).or_default().push(message),
@@ -518,7 +539,11 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         }
         // The rest of an older snapshot is enough if the log still has the entries after it.
         let part = self.parts.remove(&to).filter(|part| self.is_continued(part));
-        let snapshot = part.or_else(|| self.newest.clone());
+        let snapshot = part.or_else(|| self.newest.clone().filter(|newest| self.is_continued(newest)));
+        if snapshot.is_none() {
+            // It is damaged, or the log after it is. The transfer fails, and a later one succeeds.
+            self.apply.push(ApplyJob::Snapshot { is_needed: true });
+        }
         self.parts.extend(snapshot.clone().map(|snapshot| (to, snapshot)));
         let transfer = Transfer {
             config: self.config.clone(),
@@ -582,7 +607,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         let (role, term, counters) = (core.role(), core.term(), self.counters);
         let mut peers = std::mem::take(&mut self.peers);
         peers.extend(core.peers());
-        let snapshot_index = self.newest.as_ref().map_or(0, |meta| meta.last.index);
+        let snapshot_index = self.snapshot_index();
         self.shared.set_caught_up(self.core.is_caught_up());
         self.shared.set_remembers(self.core.remembers());
         self.shared.set_last_entry(core.last());

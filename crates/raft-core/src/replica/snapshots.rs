@@ -1,5 +1,4 @@
-//! Snapshot transfers: writing and reading for the state machine, sending to a peer, receiving from
-//! a leader.
+//! Snapshots: writing and reading them for the state machine, and receiving them from a leader.
 
 use std::io::Write;
 use std::panic::resume_unwind;
@@ -10,27 +9,16 @@ use std::{io, thread};
 
 use fiber_runtime::sync::Mutex;
 use fiber_runtime::sync::channel::Sender;
-use fiber_runtime::{offload, sim, time};
+use fiber_runtime::{offload, sim};
 
-use crate::core::{EntryId, Index, Membership, NodeId, SnapshotMeta, Term};
-use crate::snapshot::{
-    CHECKSUM_BYTES, ChunkRefusal, SnapshotAck, SnapshotChunk, SnapshotError, SnapshotStore, Spool,
-};
+use crate::core::{EntryId, Index, Membership, NodeId, SnapshotMeta};
+use crate::snapshot::{ChunkRefusal, SnapshotAck, SnapshotChunk, SnapshotError, SnapshotStore, Spool};
 use crate::wal::Disk;
 
-use super::config::ReplicaConfig;
 use super::error::ReplicaError;
 use super::event::ReplicaEvent;
 use super::shared::Shared;
 use super::state_machine::{FrozenState, StateMachine};
-use super::transport::Transport;
-
-/// Chunks in a row without progress after which a transfer ends.
-const MAX_STALLED_CHUNKS: u32 = 3;
-
-/// Ticks to wait after a failed transfer before the core may ask for another, and after a lost
-/// chunk.
-const RETRY_TICKS: u32 = 20;
 
 /// The priority of the thread that saves a snapshot. With a much lower one it would hardly get
 /// ahead on a busy machine, and the log would grow long meanwhile.
@@ -45,9 +33,6 @@ const MAX_PAUSE: Duration = Duration::from_millis(3);
 /// Divides the pauses of a snapshot that is late. Without any, a request may wait for a whole time
 /// slice of the kernel.
 const LATE_DIVISOR: u32 = 4;
-
-/// A transfer without answers ends after this many times the timeout of one chunk.
-const PATIENCE: u32 = 3;
 
 /// Writes a frozen state as the snapshot `meta`. Returns the size of its file. Blocks the thread.
 pub(super) fn save<D: Disk>(
@@ -129,133 +114,6 @@ pub(super) fn restore<D: Disk, S: StateMachine>(
     match machine.restore(&mut buffered) {
         Ok(()) => Ok(members),
         Err(source) => Err(reader.take_damage().map_or(ReplicaError::Restore { meta, source }, Into::into)),
-    }
-}
-
-/// Why a transfer has failed.
-struct GaveUp {
-    reason: String,
-    /// The peer could not be reached, or could not accept more. It keeps the part that it has.
-    is_cut_off: bool,
-    /// The own file of this snapshot is damaged.
-    damaged: Option<EntryId>,
-}
-
-impl GaveUp {
-    /// The own file of the snapshot `id` cannot be read.
-    fn unreadable(id: EntryId, error: &SnapshotError) -> GaveUp {
-        let damaged = matches!(error, SnapshotError::Corrupt { .. }).then_some(id);
-        GaveUp { reason: error.to_string(), is_cut_off: false, damaged }
-    }
-}
-
-impl<R: Into<String>> From<R> for GaveUp {
-    fn from(reason: R) -> GaveUp {
-        GaveUp { reason: reason.into(), is_cut_off: false, damaged: None }
-    }
-}
-
-/// How a transfer has ended.
-pub(super) struct TransferEnd {
-    /// The snapshot that was sent, if all of it arrived.
-    pub(super) sent: Option<SnapshotMeta>,
-    /// The snapshot of which the peer may have a part.
-    pub(super) part: Option<SnapshotMeta>,
-    /// The own file of this snapshot is damaged.
-    pub(super) damaged: Option<EntryId>,
-}
-
-/// One transfer to one peer.
-pub(super) struct Transfer<D: Disk> {
-    pub(super) config: Arc<ReplicaConfig>,
-    pub(super) shared: Arc<Shared>,
-    pub(super) store: Arc<SnapshotStore<D>>,
-    pub(super) transport: Arc<dyn Transport>,
-    pub(super) to: NodeId,
-    pub(super) term: Term,
-    /// The snapshot that is sent.
-    pub(super) snapshot: Option<SnapshotMeta>,
-}
-
-impl<D: Disk> Transfer<D> {
-    /// Streams the snapshot.
-    pub(super) fn run(self) -> TransferEnd {
-        match self.stream() {
-            Ok(meta) => {
-                tracing::info!(to = %self.to, index = meta.last.index, "sent a snapshot");
-                self.shared.snapshots_sent.fetch_add(1, Ordering::Relaxed);
-                TransferEnd { sent: Some(meta), part: None, damaged: None }
-            }
-            Err(GaveUp { reason, is_cut_off, damaged }) => {
-                tracing::warn!(to = %self.to, reason, "gave up sending a snapshot");
-                time::sleep(self.config.tick * RETRY_TICKS);
-                TransferEnd { sent: None, part: self.snapshot.filter(|_| is_cut_off), damaged }
-            }
-        }
-    }
-
-    fn stream(&self) -> Result<SnapshotMeta, GaveUp> {
-        let id = self.snapshot.as_ref().ok_or("there is none")?.last;
-        let unreadable = |error| GaveUp::unreadable(id, &error);
-        let store = self.store.clone();
-        let file = Arc::new(offload(move || store.file(id)).map_err(unreadable)?);
-        // Sends the checksum first: a receiver that has a part of this very file needs only the
-        // rest.
-        let (mut offset, mut stalled) = (file.bytes() - CHECKSUM_BYTES, 0);
-        let mut heard = time::now();
-        loop {
-            if self.shared.is_stopping() || self.shared.term() != self.term {
-                return Err(format!("term {} is over", self.term).into());
-            }
-            let (source, length) = (file.clone(), self.config.chunk_bytes);
-            let data = offload(move || source.chunk(offset, length)).map_err(unreadable)?;
-            let chunk = SnapshotChunk {
-                from: self.config.core.id,
-                to: self.to,
-                term: self.term,
-                meta: file.meta().clone(),
-                total: file.bytes(),
-                offset,
-                data,
-            };
-            let deadline = time::now() + self.config.chunk_timeout;
-            let ack = match self.transport.snapshot_chunk(chunk, deadline) {
-                Ok(ack) => ack,
-                Err(error) if time::now() >= heard + self.config.chunk_timeout * PATIENCE => {
-                    return Err(GaveUp { is_cut_off: true, ..error.to_string().into() });
-                }
-                Err(_) => {
-                    time::sleep(self.config.tick * RETRY_TICKS);
-                    continue;
-                }
-            };
-            heard = time::now();
-            match ack {
-                SnapshotAck::Complete(meta) if meta == *file.meta() => return Ok(meta),
-                SnapshotAck::Complete(meta) => {
-                    return Err(format!("the peer has another one: {meta:?}").into());
-                }
-                SnapshotAck::Wanted { offset: next } if next >= file.bytes() => {
-                    return Err(format!("the peer wants byte {next} of {}", file.bytes()).into());
-                }
-                SnapshotAck::Wanted { offset: next } => {
-                    stalled = if next > offset { 0 } else { stalled + 1 };
-                    if stalled > MAX_STALLED_CHUNKS {
-                        return Err(format!("the peer keeps asking for byte {next}").into());
-                    }
-                    offset = next;
-                }
-                SnapshotAck::Refused(reason) => {
-                    if reason == ChunkRefusal::Damaged {
-                        let store = self.store.clone();
-                        offload(move || store.reader(id)).map_err(unreadable)?;
-                    }
-                    // A peer that is about to end, or has just started, keeps its part.
-                    let is_cut_off = reason == ChunkRefusal::Unavailable;
-                    return Err(GaveUp { is_cut_off, ..format!("the peer refused it: {reason:?}").into() });
-                }
-            }
-        }
     }
 }
 

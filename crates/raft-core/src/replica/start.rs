@@ -1,14 +1,14 @@
 //! Starts a replica: opens its storage, then starts the thread of its log and its fibers.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicBool;
 
 use fiber_rpc::trace::SpanSink;
 use fiber_runtime::sync::channel::{self, Receiver, Sender};
-use fiber_runtime::sync::{Mutex, WaitToken};
+use fiber_runtime::sync::{Mutex, Spin, WaitToken};
 use fiber_runtime::{FiberBuilder, Handle, offload, sim};
 
-use crate::core::{EntryId, Membership, Restored};
+use crate::core::{Effect, EntryId, Membership, Restored};
 use crate::snapshot::Spool;
 use crate::wal::{self, Disk, Recovered, Wal, WalEvent, WalJob};
 
@@ -16,11 +16,14 @@ use super::apply::Apply;
 use super::config::ReplicaConfig;
 use super::error::ReplicaError;
 use super::event::ReplicaEvent;
+use super::evicted::{Backlog, LOG_MEMORY_BYTES};
 use super::handle::{Replica, StopWhenDropped};
+use super::observer::Observer;
 use super::origin::{self, Origin};
 use super::owner::{Owner, Parts};
 use super::pending::{Gauge, Readers, Waiting};
 use super::results::Results;
+use super::schedule::Sizes;
 use super::shared::{Shared, StopOnPanic};
 use super::snapshots::Receiving;
 use super::state_machine::StateMachine;
@@ -39,6 +42,7 @@ const STACK_BYTES: usize = 256 << 10;
 pub struct Prepared<S: StateMachine, D: Disk> {
     config: Arc<ReplicaConfig>,
     storage: Storage<S, D>,
+    log_memory: u64,
     asks_for_lease: bool,
     incarnations: (Vec<u64>, u16),
     spans: Option<Arc<dyn SpanSink>>,
@@ -113,11 +117,31 @@ impl<S: StateMachine> Replica<S> {
         machine: S,
         disk: Arc<D>,
     ) -> Result<Prepared<S, D>, ReplicaError> {
+        Replica::prepare_within(origin, config, machine, disk, None)
+    }
+
+    /// As [`Replica::prepare`]. Simulations set the memory of applied entries, so that short logs
+    /// are read from disk.
+    pub(crate) fn prepare_within<D: Disk>(
+        origin: Origin,
+        config: ReplicaConfig,
+        machine: S,
+        disk: Arc<D>,
+        log_memory: Option<u64>,
+    ) -> Result<Prepared<S, D>, ReplicaError> {
+        let log_memory = log_memory.unwrap_or(LOG_MEMORY_BYTES);
         config.validate().map_err(ReplicaError::Config)?;
         let config = Arc::new(config);
         let opened = config.clone();
-        let storage = offload(move || storage::open(&opened, &origin, machine, disk))?;
-        Ok(Prepared { config, storage, asks_for_lease: false, incarnations: (Vec::new(), 0), spans: None })
+        let storage = offload(move || storage::open(&opened, &origin, machine, disk, log_memory))?;
+        Ok(Prepared {
+            config,
+            storage,
+            log_memory,
+            asks_for_lease: false,
+            incarnations: (Vec::new(), 0),
+            spans: None,
+        })
     }
 }
 
@@ -154,11 +178,12 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
     /// # Errors
     /// As [`Replica::start`].
     pub fn start(self, transport: Arc<dyn Transport>) -> Result<Replica<S>, ReplicaError> {
-        let Prepared { config, storage, asks_for_lease, incarnations, spans } = self;
-        let Storage { wal, recovered, store, machine, durable, members, snapshot_bytes } = storage;
+        let Prepared { config, storage, log_memory, asks_for_lease, incarnations, spans } = self;
+        let Storage { wal, recovered, evicted, store, machine, durable, members, snapshot_bytes } = storage;
         let (mut identity, incarnation) = (wal.identity().cloned().unwrap_or_default(), wal.incarnation());
+        let latest = storage::members_after(&evicted, &members)?;
         if identity.members.cluster() == 0 {
-            identity.members.set_cluster(storage::committed_cluster(&members, &recovered));
+            identity.members.set_cluster(storage::committed_cluster(&latest.1, &recovered));
         }
         let identity = Arc::new(identity);
         let Recovered { hard_state, snapshot, entries, torn } = recovered;
@@ -167,7 +192,8 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             tracing::info!(%id, segment = %torn.path.display(), offset = torn.offset, "cut a torn batch off the log");
         }
         let last = snapshot.as_ref().map_or_else(EntryId::default, |meta| meta.last);
-        tracing::info!(%id, term = hard_state.term, snapshot = last.index, entries = entries.len(), "storage is open");
+        let count = evicted.marks.edge().index - last.index + entries.len() as u64;
+        tracing::info!(%id, term = hard_state.term, snapshot = last.index, entries = count, "storage is open");
 
         let (events, inbox) = channel::bounded(config.max_queued_events);
         let (wal_jobs, wal_inbox) = channel::bounded(MAX_QUEUED_JOBS);
@@ -182,6 +208,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
         shared.set_wal_stats(wal.stats());
 
         transport.identify(&identity, incarnation);
+        let backlog = Backlog { reader: Arc::new(wal.reader()), marks: evicted.marks.clone() };
         let parts = Parts {
             config: config.clone(),
             shared: shared.clone(),
@@ -192,12 +219,18 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             wal: wal_jobs,
             apply: apply_jobs,
             newest: snapshot.clone(),
-            members: members.clone(),
+            members: latest,
+            evicted: evicted.marks,
+            reader: backlog.reader.clone(),
+            log_memory,
             identity: identity.clone(),
             asks_for_lease,
             incarnations,
         };
         let restored = Restored { hard_state, snapshot, entries, applied: last.index };
+        if let Some(observer) = &config.observer {
+            show_start(&**observer, restored.clone(), &backlog)?;
+        }
         let owner = Owner::new(parts, restored)?;
 
         let stop_on_panic = |part| StopOnPanic { shared: shared.clone(), part };
@@ -217,7 +250,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             entries_since: 0,
             bytes_since: 0,
             wal_mark: 0,
-            snapshot_bytes: Arc::new(AtomicU64::new(snapshot_bytes)),
+            sizes: Arc::new(Spin::new(Sizes::new(snapshot_bytes))),
             is_saving: Arc::new(AtomicBool::new(false)),
             is_late: Arc::new(AtomicBool::new(false)),
             is_missing: Arc::new(AtomicBool::new(false)),
@@ -229,7 +262,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
         }
         drop(builder.spawn(move || {
             let _guards = (guard, token);
-            apply.run(machine, &apply_inbox);
+            apply.run(machine, backlog, &apply_inbox);
         }));
         let (guard, token) = (stop_on_panic("owner"), shared.running.enter());
         drop(FiberBuilder::new().name("raft-owner").worker(WORKER).stack_size(STACK_BYTES).spawn(
@@ -259,6 +292,26 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             _last: last,
         })
     }
+}
+
+/// Shows an observer the whole log, and that the backlog is applied.
+fn show_start<D: Disk>(
+    observer: &dyn Observer,
+    mut restored: Restored,
+    backlog: &Backlog<D>,
+) -> Result<(), ReplicaError> {
+    let mut entries = Vec::new();
+    while let Some(next) =
+        backlog.after(restored.applied + entries.len() as u64)?.filter(|next| !next.is_empty())
+    {
+        entries.extend(next);
+    }
+    restored.entries.splice(..0, entries.iter().cloned());
+    observer.started(&restored);
+    if !entries.is_empty() {
+        observer.stepped(&[Effect::Apply { entries }]);
+    }
+    Ok(())
 }
 
 /// Runs the log on a thread of its own, because a sync blocks its caller. In a simulation, runs it

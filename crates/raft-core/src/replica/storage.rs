@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use fiber_runtime::sim;
 
-use crate::core::{EntryKind, Index, Membership};
+use crate::core::{ConfigError, EntryKind, Index, Membership};
 use crate::snapshot::SnapshotStore;
-use crate::wal::{Disk, Identity, Recovered, Wal, WalConfig, WalError, twice};
+use crate::wal::{Disk, Evicted, Identity, Recovered, Wal, WalConfig, WalError, twice};
 
 use super::config::ReplicaConfig;
 use super::error::ReplicaError;
@@ -23,6 +23,7 @@ use super::state_machine::StateMachine;
 pub(super) struct Storage<S, D: Disk> {
     pub(super) wal: Wal<D>,
     pub(super) recovered: Recovered,
+    pub(super) evicted: Evicted,
     pub(super) store: Arc<SnapshotStore<D>>,
     pub(super) machine: S,
     /// See [`StateMachine::durable_index`].
@@ -33,12 +34,14 @@ pub(super) struct Storage<S, D: Disk> {
     pub(super) snapshot_bytes: u64,
 }
 
-/// Opens the storage of a node. Blocks the thread.
+/// Opens the storage of a node, and keeps about `log_memory` bytes of its committed entries. Blocks
+/// the thread.
 pub(super) fn open<S: StateMachine, D: Disk>(
     config: &ReplicaConfig,
     origin: &Origin,
     mut machine: S,
     disk: Arc<D>,
+    log_memory: u64,
 ) -> Result<Storage<S, D>, ReplicaError> {
     let wal_config = WalConfig {
         node: config.core.id,
@@ -56,7 +59,7 @@ pub(super) fn open<S: StateMachine, D: Disk>(
     let durable = machine.durable_index();
     // Opens the log first: its lock protects the whole directory. A refused directory does not
     // change.
-    let check = |identity: Option<&Identity>, recovered: &Recovered| {
+    let check = |identity: Option<&Identity>, recovered: &Recovered, evicted: &Evicted| {
         origin::check_cluster(&config.dir, origin, identity)?;
         let mut present = identity.map_or(origin.founders(), Identity::founders);
         if let Some(id) = recovered.snapshot.as_ref().map(|meta| meta.last) {
@@ -65,11 +68,13 @@ pub(super) fn open<S: StateMachine, D: Disk>(
             machine.applied(id.index.max(durable));
             snapshot_bytes = store.file(id)?.bytes();
         }
-        origin::check_members(&config.dir, config.core.id, origin, identity, &present, recovered)?;
+        let (_, latest) = members_after(evicted, &present)?;
+        origin::check_members(&config.dir, config.core.id, origin, identity, &latest, recovered)?;
         members = Some(present);
         Ok::<(), ReplicaError>(())
     };
-    let (mut wal, recovered) = Wal::open_checked(disk, wal_dir, wal_config, origin.beginning(), check)?;
+    let (mut wal, recovered, evicted) =
+        Wal::open_within(disk, wal_dir, wal_config, origin.beginning(), Some(log_memory), check)?;
     let members = members.unwrap_or_else(|| wal.identity().map_or(origin.founders(), Identity::founders));
     store.prepare()?;
     refuse_state_ahead(durable, &recovered, &store)?;
@@ -81,7 +86,19 @@ pub(super) fn open<S: StateMachine, D: Disk>(
         // disk needs the room.
         wal.compact(meta)?;
     }
-    Ok(Storage { wal, recovered, store: Arc::new(store), machine, durable, members, snapshot_bytes })
+    Ok(Storage { wal, recovered, evicted, store: Arc::new(store), machine, durable, members, snapshot_bytes })
+}
+
+/// Returns the members at the last evicted entry, and the index since which they are in effect.
+/// `members` are those before the first one.
+pub(super) fn members_after(
+    evicted: &Evicted,
+    members: &Membership,
+) -> Result<(Index, Membership), ConfigError> {
+    let Some(change) = &evicted.change else { return Ok((evicted.marks.base().index, members.clone())) };
+    let members = Membership::decode(&change.data)
+        .map_err(|error| ConfigError::new(format!("stored entry {:?}: {error}", change.id)))?;
+    Ok((change.id.index, members))
 }
 
 /// Refuses a state that this directory cannot have led to: new commands would be skipped as
@@ -103,8 +120,8 @@ fn refuse_state_ahead<D: Disk>(
     )))
 }
 
-/// Returns the number of the cluster, if it got one after this log began. `members` are those at
-/// the newest snapshot.
+/// Returns the number of the cluster, if it got one after this log began. `members` are those
+/// before the entries of `recovered`.
 pub(super) fn committed_cluster(members: &Membership, recovered: &Recovered) -> u64 {
     let committed = recovered.entries.iter().rev().filter(|entry| {
         entry.kind == EntryKind::ConfChange && entry.id.index <= recovered.hard_state.commit_index

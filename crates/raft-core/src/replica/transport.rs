@@ -64,7 +64,8 @@ pub trait Transport: Send + Sync + 'static {
     }
 
     /// Sends a piece of a snapshot to `chunk.to` and waits for the answer. Blocks the calling fiber
-    /// only.
+    /// only. If there is a [round-trip time](Transport::round_trip), several fibers may call it at
+    /// once.
     ///
     /// # Errors
     /// If there is no answer until `deadline`.

@@ -17,7 +17,9 @@ use fiber_runtime::sim::Group;
 use fiber_runtime::{Fiber, time};
 
 use crate::core::{Effect, Index, Message, NodeId, Restored, Role};
-use crate::replica::{ForwardError, Forwarded, Observer, Origin, Replica, ReplicaConfig, Transport};
+use crate::replica::{
+    ForwardError, Forwarded, Observer, Origin, ReadMessage, Replica, ReplicaConfig, Transport,
+};
 use crate::snapshot::{SnapshotAck, SnapshotChunk};
 
 use super::SimDisk;
@@ -26,7 +28,7 @@ use super::invariants::{Observation, Violation, World};
 use super::links::Links;
 use super::lost_data::Loss;
 use super::machine::{Digests, SimMachine, Watched};
-use super::network::{Receiver, SimNetwork};
+use super::network::{End, Receiver, SimNetwork};
 use super::oracle::Oracle;
 use super::rng::Rng;
 
@@ -56,7 +58,7 @@ impl Options {
 
 /// Limits that are reached within seconds, so that a short run meets snapshots, full windows and
 /// refused proposals.
-fn small_limits(config: &mut ReplicaConfig, rng: &mut Rng) {
+pub(super) fn small_limits(config: &mut ReplicaConfig, rng: &mut Rng) {
     config.core.pre_vote = rng.chance(0.6);
     config.core.check_quorum = rng.chance(0.7);
     config.core.election_ticks = *rng.pick(&[6, 15]);
@@ -291,13 +293,17 @@ impl<M: SimMachine> SimCluster<M> {
         let mut config = ReplicaConfig::new(node, self.ids.clone(), "node");
         (self.options.configure)(&mut config, &mut rng);
         config.core.seed = rng.draw();
+        // Mostly so little that lagging followers and restarts read entries from disk.
+        let log_memory = *rng.pick(&[None, Some(500), Some(4 << 10), Some(16 << 10)]);
         config.observer = Some(Arc::new(Watcher { node, world: Arc::clone(&self.world) }));
         let start = |origin: Origin| {
             let (digests, world) = (Arc::clone(&self.digests), Arc::clone(&self.world));
             let machine = Watched::new((self.make)(node), node.0, Arc::clone(&applied), digests, world);
-            let transport: Arc<dyn Transport> = Arc::clone(&self.network) as Arc<dyn Transport>;
+            let transport: Arc<dyn Transport> = Arc::new(End { network: Arc::clone(&self.network), node });
             let (config, disk) = (config.clone(), Arc::new(self.disk(node)));
-            let replica = group.spawn(move || Replica::start_from(origin, config, machine, disk, transport));
+            let replica = group.spawn(move || {
+                Replica::prepare_within(origin, config, machine, disk, log_memory)?.start(transport)
+            });
             match replica.join() {
                 Ok(result) => Some(result),
                 Err(_) if group.is_cancelled() => None, // It crashed again while it was starting.
@@ -552,6 +558,10 @@ struct Inlet<M: SimMachine> {
 impl<M: SimMachine> Receiver for Inlet<M> {
     fn deliver(&self, message: Message) {
         self.replica.deliver(message);
+    }
+
+    fn deliver_read(&self, message: ReadMessage) {
+        self.replica.deliver_read(message);
     }
 
     fn deliver_chunk(&self, chunk: SnapshotChunk) -> Option<SnapshotAck> {

@@ -68,6 +68,7 @@ struct State {
     dirs: BTreeSet<PathBuf>,
     locks: BTreeSet<PathBuf>,
     sync_latency: Option<(Duration, Duration)>,
+    read_latency: Duration,
     /// Syncs that succeed before one fails.
     fail_sync_after: Option<u64>,
     /// Writes that succeed before one fails.
@@ -352,6 +353,11 @@ impl SimDisk {
         self.state().sync_latency = Some((shortest, longest.max(shortest)));
     }
 
+    /// Makes every read take this time, until the next crash. It sees the file as it is at its end.
+    pub fn set_read_latency(&self, latency: Duration) {
+        self.state().read_latency = latency;
+    }
+
     /// After `successes` more syncs of files, one fails; its data is lost although later syncs
     /// succeed.
     pub fn fail_sync_after(&self, successes: u64) {
@@ -543,6 +549,10 @@ impl DiskFile for SimFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        let latency = self.disk.state().read_latency;
+        if !latency.is_zero() {
+            fiber_runtime::time::sleep(latency);
+        }
         if State::is_due(&mut self.disk.state().fail_read_after) {
             return Err(Errno::IO.into());
         }

@@ -9,11 +9,12 @@
 //! |---|---|---|
 //! | the core alone; storage, network and driver are played | [`bare`] | milliseconds |
 //! | whole replicas as they ship: core, log, snapshots, fibers | [`swarm`], on a [`cluster`] | tens of milliseconds |
+//! | the same in several zones, with reads at every node | [`zones`] | about a second |
 //!
 //! The parts, in reading order: [`invariants`] (properties of the cluster), [`oracle`] (properties
 //! that clients see), [`faults`] and [`links`] (the faults), [`SimDisk`] and [`network`] (where
-//! they occur), [`machine`] (the replicated state), [`cluster`], [`swarm`], [`bare`], [`seeds`],
-//! [`rng`].
+//! they occur), [`machine`] (the replicated state), [`cluster`], [`swarm`], [`zones`], [`bare`],
+//! [`seeds`], [`rng`].
 
 pub mod bare;
 pub mod cluster;
@@ -28,5 +29,6 @@ pub mod oracle;
 pub mod rng;
 pub mod seeds;
 pub mod swarm;
+pub mod zones;
 
 pub use disk::{CrashChoice, Shortage, SimDisk, SimFile, SimLock};

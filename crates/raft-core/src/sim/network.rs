@@ -19,7 +19,7 @@ use fiber_runtime::sync::oneshot;
 use fiber_runtime::{Fiber, time};
 
 use crate::core::{Index, Member, Message, NodeId, PROTOCOL};
-use crate::replica::{Dropped, ForwardError, Forwarded, Transport, TransportError};
+use crate::replica::{Dropped, ForwardError, Forwarded, ReadMessage, Transport, TransportError};
 use crate::snapshot::{SnapshotAck, SnapshotChunk};
 
 use super::faults::FaultOptions;
@@ -30,6 +30,11 @@ use super::rng::Rng;
 pub trait Receiver: Send + Sync + 'static {
     /// Takes a message. Must not block.
     fn deliver(&self, message: Message);
+
+    /// Takes a message for a read point. Must not block. The default drops it.
+    fn deliver_read(&self, message: ReadMessage) {
+        let _ = message;
+    }
 
     /// Takes a piece of a snapshot; may block. `None` if the node stops meanwhile.
     fn deliver_chunk(&self, chunk: SnapshotChunk) -> Option<SnapshotAck>;
@@ -54,11 +59,28 @@ struct Port {
     receiver: Arc<dyn Receiver>,
 }
 
+/// A message of either kind.
+#[derive(Clone)]
+enum Parcel {
+    Raft(Message),
+    Read(ReadMessage),
+}
+
+impl Parcel {
+    /// The sender and the receiver.
+    fn ends(&self) -> (NodeId, NodeId) {
+        match self {
+            Parcel::Raft(message) => (message.from, message.to),
+            Parcel::Read(message) => (message.from, message.to),
+        }
+    }
+}
+
 /// A message under way, ordered by arrival.
 struct InFlight {
     arrival: Instant,
     order: u64,
-    message: Message,
+    message: Parcel,
 }
 
 impl PartialEq for InFlight {
@@ -85,6 +107,8 @@ struct State {
     rng: Rng,
     faults: FaultOptions,
     links: Links,
+    /// The time that each direction of a link takes in addition.
+    distances: BTreeMap<(NodeId, NodeId), Duration>,
     ports: BTreeMap<NodeId, Port>,
     in_flight: BinaryHeap<Reverse<InFlight>>,
     order: u64,
@@ -113,6 +137,7 @@ impl SimNetwork {
                 rng: Rng::new(seed, "network"),
                 faults,
                 links: Links::new(),
+                distances: BTreeMap::new(),
                 ports: BTreeMap::new(),
                 in_flight: BinaryHeap::new(),
                 order: 0,
@@ -144,6 +169,20 @@ impl SimNetwork {
         change(&mut self.state().links)
     }
 
+    /// Makes everything from `from` to `to` take so much longer.
+    pub fn set_distance(&self, from: NodeId, to: NodeId, distance: Duration) {
+        self.state().distances.insert((from, to), distance);
+    }
+
+    /// The usual time from `from` to `to` and back, as a transport would measure it.
+    fn round_trip_between(&self, from: NodeId, to: NodeId) -> Duration {
+        let state = self.state();
+        state.distance(from, to)
+            + state.distance(to, from)
+            + state.faults.delay.start
+            + state.faults.delay.end
+    }
+
     /// Changes the faults from now on.
     pub fn set_faults(&self, faults: FaultOptions) {
         self.state().faults = faults;
@@ -173,8 +212,9 @@ impl SimNetwork {
                 let mut due = Vec::new();
                 while state.in_flight.peek().is_some_and(|Reverse(first)| first.arrival <= now) {
                     let Reverse(InFlight { message, .. }) = state.in_flight.pop().expect("one was just seen");
-                    if state.links.passes(message.from, message.to)
-                        && let Some(port) = state.ports.get(&message.to)
+                    let (from, to) = message.ends();
+                    if state.links.passes(from, to)
+                        && let Some(port) = state.ports.get(&to)
                     {
                         due.push((Arc::clone(&port.receiver), message));
                     }
@@ -184,7 +224,10 @@ impl SimNetwork {
             };
             let idle = due.is_empty();
             for (receiver, message) in due {
-                receiver.deliver(message);
+                match message {
+                    Parcel::Raft(message) => receiver.deliver(message),
+                    Parcel::Read(message) => receiver.deliver_read(message),
+                }
             }
             if idle {
                 fiber_runtime::park_until(next);
@@ -201,7 +244,7 @@ impl SimNetwork {
             let mut state = self.state();
             let faults = state.faults.clone();
             let lost = state.rng.chance(faults.loss) || !state.links.passes(from, to);
-            (lost, state.rng.duration(&faults.delay))
+            (lost, state.rng.duration(&faults.delay) + state.distance(from, to))
         };
         time::sleep_until(deadline.min(time::now() + delay));
         if !lost && self.state().links.passes(from, to) && time::now() < deadline {
@@ -213,42 +256,83 @@ impl SimNetwork {
 }
 
 impl State {
-    fn fly(&mut self, delay: Duration, message: Message) {
+    fn distance(&self, from: NodeId, to: NodeId) -> Duration {
+        self.distances.get(&(from, to)).copied().unwrap_or_default()
+    }
+
+    fn send(&mut self, message: Parcel) -> Result<(), Dropped> {
+        let (faults, (from, to)) = (self.faults.clone(), message.ends());
+        if !self.links.passes(from, to) || !self.ports.contains_key(&to) {
+            // In half of the cases the loss is reported to the sender, as when a connection is
+            // refused.
+            return if self.rng.chance(0.5) { Err(Dropped) } else { Ok(()) };
+        }
+        if self.rng.chance(faults.loss) {
+            return Ok(());
+        }
+        if self.rng.chance(faults.duplication) {
+            let delay = self.rng.duration(&faults.straggling_delay);
+            self.fly(delay, message.clone());
+        }
+        let straggles = self.rng.chance(faults.straggling);
+        let delay = self.rng.duration(if straggles { &faults.straggling_delay } else { &faults.delay });
+        self.fly(delay, message);
+        if let Some(carrier) = &self.carrier {
+            carrier.unpark();
+        }
+        Ok(())
+    }
+
+    fn fly(&mut self, delay: Duration, message: Parcel) {
         self.order += 1;
-        let arrival = time::now() + delay;
+        let (from, to) = message.ends();
+        let arrival = time::now() + delay + self.distance(from, to);
         self.in_flight.push(Reverse(InFlight { arrival, order: self.order, message }));
+    }
+}
+
+/// One node's end of the network: it also knows the round-trip times from there.
+pub(super) struct End {
+    pub(super) network: Arc<SimNetwork>,
+    pub(super) node: NodeId,
+}
+
+impl Transport for End {
+    fn send(&self, message: Message) -> Result<(), Dropped> {
+        self.network.send(message)
+    }
+
+    fn send_read(&self, message: ReadMessage) -> Result<(), Dropped> {
+        self.network.state().send(Parcel::Read(message))
+    }
+
+    fn round_trip(&self, to: NodeId) -> Option<Duration> {
+        Some(self.network.round_trip_between(self.node, to))
+    }
+
+    fn snapshot_chunk(&self, chunk: SnapshotChunk, deadline: Instant) -> Result<SnapshotAck, TransportError> {
+        self.network.snapshot_chunk(chunk, deadline)
+    }
+
+    fn forward(&self, request: Forwarded, deadline: Instant) -> Result<Index, ForwardError> {
+        self.network.forward(request, deadline)
+    }
+
+    fn protocol(&self, from: NodeId, to: &Member, deadline: Instant) -> Result<u16, TransportError> {
+        self.network.protocol(from, to, deadline)
     }
 }
 
 impl Transport for SimNetwork {
     fn send(&self, message: Message) -> Result<(), Dropped> {
         let mut state = self.state();
-        let state = &mut *state;
-        let faults = state.faults.clone();
-        if state.rng.chance(faults.crash_after(&message))
+        let crashes = state.faults.crash_after(&message);
+        if state.rng.chance(crashes)
             && let Some(request) = &state.crash_request
         {
             request(message.from);
         }
-        if !state.links.passes(message.from, message.to) || !state.ports.contains_key(&message.to) {
-            // In half of the cases the loss is reported to the sender, as when a connection is
-            // refused.
-            return if state.rng.chance(0.5) { Err(Dropped) } else { Ok(()) };
-        }
-        if state.rng.chance(faults.loss) {
-            return Ok(());
-        }
-        if state.rng.chance(faults.duplication) {
-            let delay = state.rng.duration(&faults.straggling_delay);
-            state.fly(delay, message.clone());
-        }
-        let straggles = state.rng.chance(faults.straggling);
-        let delay = state.rng.duration(if straggles { &faults.straggling_delay } else { &faults.delay });
-        state.fly(delay, message);
-        if let Some(carrier) = &state.carrier {
-            carrier.unpark();
-        }
-        Ok(())
+        state.send(Parcel::Raft(message))
     }
 
     fn snapshot_chunk(&self, chunk: SnapshotChunk, deadline: Instant) -> Result<SnapshotAck, TransportError> {

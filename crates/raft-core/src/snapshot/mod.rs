@@ -36,6 +36,6 @@ mod store;
 mod tests;
 
 pub use error::SnapshotError;
-pub(crate) use spool::CHECKSUM_BYTES;
+pub(crate) use spool::{CHECKSUM_BYTES, WINDOW_BYTES};
 pub use spool::{ChunkRefusal, SnapshotAck, SnapshotChunk, Spool};
 pub use store::{SnapshotFile, SnapshotReader, SnapshotStore, SnapshotStoreConfig, SnapshotWriter};

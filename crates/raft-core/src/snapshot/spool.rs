@@ -11,7 +11,10 @@
 //!     bytes 8996..9000, the checksum  ───►  the same file: wants byte 5000    (another file: byte 0)
 //!     bytes 5000..6000                ───►  wants byte 6000
 //! ```
+//!
+//! A sender may have several chunks in flight. One that overtakes others waits in memory for them.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -78,6 +81,13 @@ pub enum ChunkRefusal {
 /// Bytes of the checksum that ends each file.
 pub(crate) const CHECKSUM_BYTES: u64 = 4;
 
+/// The most bytes of chunks in flight, and of those that wait for earlier ones. Further ones are
+/// dropped.
+pub(crate) const WINDOW_BYTES: u64 = 16 << 20;
+
+/// The most chunks that wait for earlier ones; likewise.
+const MAX_EARLY_CHUNKS: usize = 256;
+
 /// The transfer that a chunk belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Transfer {
@@ -108,6 +118,8 @@ struct Active<F> {
     crc: u32,
     /// How many bytes of the file are durable.
     synced: u64,
+    /// Chunks after `offset`, by their own.
+    early: BTreeMap<u64, Bytes>,
 }
 
 impl<F: DiskFile> Active<F> {
@@ -118,7 +130,29 @@ impl<F: DiskFile> Active<F> {
         let offset = file.size()?.min(transfer.total - CHECKSUM_BYTES);
         let covered = offset.min(transfer.total - format::TRAILER_BYTES as u64);
         let crc = checksum_of(&file, covered)?;
-        Ok(Active { transfer, checksum, file, offset, crc, synced: 0 })
+        Ok(Active { transfer, checksum, file, offset, crc, synced: 0, early: BTreeMap::new() })
+    }
+
+    /// Writes a chunk and the early ones that follow it, or keeps it if it is early itself.
+    fn take(&mut self, offset: u64, data: &Bytes) -> io::Result<()> {
+        if offset == self.offset {
+            self.write(data)?;
+        } else if offset > self.offset && self.early.len() < MAX_EARLY_CHUNKS {
+            let waiting: usize = self.early.values().map(Bytes::len).sum();
+            // The checksum at the beginning of a transfer is no part of a window.
+            let is_checksum = offset == self.transfer.total - CHECKSUM_BYTES && self.early.is_empty();
+            if (waiting + data.len()) as u64 <= WINDOW_BYTES && !is_checksum {
+                self.early.insert(offset, data.clone());
+            }
+        }
+        while let Some(next) = self.early.first_entry().filter(|next| *next.key() <= self.offset) {
+            if let (offset, data) = next.remove_entry()
+                && offset == self.offset
+            {
+                self.write(&data)?;
+            }
+        }
+        Ok(())
     }
 
     fn write(&mut self, data: &[u8]) -> io::Result<()> {
@@ -189,10 +223,7 @@ impl<D: Disk> Spool<D> {
             self.begin(transfer, chunk.data.slice((checksum_at - chunk.offset) as usize..))?;
         }
         let active = self.active.as_mut().expect("begun just now, or before");
-        if chunk.offset != active.offset {
-            return Ok(SnapshotAck::Wanted { offset: active.offset });
-        }
-        active.write(&chunk.data).map_err(SnapshotError::io("write", &self.path))?;
+        active.take(chunk.offset, &chunk.data).map_err(SnapshotError::io("write", &self.path))?;
         if active.offset < active.transfer.total {
             return Ok(SnapshotAck::Wanted { offset: active.offset });
         }

@@ -14,11 +14,14 @@ use crate::core::{Entry, EntryId, HardState, Index, SnapshotMeta};
 use super::config::{Beginning, WalConfig};
 use super::disk::Disk;
 use super::error::{WalError, twice};
+use super::filler::Filler;
 use super::identity::Identity;
-use super::open_segment::{Head, NotWritten, OpenSegment, make_segment};
+use super::open_segment::{Head, NotWritten, OpenSegment, is_large, make_segment};
+use super::reader::{Catalog, LogReader, Spans};
 use super::record::{self, record_bytes};
 use super::recovery::{self, Opened, Recovered};
 use super::remains::Remains;
+use super::replay::Evicted;
 use super::segment::{self, BatchPlace, MAX_BATCH_BYTES, SegmentHeader};
 use super::spares::{Spare, Spares};
 use super::terms::TermRuns;
@@ -71,7 +74,12 @@ pub struct Wal<D: Disk> {
     config: WalConfig,
     identity: Option<Identity>,
     sealed: Vec<Sealed>,
+    /// How many of the first sealed segments are no longer needed.
+    covered: usize,
     spares: Spares,
+    /// `None` unless the writer loop runs the log.
+    filler: Option<Filler>,
+    catalog: Arc<Catalog>,
     current: OpenSegment<D::File>,
     /// The segment before `current`, until there is room for its seal.
     unsealed: Option<(D::File, PathBuf, SegmentHeader)>,
@@ -127,23 +135,41 @@ impl<D: Disk> Wal<D> {
         beginning: Beginning,
         check: impl FnOnce(Option<&Identity>, &Recovered) -> Result<(), E>,
     ) -> Result<(Wal<D>, Recovered), E> {
+        let check =
+            |identity: Option<&Identity>, recovered: &Recovered, _: &Evicted| check(identity, recovered);
+        Wal::open_within(disk, dir.into(), config, beginning, None, check)
+            .map(|(wal, recovered, _)| (wal, recovered))
+    }
+
+    /// As [`Wal::open_checked`], but returns only about `memory_limit` bytes of committed entries.
+    /// [`Wal::reader`] reads those before them.
+    pub(crate) fn open_within<E: From<WalError>>(
+        disk: Arc<D>,
+        dir: PathBuf,
+        config: WalConfig,
+        beginning: Beginning,
+        memory_limit: Option<u64>,
+        check: impl FnOnce(Option<&Identity>, &Recovered, &Evicted) -> Result<(), E>,
+    ) -> Result<(Wal<D>, Recovered, Evicted), E> {
         config.validate()?;
         // Zeros in a part of an old sector would leave bytes without a mark in a reused file.
         let config = WalConfig { fill_bytes: config.fill_bytes.next_multiple_of(segment::SECTOR), ..config };
-        let dir = dir.into();
         disk.create_dir(&dir).map_err(WalError::io("create", &dir))?;
         let lock_path = dir.join("LOCK");
         let lock = twice(|| disk.lock(&lock_path))
             .map_err(WalError::read("lock", &lock_path))?
             .ok_or(WalError::Locked { path: lock_path })?;
-        let read = recovery::read(&*disk, &dir, Some(config.node))?;
+        let read = recovery::read(&*disk, &dir, Some(config.node), memory_limit)?;
         if let Some(read) = &read {
-            check(read.identity(), read.recovered())?;
+            check(read.identity(), read.recovered(), read.evicted())?;
         }
         recovery::remove_unfinished(&*disk, &dir)?;
         // A process that was killed may have left a segment whose name is not durable yet.
         disk.sync_dir(&dir).map_err(WalError::io("sync", &dir))?;
-        let Some(read) = read else { return Ok(Wal::create(disk, dir, config, lock, beginning)?) };
+        let Some(read) = read else {
+            let (wal, recovered) = Wal::create(disk, dir, config, lock, beginning)?;
+            return Ok((wal, recovered, Evicted::after(EntryId::default())));
+        };
         let mut settled = read.settle();
         if let Err(error @ WalError::DiskFull { .. }) = &settled {
             tracing::error!(%error, "the log waits for room");
@@ -163,11 +189,11 @@ impl<D: Disk> Wal<D> {
         config: WalConfig,
         lock: D::Lock,
         mut opened: Opened<D::File>,
-    ) -> (Wal<D>, Recovered) {
+    ) -> (Wal<D>, Recovered, Evicted) {
         let last = opened.segments.pop().expect("a log has a segment");
         let sealed_bytes = opened.segments.iter().map(|segment| segment.bytes).sum::<u64>();
         let recovered = opened.recovered;
-        let mut terms = TermRuns::after(recovered.last_index() - recovered.entries.len() as u64);
+        let mut terms = TermRuns::of(&opened.evicted.marks);
         recovered.entries.iter().for_each(|entry| terms.append(entry.id));
         let sealed = opened.segments.into_iter();
         let wal = Wal {
@@ -183,7 +209,10 @@ impl<D: Disk> Wal<D> {
                     remains: None,
                 })
                 .collect(),
+            covered: 0,
             spares: Spares::default(),
+            filler: None,
+            catalog: Catalog::new(opened.spans),
             current: OpenSegment {
                 file: opened.file,
                 path: last.path,
@@ -208,7 +237,7 @@ impl<D: Disk> Wal<D> {
             stats: WalStats { syncs: 1, opened_bytes: sealed_bytes + opened.position, ..WalStats::default() },
             _lock: lock,
         };
-        (wal, recovered)
+        (wal, recovered, opened.evicted)
     }
 
     /// Makes a log with its first segment.
@@ -238,7 +267,10 @@ impl<D: Disk> Wal<D> {
             config,
             identity,
             sealed: Vec::new(),
+            covered: 0,
             spares,
+            filler: None,
+            catalog: Catalog::new(Spans::default()),
             current,
             unsealed: None,
             place,
@@ -329,20 +361,71 @@ impl<D: Disk> Wal<D> {
     /// # Errors
     /// Like [`Wal::append`].
     pub fn compact(&mut self, meta: &SnapshotMeta) -> Result<(), WalError> {
+        self.mark_snapshot(meta)?;
+        self.reclaim(usize::MAX)
+    }
+
+    /// The first part of [`Wal::compact`]; [`Wal::reclaim`] is the second. Segments that readers
+    /// need are kept.
+    pub(super) fn mark_snapshot(&mut self, meta: &SnapshotMeta) -> Result<(), WalError> {
         if self.failed {
             return Err(WalError::Failed);
         }
         if meta.last.index > self.snapshot_index() || self.snapshot.is_none() {
             self.append(&[Write { snapshot: Some(meta.clone()), ..Write::default() }])?;
         }
-        let result = self.remove_covered(self.snapshot_index());
-        self.failed = result.is_err();
-        result
+        self.cover(self.snapshot_index().min(self.catalog.kept_after()));
+        self.spares.covered = self.covered;
+        self.prune_spares();
+        Ok(())
+    }
+
+    /// Gives up the entries before the snapshot that readers wanted, because the disk is full.
+    pub(super) fn give_up_trailing(&mut self) {
+        if self.snapshot.is_some() {
+            self.cover(self.snapshot_index());
+        }
+    }
+
+    /// Whether [`Wal::reclaim`] has something to do.
+    pub(super) fn has_obsolete_files(&self) -> bool {
+        self.covered > 0 || self.spares.has_surplus()
+    }
+
+    /// Removes or retires up to `files` files that are no longer needed, oldest first.
+    ///
+    /// # Errors
+    /// Errors of the file system. The log accepts no more then.
+    pub(super) fn reclaim(&mut self, files: usize) -> Result<(), WalError> {
+        for _ in 0..files {
+            if self.covered > 0 {
+                self.remove_first().inspect_err(|_| self.failed = true)?;
+            } else if self.spares.has_surplus() {
+                self.spares.remove_oldest(&*self.disk);
+            } else {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a reader of the durable entries, for other threads.
+    pub(crate) fn reader(&self) -> LogReader<D> {
+        LogReader { disk: Arc::clone(&self.disk), dir: self.dir.clone(), catalog: Arc::clone(&self.catalog) }
+    }
+
+    /// Lets another thread write the zeros of new files, until [`Wal::stop_filler`].
+    pub(super) fn start_filler(&mut self) {
+        self.filler = Some(Filler::default());
+    }
+
+    pub(super) fn stop_filler(&mut self) {
+        self.filler.take().into_iter().for_each(Filler::stop);
     }
 
     /// Whether files of old segments wait to be reused.
     pub(super) fn has_spares(&self) -> bool {
-        self.spares.bytes() > 0
+        !self.spares.is_empty()
     }
 
     /// Removes these files if the disk needs their room.
@@ -462,7 +545,16 @@ impl<D: Disk> Wal<D> {
             record::push_hard_state(&mut self.buffer, &self.hard_state);
             records += 1;
         }
+        let start = self.current.position;
         self.write_batch(records)?;
+        let OpenSegment { header, position, .. } = &self.current;
+        self.catalog.spans.lock(|spans| {
+            for (first, last) in
+                writes.iter().filter_map(|write| write.entries.first().zip(write.entries.last()))
+            {
+                spans.note(header, start..*position, first.id.index..=last.id.index);
+            }
+        });
         self.deferred = false;
         Ok(())
     }
@@ -473,11 +565,31 @@ impl<D: Disk> Wal<D> {
         self.catch_up()?;
         let block = u64::from(self.config.block_bytes);
         let room = batch_bytes(writes).next_multiple_of(block) + block;
-        if self.current.position + room > self.config.segment_bytes && !self.current.is_fresh {
+        let is_full = self.current.position + room > self.config.segment_bytes;
+        if (self.prefers_spare(room) || is_full) && !self.current.is_fresh {
             self.rotate()?;
         }
         self.stats.syncs += u64::from(self.current.reserve(room, &self.config)?);
         Ok(())
+    }
+
+    /// Whether a spare saves the zeros that a batch of `room` would need in the current segment.
+    /// Has a spare made if small batches will need one soon.
+    fn prefers_spare(&mut self, room: u64) -> bool {
+        let bytes = self.usual_bytes();
+        let Some(filler) = &mut self.filler else { return false };
+        filler.take().into_iter().for_each(|spare| self.spares.add(spare));
+        let needs_zeros = self.current.needs_zeros(room, &self.config);
+        let is_due = needs_zeros || !is_large(room, &self.config) && self.current.position > bytes / 2;
+        if is_due && self.spares.is_empty() && bytes > self.config.fill_bytes {
+            filler.begin(&self.disk, &self.dir, self.current.header.segment, bytes);
+        }
+        needs_zeros && !self.spares.is_empty()
+    }
+
+    /// The length of the file of a full segment.
+    fn usual_bytes(&self) -> u64 {
+        self.config.segment_bytes.next_multiple_of(self.config.fill_bytes)
     }
 
     /// Does what has found no room before. While the loss of the current segment could go unnoticed
@@ -535,27 +647,30 @@ impl<D: Disk> Wal<D> {
         let full = std::mem::replace(&mut self.current, next);
         self.unsealed = Some((full.file, full.path.clone(), full.header));
         // A batch that is larger than a segment leaves a file that is too long for the next ones.
-        let usual_bytes = self.config.segment_bytes.next_multiple_of(self.config.fill_bytes);
-        let remains = full.remains.filter(|_| full.length <= usual_bytes);
+        let remains = full.remains.filter(|_| full.length <= self.usual_bytes());
         self.sealed.push(Sealed { path: full.path, bytes: full.length, max_index: full.max_index, remains });
         self.place = place;
         self.deferred = false;
         self.catch_up()
     }
 
-    /// Removes, oldest first, the segments whose entries are all at or before `index`.
-    fn remove_covered(&mut self, index: Index) -> Result<(), WalError> {
-        let covered = self.sealed.iter().take_while(|segment| segment.max_index <= index).count();
-        self.prune_spares();
-        for Sealed { path, bytes, remains, .. } in self.sealed.drain(..covered) {
-            match remains {
-                Some(remains) => self.spares.retire(&*self.disk, Spare { path, bytes, remains })?,
-                None => self.disk.remove(&path).map_err(WalError::io("remove", &path))?,
-            }
-            // One at a time: a crash must not leave a gap in the sequence.
-            self.disk.sync_dir(&self.dir).map_err(WalError::io("sync", &self.dir))?;
+    /// Notes that the segments whose entries are all at or before `index` are no longer needed.
+    fn cover(&mut self, index: Index) {
+        self.covered = self.sealed.iter().take_while(|segment| segment.max_index <= index).count();
+    }
+
+    /// Takes the oldest segment out of the log.
+    fn remove_first(&mut self) -> Result<(), WalError> {
+        let Sealed { path, bytes, remains, .. } = self.sealed.remove(0);
+        self.covered -= 1;
+        let first = self.current.header.segment - self.sealed.len() as u64;
+        self.catalog.spans.lock(|spans| spans.begin_at(first));
+        match remains {
+            Some(remains) => self.spares.retire(&*self.disk, Spare { path, bytes, remains })?,
+            None => self.disk.remove(&path).map_err(WalError::io("remove", &path))?,
         }
-        Ok(())
+        // One at a time: a crash must not leave a gap in the sequence.
+        self.disk.sync_dir(&self.dir).map_err(WalError::io("sync", &self.dir))
     }
 }
 

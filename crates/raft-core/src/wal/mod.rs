@@ -12,6 +12,7 @@
 //! DIR/wal/0000000000000001.wal   segments, by sequence number, 64 MiB each by default
 //! DIR/wal/0000000000000002.wal
 //! DIR/wal/0000000000000003.tmp   a segment in the making, or a spare file; removed at start
+//! DIR/wal/after-0000000000000002.tmp   a spare file of zeros (`filler.rs`); likewise
 //! ```
 //!
 //! # Bytes of a segment (all numbers little-endian)
@@ -105,13 +106,16 @@
 mod config;
 mod disk;
 mod error;
+mod filler;
 mod identity;
 mod log;
 mod open_segment;
+mod reader;
 mod record;
 mod recovery;
 mod remains;
 mod removal;
+mod replay;
 mod segment;
 mod spares;
 mod terms;
@@ -126,7 +130,9 @@ pub(crate) use error::twice;
 pub use error::{WalError, is_damage, is_full};
 pub use identity::Identity;
 pub use log::{Wal, WalStats, Write};
+pub(crate) use reader::LogReader;
 pub(crate) use record::{entry_kind, entry_kind_byte};
 pub(crate) use recovery::inspect;
 pub use recovery::{Recovered, TornTail};
+pub(crate) use replay::Evicted;
 pub use writer::{WalEvent, WalJob, run};

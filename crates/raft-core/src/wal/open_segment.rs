@@ -44,13 +44,19 @@ pub(super) struct OpenSegment<F> {
 }
 
 impl<F: DiskFile> OpenSegment<F> {
+    /// Whether [`OpenSegment::reserve`] would write zeros.
+    pub(super) fn needs_zeros(&self, room: u64, config: &WalConfig) -> bool {
+        let end = self.position + room;
+        !is_large(room, config) && end > self.filled && !(self.is_after_large && end <= self.length)
+    }
+
     /// Ensures that `room` bytes of free space follow. Returns whether this needed a sync.
     ///
     /// For small batches zeros are written in steps, so that the sync of a batch changes nothing
     /// but data. For large ones this would double what the disk writes.
     pub(super) fn reserve(&mut self, room: u64, config: &WalConfig) -> Result<bool, NotWritten> {
         let (end, step) = (self.position + room, config.fill_bytes);
-        let is_large = room >= step / 4;
+        let is_large = is_large(room, config);
         // Zeros for a single small batch between large ones would cost more than they save.
         let is_lone = std::mem::replace(&mut self.is_after_large, is_large) && !is_large;
         if end <= self.filled || (is_large || is_lone) && end <= self.length {
@@ -112,6 +118,11 @@ impl<F: DiskFile> OpenSegment<F> {
         }
         Ok(())
     }
+}
+
+/// Whether a batch that needs `room` gets it without zeros.
+pub(super) fn is_large(room: u64, config: &WalConfig) -> bool {
+    room >= config.fill_bytes / 4
 }
 
 /// The contents of the first batch of a segment.

@@ -4,16 +4,14 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
-
-use crate::core::{Entry, EntryId, HardState, Index, NodeId, SnapshotMeta, Term};
+use crate::core::{Entry, HardState, Index, NodeId, SnapshotMeta};
 
 use super::disk::{Disk, DiskFile};
 use super::error::{WalError, is_damage, twice};
 use super::identity::Identity;
-use super::record::{self, Record};
-use super::remains::Remains;
-use super::segment::{self, Batch, BatchPlace, Framed, MAX_SEGMENT_BYTES, SECTOR, SegmentHeader};
+use super::reader::Spans;
+use super::replay::{Evicted, Replay};
+use super::segment::{self, BatchPlace, Framed, MAX_SEGMENT_BYTES, SECTOR, SegmentHeader};
 
 /// With more unreadable sectors a segment is damaged, wherever they are. Each may take seconds.
 const MAX_UNREADABLE_SECTORS: usize = 256;
@@ -63,6 +61,8 @@ pub(super) struct SegmentInfo {
 /// The state that is needed to continue writing.
 pub(super) struct Opened<F> {
     pub(super) recovered: Recovered,
+    pub(super) evicted: Evicted,
+    pub(super) spans: Spans,
     /// Missing in a log of format version 1.
     pub(super) identity: Option<Identity>,
     /// Segments in order. The last one is open for writing.
@@ -93,6 +93,10 @@ impl<F: DiskFile> Read<F> {
         &self.opened.recovered
     }
 
+    pub(super) fn evicted(&self) -> &Evicted {
+        &self.opened.evicted
+    }
+
     /// Makes what was read durable, and the log ready for writing. May be retried after
     /// [`WalError::DiskFull`]. After a failed sync the error is another one.
     pub(super) fn settle(&self) -> Result<(), WalError> {
@@ -118,7 +122,7 @@ pub(crate) fn inspect<D: Disk>(
     disk: &D,
     dir: &Path,
 ) -> Result<Option<(NodeId, Option<Identity>, Recovered)>, WalError> {
-    let opened = read(disk, dir, None)?.map(Read::into_opened);
+    let opened = read(disk, dir, None, None)?.map(Read::into_opened);
     Ok(opened.map(|opened| (opened.segments[0].header.node, opened.identity, opened.recovered)))
 }
 
@@ -134,17 +138,19 @@ pub(super) fn remove_unfinished<D: Disk>(disk: &D, dir: &Path) -> Result<(), Wal
 }
 
 /// Reads the log in `dir`, which must be that of `node` if one is named. `None` if there is none.
+/// Committed entries beyond `memory_limit` are evicted.
 pub(super) fn read<D: Disk>(
     disk: &D,
     dir: &Path,
     node: Option<NodeId>,
+    memory_limit: Option<u64>,
 ) -> Result<Option<Read<D::File>>, WalError> {
     let names = twice(|| disk.list(dir)).map_err(WalError::read("list", dir))?;
     let mut sequences: Vec<u64> = names.iter().filter_map(|name| segment::parse_name(name)).collect();
     sequences.sort_unstable();
     let Some(&last) = sequences.last() else { return Ok(None) };
 
-    let mut replay = Replay::default();
+    let mut replay = Replay::new(memory_limit);
     let mut segments: Vec<SegmentInfo> = Vec::with_capacity(sequences.len());
     let (mut place, mut unsealed) = (None, Vec::new());
     for &sequence in &sequences {
@@ -173,10 +179,10 @@ pub(super) fn read<D: Disk>(
         }
         segments.push(info.clone());
         if sequence == last {
-            let identity = replay.identity.take();
-            let recovered = replay.finish(&info.path, scan.position, scan.torn.clone())?;
+            let (identity, spans) = (replay.identity.take(), std::mem::take(&mut replay.spans));
+            let (recovered, evicted) = replay.finish(&info.path, scan.position, scan.torn.clone())?;
             let (position, place) = (scan.position, scan.place);
-            let opened = Opened { recovered, identity, segments, file, position, place };
+            let opened = Opened { recovered, evicted, spans, identity, segments, file, position, place };
             return Ok(Some(Read { opened, unsealed, end: scan, content }));
         }
         if !is_sealed {
@@ -291,7 +297,7 @@ fn scan_segment(
         torn: None,
     };
     while end.position < content.len() as u64 {
-        let framed = segment::read_batch(content, &header, end.position);
+        let framed = segment::read_batch(&content[end.position as usize..], &header, end.position);
         if !matches!(framed, Framed::Batch(_))
             && let Some(remains) = replay.remains.take()
         {
@@ -335,7 +341,7 @@ fn scan_segment(
         }
         let mut offset = end.position + block;
         while offset < content.len() as u64 {
-            if let Framed::Batch(later) = segment::read_batch(content, &header, offset)
+            if let Framed::Batch(later) = segment::read_batch(&content[offset as usize..], &header, offset)
                 && later.place.batch > end.place.batch
             {
                 let expected =
@@ -369,147 +375,4 @@ fn settle<F: DiskFile>(file: &F, info: &SegmentInfo, scan: &ScanEnd, content: &[
         }
     }
     file.sync_data().map_err(WalError::sync(&info.path))
-}
-
-/// The state after the records that were replayed so far.
-#[derive(Default)]
-struct Replay {
-    /// The remains in the segment that is being read. Its end takes them.
-    remains: Option<Remains>,
-    identity: Option<Identity>,
-    hard_state: HardState,
-    snapshot: Option<SnapshotMeta>,
-    /// Index of `entries[0]`, or of the next entry if there is none.
-    first: Index,
-    entries: Vec<Entry>,
-}
-
-impl Replay {
-    fn last_index(&self) -> Index {
-        self.first + self.entries.len() as u64 - 1
-    }
-
-    fn last(&self) -> Option<EntryId> {
-        self.entries.last().map(|entry| entry.id)
-    }
-
-    fn snapshot_index(&self) -> Index {
-        self.snapshot.as_ref().map_or(0, |meta| meta.last.index)
-    }
-
-    fn batch(&mut self, info: &mut SegmentInfo, offset: u64, batch: Batch) -> Result<(), WalError> {
-        let end = batch.records_end();
-        let (records, last) = (batch.records, batch.last);
-        let bytes = Bytes::from(batch.bytes);
-        let mut at = segment::BATCH_HEAD;
-        let corrupt = |at: usize, expected: String, found: String| {
-            WalError::corrupt(&info.path, offset + at as u64, expected, found)
-        };
-        for number in 0..records {
-            let (record, next) = record::decode(&bytes, at, end)
-                .map_err(|found| corrupt(at, format!("record {number} of {records}"), found))?;
-            if let Record::Entry(entry) = &record {
-                info.max_index = info.max_index.max(entry.id.index);
-            }
-            self.record(record).map_err(|(expected, found)| corrupt(at, expected, found))?;
-            at = next;
-        }
-        if at != end {
-            return Err(corrupt(at, format!("the end of the batch after {records} records"), "more".into()));
-        }
-        // The commit record repeats the position of the last entry. Right after the start of a log
-        // whose first segments were removed, it may name an entry that only those segments held.
-        if let Some(held) = self.last()
-            && held != last
-        {
-            return Err(corrupt(end, format!("{held:?} as the last entry"), format!("{last:?}")));
-        }
-        Ok(())
-    }
-
-    fn record(&mut self, record: Record) -> Result<(), (String, String)> {
-        match record {
-            Record::Entry(entry) => self.entry(entry),
-            Record::HardState(hard_state) => {
-                if hard_state.term < self.hard_state.term {
-                    let expected = format!("a term of at least {}", self.hard_state.term);
-                    return Err((expected, format!("hard state with term {}", hard_state.term)));
-                }
-                self.hard_state = hard_state;
-                Ok(())
-            }
-            Record::Snapshot { meta, keeps_suffix } => {
-                if meta.last.index < self.snapshot_index() {
-                    let expected = format!("a snapshot at or after {}", self.snapshot_index());
-                    return Err((expected, format!("snapshot {:?}", meta.last)));
-                }
-                if keeps_suffix && meta.last.index > self.last_index() {
-                    let expected = format!("a snapshot at or before {}", self.last_index());
-                    return Err((expected, format!("snapshot {:?}", meta.last)));
-                }
-                if !keeps_suffix {
-                    self.entries.clear();
-                    self.first = meta.last.index + 1;
-                } else if meta.last.index >= self.first {
-                    self.entries.drain(..(meta.last.index + 1 - self.first) as usize);
-                    self.first = meta.last.index + 1;
-                }
-                self.snapshot = Some(meta);
-                Ok(())
-            }
-            Record::Identity(identity) => {
-                self.identity = Some(identity);
-                Ok(())
-            }
-            Record::Remains(remains) => {
-                self.remains = Some(remains);
-                Ok(())
-            }
-        }
-    }
-
-    fn entry(&mut self, entry: Entry) -> Result<(), (String, String)> {
-        let EntryId { term, index } = entry.id;
-        let found = || format!("entry {index} of term {term}");
-        if index <= self.snapshot_index() || index > self.last_index() + 1 {
-            let expected = format!("an index in {}..={}", self.snapshot_index() + 1, self.last_index() + 1);
-            return Err((expected, found()));
-        }
-        if index < self.first {
-            self.entries.clear();
-            self.first = index;
-        } else {
-            self.entries.truncate((index - self.first) as usize);
-        }
-        let before: Term = match (self.last(), &self.snapshot) {
-            (Some(last), _) => last.term,
-            (None, Some(meta)) if meta.last.index + 1 == index => meta.last.term,
-            (None, _) => 0,
-        };
-        if term < before {
-            return Err((format!("a term of at least {before}"), found()));
-        }
-        self.entries.push(entry);
-        Ok(())
-    }
-
-    fn finish(self, path: &Path, position: u64, torn: Option<TornTail>) -> Result<Recovered, WalError> {
-        let snapshot = self.snapshot_index();
-        if self.first > snapshot + 1 {
-            let expected = format!("entries from {} on, the snapshot ends at {snapshot}", snapshot + 1);
-            return Err(WalError::corrupt(
-                path,
-                position,
-                expected,
-                format!("entries from {} on", self.first),
-            ));
-        }
-        let last = self.last_index().max(snapshot);
-        if self.hard_state.commit_index > last {
-            let expected = format!("entries up to {}, they were committed", self.hard_state.commit_index);
-            return Err(WalError::corrupt(path, position, expected, format!("entries up to {last}")));
-        }
-        let Replay { hard_state, snapshot, entries, .. } = self;
-        Ok(Recovered { hard_state, snapshot, entries, torn })
-    }
 }

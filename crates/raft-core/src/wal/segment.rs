@@ -338,10 +338,9 @@ pub(super) enum Framed {
     Damaged { at: u64, expected: String, found: String },
 }
 
-/// Reads the batch that starts at `offset` of `segment`, the whole file.
-pub(super) fn read_batch(segment: &[u8], header: &SegmentHeader, offset: u64) -> Framed {
+/// Reads the batch at `offset` of a segment. `rest` are the bytes from there on.
+pub(super) fn read_batch(rest: &[u8], header: &SegmentHeader, offset: u64) -> Framed {
     let salt = header.salt();
-    let rest = &segment[offset as usize..];
     let damaged = |at: usize, expected: String, found: String| Framed::Damaged {
         at: offset + at as u64,
         expected,

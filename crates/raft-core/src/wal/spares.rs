@@ -12,9 +12,10 @@ use super::error::WalError;
 use super::remains::Remains;
 use super::segment::TEMP_EXTENSION;
 
-/// The most spares of a log. Further files are removed. A file is made only if there is no spare,
-/// so segments and spares together never outnumber the segments of the longest log.
-const MAX_SPARES: usize = 32;
+/// A log keeps as many spares as its last snapshot has covered segments, but so many in any case.
+/// Further files are removed. A file is made only if there is no spare, so segments and spares
+/// together outnumber the segments of the longest log by at most one.
+const USUAL_SPARES: usize = 32;
 
 /// A file whose old contents are known.
 pub(super) struct Spare {
@@ -33,25 +34,52 @@ impl Spare {
 
 /// The spares of one log. They hold no descriptors.
 #[derive(Default)]
-pub(super) struct Spares(Vec<Spare>);
+pub(super) struct Spares {
+    files: Vec<Spare>,
+    /// The segments that the last snapshot has covered.
+    pub(super) covered: usize,
+}
 
 impl Spares {
     /// Takes a segment out of the log: keeps its file or removes it. The directory must be synced
     /// before the next call of [`Spares::take`].
     pub(super) fn retire(&mut self, disk: &impl Disk, segment: Spare) -> Result<(), WalError> {
         let path = segment.path.with_extension(TEMP_EXTENSION);
-        let is_wanted = self.0.len() < MAX_SPARES && segment.open(disk).is_some();
+        let is_wanted = self.files.len() < self.limit() && segment.open(disk).is_some();
         // A full disk may have no room for another name.
         if is_wanted && disk.rename(&segment.path, &path).is_ok() {
-            self.0.push(Spare { path, ..segment });
+            self.files.push(Spare { path, ..segment });
             return Ok(());
         }
         disk.remove(&segment.path).map_err(WalError::io("remove", &segment.path))
     }
 
+    /// Adds a file that was made as a spare.
+    pub(super) fn add(&mut self, spare: Spare) {
+        self.files.push(spare);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.files.is_empty()
+    }
+
+    /// Whether there are more spares than a log of the present size needs.
+    pub(super) fn has_surplus(&self) -> bool {
+        self.files.len() > self.limit()
+    }
+
+    /// Removes the oldest spare.
+    pub(super) fn remove_oldest(&mut self, disk: &impl Disk) {
+        remove(disk, &self.files.remove(0).path);
+    }
+
+    fn limit(&self) -> usize {
+        self.covered.max(USUAL_SPARES)
+    }
+
     /// Opens the newest spare, which is most likely in the page cache.
     pub(super) fn take<D: Disk>(&mut self, disk: &D) -> Option<(Spare, D::File)> {
-        while let Some(spare) = self.0.pop() {
+        while let Some(spare) = self.files.pop() {
             match spare.open(disk) {
                 Some(file) => return Some((spare, file)),
                 None => remove(disk, &spare.path),
@@ -62,17 +90,21 @@ impl Spares {
 
     /// Removes the spares that may not be reused any more, as on a disk that has become full.
     pub(super) fn prune(&mut self, disk: &impl Disk) {
-        self.0.extract_if(.., |spare| spare.open(disk).is_none()).for_each(|spare| remove(disk, &spare.path));
+        // Each check takes a few system calls, and a batch may wait.
+        let unchecked = self.files.len().saturating_sub(USUAL_SPARES);
+        self.files
+            .extract_if(unchecked.., |spare| spare.open(disk).is_none())
+            .for_each(|spare| remove(disk, &spare.path));
     }
 
     /// Removes all spares.
     pub(super) fn clear(&mut self, disk: &impl Disk) {
-        self.0.drain(..).for_each(|spare| remove(disk, &spare.path));
+        self.files.drain(..).for_each(|spare| remove(disk, &spare.path));
     }
 
     /// Returns the size of all spares.
     pub(super) fn bytes(&self) -> u64 {
-        self.0.iter().map(|spare| spare.bytes).sum()
+        self.files.iter().map(|spare| spare.bytes).sum()
     }
 }
 

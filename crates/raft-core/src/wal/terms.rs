@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::core::{EntryId, Index, Term};
+use crate::core::{EntryId, Index, Marks, Term};
 
 /// Terms by index, from some first index to the last.
 ///
@@ -20,6 +20,16 @@ impl TermRuns {
     /// An empty log that continues after `last`.
     pub(super) fn after(last: Index) -> TermRuns {
         TermRuns { runs: VecDeque::new(), first: last + 1, last }
+    }
+
+    /// The terms of these entries.
+    pub(super) fn of(marks: &Marks) -> TermRuns {
+        let mut terms = TermRuns::after(marks.base().index);
+        for last in marks.run_ends() {
+            terms.append(EntryId { term: last.term, index: terms.last + 1 });
+            terms.last = last.index;
+        }
+        terms
     }
 
     /// Position of the last entry; `None` if no entry is held.

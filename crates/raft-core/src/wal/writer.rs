@@ -47,7 +47,7 @@ pub enum WalEvent {
         stats: WalStats,
     },
     /// The log names this snapshot now; older ones are not needed any more. Repeated when the log
-    /// has removed spare files.
+    /// has removed further files.
     Compacted {
         /// Its last entry.
         named: EntryId,
@@ -70,13 +70,23 @@ pub(super) const ROOM_PAUSE: Duration = Duration::from_millis(100);
 /// Time between two checks whether the disk needs the room of spare files.
 const PRUNE_PERIOD: Duration = Duration::from_secs(2);
 
+/// Files that a compaction removes at once. Each costs a sync of the directory while batches wait.
+const RECLAIMED_AT_ONCE: usize = 8;
+
+/// Time between the removals of further files.
+const RECLAIM_PAUSE: Duration = Duration::from_millis(25);
+
 /// Writes until the queue is closed and empty, or the log fails. While the disk has no room it
 /// waits, and removes segments that snapshots cover.
 pub fn run<D: Disk>(wal: Wal<D>, jobs: &Receiver<WalJob>, mut report: impl FnMut(WalEvent)) {
-    let mut writer = Writer { wal, jobs, queue: VecDeque::new(), gathered: Vec::new(), pruned: time::now() };
+    let now = time::now();
+    let mut writer =
+        Writer { wal, jobs, queue: VecDeque::new(), gathered: Vec::new(), pruned: now, reclaimed: now };
+    writer.wal.start_filler();
     if let Err(error) = writer.work(&mut report) {
         report(WalEvent::Failed(error));
     }
+    writer.wal.stop_filler();
 }
 
 struct Writer<'a, D: Disk> {
@@ -87,6 +97,8 @@ struct Writer<'a, D: Disk> {
     gathered: Vec<WalJob>,
     /// When the spare files were checked last.
     pruned: Instant,
+    /// When an obsolete file was removed last.
+    reclaimed: Instant,
 }
 
 impl<D: Disk> Writer<'_, D> {
@@ -109,14 +121,17 @@ impl<D: Disk> Writer<'_, D> {
                 }
             }
             self.write(&mut batch, report)?;
+            if self.wal.has_obsolete_files() && time::now() >= self.reclaimed + RECLAIM_PAUSE {
+                self.reclaim(1, report)?;
+            }
         }
         Ok(())
     }
 
-    /// Waits for jobs, or until the spare files are to be checked: a node with a full disk may get
+    /// Waits for jobs, or until files are to be removed or checked: a node with a full disk may get
     /// no job. Returns false when the queue is closed and empty.
     fn gather(&mut self, report: &mut impl FnMut(WalEvent)) -> bool {
-        if !self.wal.has_spares() {
+        if !self.wal.has_spares() && !self.wal.has_obsolete_files() {
             return self.jobs.recv_many(&mut self.gathered, MAX_GATHERED_JOBS).is_ok();
         }
         if time::now() >= self.pruned + PRUNE_PERIOD {
@@ -127,8 +142,12 @@ impl<D: Disk> Writer<'_, D> {
             }
             self.pruned = time::now();
         }
-        let result =
-            self.jobs.recv_many_until(&mut self.gathered, MAX_GATHERED_JOBS, self.pruned + PRUNE_PERIOD);
+        let until = if self.wal.has_obsolete_files() {
+            self.reclaimed + RECLAIM_PAUSE
+        } else {
+            self.pruned + PRUNE_PERIOD
+        };
+        let result = self.jobs.recv_many_until(&mut self.gathered, MAX_GATHERED_JOBS, until);
         !matches!(result, Err(RecvTimeoutError::Closed))
     }
 
@@ -162,6 +181,10 @@ impl<D: Disk> Writer<'_, D> {
             }
             self.queue.extend(self.gathered.drain(..));
             self.compact_early(report)?;
+            self.wal.give_up_trailing();
+            if self.wal.has_obsolete_files() {
+                self.reclaim(usize::MAX, report)?;
+            }
         }
     }
 
@@ -177,7 +200,7 @@ impl<D: Disk> Writer<'_, D> {
     }
 
     fn compact(&mut self, meta: &SnapshotMeta, report: &mut impl FnMut(WalEvent)) -> Result<(), WalError> {
-        match self.wal.compact(meta) {
+        match self.wal.mark_snapshot(meta) {
             Ok(()) => {}
             Err(error) if self.wal.has_failed() || matches!(error, WalError::Refused(_)) => {
                 return Err(error);
@@ -188,7 +211,19 @@ impl<D: Disk> Writer<'_, D> {
                 return Ok(());
             }
         }
+        self.wal.reclaim(RECLAIMED_AT_ONCE)?;
+        self.reclaimed = time::now();
         self.report_compacted(report);
+        Ok(())
+    }
+
+    /// Removes up to `files` obsolete files, and reports after the last one.
+    fn reclaim(&mut self, files: usize, report: &mut impl FnMut(WalEvent)) -> Result<(), WalError> {
+        self.wal.reclaim(files)?;
+        self.reclaimed = time::now();
+        if !self.wal.has_obsolete_files() {
+            self.report_compacted(report);
+        }
         Ok(())
     }
 

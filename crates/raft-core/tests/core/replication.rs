@@ -618,3 +618,31 @@ fn two_leaders_in_one_term_are_fatal() {
     node.receive(3, 1, heartbeat(0, 0));
     assert_eq!(node.fatal.as_deref(), Some("term 1 has two leaders: 2 and 3"));
 }
+
+/// Heartbeats have a connection of their own, so their answers come while a large probe is in
+/// flight.
+#[test]
+fn a_large_probe_is_not_repeated_with_each_heartbeat() {
+    let mut node = Node::fresh(2);
+    node.lead_steadily();
+    node.step(Event::Unreachable { peer: id(2) });
+    node.step(Event::Propose { tag: 1, commands: vec![vec![0; 1 << 20].into()] });
+    let entries_after_heartbeat = |node: &mut Node| {
+        node.tick(1);
+        let appends =
+            node.answer(2, 1, crate::harness::echo(0)).into_iter().map(|message| match message.body {
+                raft_core::core::Body::AppendEntries(append) => append.entries.len(),
+                other => panic!("{other:?}"),
+            });
+        appends.collect::<Vec<_>>()
+    };
+    assert_eq!(entries_after_heartbeat(&mut node), [1]);
+    assert_eq!(entries_after_heartbeat(&mut node), [0]);
+    // The probe was lost: the empty append is accepted, and the next one is rejected.
+    node.receive(2, 1, accepted(1));
+    assert_eq!(entries_after_heartbeat(&mut node), [0]);
+    let again = node.answer(2, 1, rejected(2, at(1, 1)));
+    assert!(
+        matches!(&again[0].body, raft_core::core::Body::AppendEntries(append) if append.entries.len() == 1)
+    );
+}

@@ -1,5 +1,5 @@
-//! Thousands of faulty runs, each from one seed: of [bare cores](cores) and of [whole
-//! replicas](replicas).
+//! Thousands of faulty runs, each from one seed: of [bare cores](cores), of [whole
+//! replicas](replicas), and of replicas in [zones].
 //!
 //! `MOON_SEED=n` runs that seed alone, `MOON_SEEDS=n` runs `n` seeds, and `MOON_LONG=1` ten times
 //! the usual number.
@@ -7,3 +7,4 @@
 
 mod cores;
 mod replicas;
+mod zones;

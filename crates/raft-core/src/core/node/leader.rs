@@ -15,7 +15,6 @@ use bytes::Bytes;
 
 use crate::core::effect::Effect;
 use crate::core::event::{RejectReason, TransferRefused};
-use crate::core::log::Log;
 use crate::core::membership::{Member, Membership, Tracker};
 use crate::core::message::{AppendEntries, AppendResponse, Body, Heartbeat, ReadToken};
 use crate::core::progress::{Progress, QUESTIONS, ReplicationState};
@@ -24,6 +23,7 @@ use crate::core::read::ReadQueue;
 use crate::core::status::PeerStatus;
 use crate::core::types::{Entry, EntryId, EntryKind, Index, NodeId, SnapshotMeta, Tag};
 
+use super::appends::Sender;
 use super::lease::{self, Lease};
 use super::{Core, RoleState};
 
@@ -31,7 +31,7 @@ use super::{Core, RoleState};
 #[derive(Debug)]
 pub(super) struct Leader {
     /// The other members, and recently removed ones, in ascending order.
-    peers: Vec<(NodeId, Progress)>,
+    pub(super) peers: Vec<(NodeId, Progress)>,
     pub(super) reads: ReadQueue,
     pub(super) lease: Lease,
     /// Whether an entry of this term is committed.
@@ -75,7 +75,7 @@ struct DiskCheck {
 }
 
 impl Leader {
-    fn peer(&mut self, id: NodeId) -> Option<&mut Progress> {
+    pub(super) fn peer(&mut self, id: NodeId) -> Option<&mut Progress> {
         let position = self.peers.binary_search_by_key(&id, |(peer, _)| *peer).ok()?;
         Some(&mut self.peers[position].1)
     }
@@ -374,7 +374,7 @@ impl Core {
     fn ask_peers_in_doubt(&mut self) {
         let RoleState::Leader(leader) = &mut self.role else { return };
         for (peer, progress) in leader.peers.iter_mut().filter(|(_, progress)| progress.is_in_doubt) {
-            // A peer that needs entries from before the log in memory gets a snapshot, whatever it
+            // A peer that needs entries from before the log gets a snapshot, whatever it
             // has lost.
             let Some(term) = self.log.term_at(progress.match_index) else { continue };
             leader.questions += 1;
@@ -434,7 +434,7 @@ impl Core {
             }
             AppendResponse::Rejected(rejection) => {
                 let hint = rejection.hint;
-                // If even the oldest entry in memory is of a later term, only a snapshot can help.
+                // If even the oldest entry of the log is of a later term, only a snapshot can help.
                 let retry_at = self
                     .log
                     .last_at_most(hint.index, hint.term)
@@ -618,79 +618,4 @@ impl Core {
             progress.paused = true;
         }
     }
-}
-
-/// Sends appends to one peer.
-struct Sender<'a> {
-    from: NodeId,
-    to: NodeId,
-    term: u64,
-    config: &'a super::Config,
-}
-
-impl Sender<'_> {
-    /// Sends the entries that the peer lacks and for which its window has room.
-    fn send_appends(&self, log: &Log, progress: &mut Progress, effects: &mut Vec<Effect>) {
-        let (messages, bytes) = (self.config.max_inflight_messages, self.config.max_inflight_bytes);
-        while progress.may_send(messages, bytes) {
-            let last = log.last().index;
-            let unverified =
-                progress.state == ReplicationState::Probe && progress.match_index + 1 < progress.next_index;
-            if progress.next_index > last && !unverified {
-                return;
-            }
-            let Some(prev) = entry_before(log, progress.next_index) else {
-                return self.send_snapshot(log, progress, effects);
-            };
-            let entries = log.slice(progress.next_index, last, self.config.max_append_bytes);
-            self.send(log, prev, entries, progress, effects);
-        }
-    }
-
-    /// Sends an append without entries after the last entry that was sent. If the log was compacted
-    /// past it meanwhile, the peer needs a snapshot.
-    fn send_empty(&self, log: &Log, progress: &mut Progress, effects: &mut Vec<Effect>) {
-        match entry_before(log, progress.next_index) {
-            Some(prev) => self.send(log, prev, Vec::new(), progress, effects),
-            None => self.send_snapshot(log, progress, effects),
-        }
-    }
-
-    fn send(
-        &self,
-        log: &Log,
-        prev: EntryId,
-        entries: Vec<Entry>,
-        progress: &mut Progress,
-        effects: &mut Vec<Effect>,
-    ) {
-        let commit_index = log.commit();
-        let last = prev.index + entries.len() as Index;
-        progress.sent_commit = progress.sent_commit.max(commit_index.min(last));
-        progress.sent(last, log.bytes_between(prev.index, last));
-        let body = Body::AppendEntries(AppendEntries { prev, entries, commit_index });
-        let message = super::Message { from: self.from, to: self.to, term: self.term, body };
-        effects.push(Effect::Send(message));
-    }
-
-    /// Called when the peer needs entries that were dropped. Starts no transfer to a peer that has
-    /// not been heard.
-    fn send_snapshot(&self, log: &Log, progress: &mut Progress, effects: &mut Vec<Effect>) {
-        if progress.recent_active {
-            // The peer will most likely reject this append. Its commit index says how far behind
-            // the peer is.
-            self.send(log, log.base(), Vec::new(), progress, effects);
-            progress.become_snapshot(log.base().index);
-            effects.push(Effect::SendSnapshot { to: self.to, term: self.term });
-        } else {
-            progress.become_probe();
-            progress.paused = true;
-        }
-    }
-}
-
-/// The entry before `next`, if it is known.
-fn entry_before(log: &Log, next: Index) -> Option<EntryId> {
-    let index = next - 1;
-    log.term_at(index).map(|term| EntryId { term, index })
 }

@@ -9,8 +9,11 @@
 //! current term only. The code of each role is in its own file. The data of a role is in its own
 //! struct, and is dropped when the role ends.
 
+mod appends;
 mod candidate;
 mod distance;
+#[cfg(feature = "replica")]
+mod evicted;
 mod follower;
 mod forgotten;
 mod leader;
@@ -24,6 +27,7 @@ use super::effect::{Effect, Invariant};
 use super::event::{Event, RejectReason};
 use super::gate::{Gate, Promise};
 use super::log::Log;
+use super::marks::Marks;
 use super::membership::{Membership, Tracker};
 use super::message::{AppendRejection, AppendResponse, Body, HeartbeatResponse, Message, VoteResponse};
 use super::random::Random;
@@ -158,17 +162,29 @@ impl Core {
         restored: Restored,
         members: Membership,
     ) -> Result<Core, ConfigError> {
+        let base = restored.snapshot.as_ref().map_or(EntryId::default(), |meta| meta.last);
+        Core::with_evicted(config, restored, Marks::new(base), (base.index, members))
+    }
+
+    /// As [`Core::with_members`], with committed entries between the snapshot and those of
+    /// `restored` that are only on disk. The driver applies these itself. `members` are those at
+    /// the last of them, with the index of their entry.
+    pub(crate) fn with_evicted(
+        config: Config,
+        restored: Restored,
+        evicted: Marks,
+        (members_index, members): (Index, Membership),
+    ) -> Result<Core, ConfigError> {
         config.validate_limits()?;
-        let Restored { mut hard_state, snapshot, entries, applied } = restored;
-        let stored = hard_state;
-        let base = snapshot.as_ref().map_or(EntryId::default(), |meta| meta.last);
+        let Restored { mut hard_state, entries, applied, .. } = restored;
+        let (stored, base) = (hard_state, evicted.base());
         // A received snapshot may be durable before the log's record of it. Its term is then newer
         // than the recorded one, and this node cannot have promised anything in it yet.
         if base.term > hard_state.term {
             hard_state.term = base.term;
             hard_state.voted_for = None;
         }
-        let mut last = base;
+        let mut last = evicted.edge();
         for entry in &entries {
             if entry.id.index != last.index + 1 || entry.id.term < last.term {
                 return Err(ConfigError::new(format!(
@@ -189,7 +205,7 @@ impl Core {
         }
         let applied = applied.max(base.index);
         let commit = hard_state.commit_index.max(applied).min(last.index);
-        let mut members = Tracker::new(base.index, members);
+        let mut members = Tracker::new(members_index, members);
         for entry in entries.iter().filter(|entry| entry.kind == EntryKind::ConfChange) {
             let next = Membership::decode(&entry.data)
                 .map_err(|error| ConfigError::new(format!("stored entry {:?}: {error}", entry.id)))?;
@@ -202,7 +218,7 @@ impl Core {
             voted_for: hard_state.voted_for,
             leader: None,
             role: RoleState::Follower(Follower::new(commit)),
-            log: Log::new(base, entries, commit, applied),
+            log: Log::new(evicted, entries, commit, applied),
             gate: Gate::new(stored),
             members,
             election_elapsed: 0,
@@ -300,7 +316,7 @@ impl Core {
         self.log.last()
     }
 
-    /// The entry before the first one in memory.
+    /// The entry before the first one of the log.
     pub fn compacted(&self) -> EntryId {
         self.log.base()
     }
@@ -340,7 +356,7 @@ impl Core {
         self.membership().conf_state()
     }
 
-    /// The term of the entry at `index`, if it is in memory or the last compacted one.
+    /// The term of the entry at `index`, if it is in the log or the last compacted one.
     pub fn term_at(&self, index: Index) -> Option<Term> {
         self.log.term_at(index)
     }
@@ -390,12 +406,6 @@ impl Core {
     /// As a leader: bytes appended and not yet committed, durable and applied.
     pub(crate) fn leading_bytes(&self) -> u64 {
         if matches!(self.role, RoleState::Leader(_)) { self.backlog_bytes() } else { 0 }
-    }
-
-    /// Bytes that the entries in memory take, their bookkeeping included.
-    #[cfg(feature = "replica")]
-    pub(crate) fn log_memory_bytes(&self) -> u64 {
-        self.log.memory_between(0, self.log.last().index)
     }
 
     /// Up to where the log is durable on this node.

@@ -49,7 +49,8 @@ struct Question {
     /// When it was sent last.
     sent: Instant,
     readers: Vec<PointRequest>,
-    /// The nodes that were in the leader's term after `asked`. The leader's answer is needed anyway.
+    /// The nodes that were in the leader's term after `asked`. The leader's answer is needed
+    /// anyway.
     agreeing: Vec<NodeId>,
     answer: Option<(ReadPoint, Proof)>,
 }

@@ -15,8 +15,8 @@ use crate::replica::state_machine::StateMachine;
 
 use super::{CHUNK, FORWARD, MESSAGES, READ, SERVICE, VERSION};
 
-/// Frames up to this size are copied out of the connection's read buffer: an entry lives as long as
-/// the log in memory, and a small one must not keep a whole buffer with it.
+/// Frames up to this size are copied out of the connection's read buffer: an entry stays in memory
+/// for a while, and a small one must not keep a whole buffer with it.
 const COPIED_FRAME_BYTES: usize = 8 << 10;
 
 /// How long a leader works on a forwarded request that has no deadline.

@@ -161,10 +161,9 @@ impl RpcTransport {
         Channel::to_on(self.runtime.clone(), target, self.config.clone()).with_login(self.login.clone())
     }
 
-    /// Whether both nodes have a zone, and not the same.
-    fn are_apart(&self, one: NodeId, other: NodeId) -> bool {
-        self.zones
-            .lock(|zones| zones.get(&one).zip(zones.get(&other)).is_some_and(|(one, other)| one != other))
+    /// LZ4 if both nodes have a zone, and not the same. Otherwise the channel decides.
+    fn compression(&self, from: NodeId, to: NodeId) -> Option<Compression> {
+        self.zones.lock(|zones| (zones.get(&from)? != zones.get(&to)?).then_some(Compression::Lz4))
     }
 
     /// Sends a name and a value with each frame, for a service of the application that checks
@@ -257,9 +256,7 @@ impl Transport for RpcTransport {
         let failed = |reason: String| TransportError { to, reason };
         let channel = self.channel(to).ok_or_else(|| failed("its address is not known".to_owned()))?;
         let mut request = self.request(CHUNK, codec::encode_chunk(self.cluster, &chunk), deadline);
-        if self.are_apart(chunk.from, to) {
-            request.options.compression = Some(Compression::Lz4);
-        }
+        request.options.compression = self.compression(chunk.from, to);
         let answer = channel.unary(request).map_err(|error| failed(error.to_string()))?;
         codec::decode_ack(self.cluster, answer.payload).map_err(|error| failed(error.to_string()))
     }
@@ -337,4 +334,23 @@ fn fitting(messages: &[Message], max_bytes: usize) -> usize {
         bytes <= max_bytes
     };
     messages.iter().take(codec::MAX_MESSAGES).take_while(fits).count().max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use fiber_runtime::Runtime;
+
+    use super::*;
+
+    #[test]
+    fn chunks_are_compressed_between_zones_only() {
+        crate::testing::start(Runtime::builder().workers(1)).unwrap().block_on(|| {
+            let transport = RpcTransport::new(1, &BTreeMap::new(), &ChannelConfig::lan());
+            let member =
+                |(id, zone): (u64, &str)| Member { zone: zone.to_owned(), ..Member::new(NodeId(id)) };
+            transport.add_peers(&Membership::new(0, [(0, "a"), (1, "a"), (2, "b"), (3, "")].map(member)));
+            let ways = [1, 2, 3].map(|to| transport.compression(NodeId(0), NodeId(to)));
+            assert_eq!(ways, [None, Some(Compression::Lz4), None]);
+        });
+    }
 }

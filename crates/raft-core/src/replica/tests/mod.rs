@@ -4,6 +4,8 @@
 mod appender;
 mod cluster;
 mod durable;
+mod evicted;
+mod far;
 mod faults;
 mod forwarding;
 mod members;
@@ -125,6 +127,10 @@ struct Net {
     read_messages: Spin<Vec<(NodeId, NodeId)>>,
     /// A node that receives no entries and no heartbeats.
     starved: Spin<Option<NodeId>>,
+    /// The offset that an old program has asked for last: it drops other chunks.
+    wanted: Spin<Option<u64>>,
+    /// The memory for applied entries of the nodes that start now, unless it is the usual one.
+    log_memory: Spin<Option<u64>>,
 }
 
 impl Net {
@@ -183,12 +189,21 @@ impl Transport for End {
     }
 
     fn snapshot_chunk(&self, chunk: SnapshotChunk, _: Instant) -> Result<SnapshotAck, TransportError> {
-        time::sleep(Duration::from_micros(500) + self.0.distance.lock(|distance| *distance) * 2);
+        let is_far = !self.0.distance.lock(|distance| distance.is_zero());
+        time::sleep(if is_far { self.0.delay() * 2 } else { Duration::from_micros(500) });
         let lost = |reason: &str| TransportError { to: chunk.to, reason: reason.to_owned() };
         let replica = self.0.reach(chunk.from, chunk.to).ok_or(lost("unreachable"))?;
         self.0.chunks.lock(|chunks| *chunks += 1);
         let (from, to) = (chunk.from, chunk.to);
+        if self.0.old_programs.lock(|old| old.contains(&to))
+            && let Some(offset) = self.0.wanted.lock(|wanted| wanted.filter(|wanted| *wanted != chunk.offset))
+        {
+            return Ok(SnapshotAck::Wanted { offset });
+        }
         let ack = replica.deliver_chunk(chunk.clone());
+        if let SnapshotAck::Wanted { offset } = ack {
+            self.0.wanted.lock(|wanted| *wanted = Some(offset));
+        }
         self.0.reach(from, to).map(|_| ack).ok_or(lost("unreachable"))
     }
 
@@ -268,8 +283,13 @@ impl Cluster {
         let (shown, save_time) = (ledger.shown.clone(), ledger.save_time.clone());
         let (disk, transport) = (Arc::new(machine.disk.clone()), Arc::new(End(self.net.clone())));
         let group = Group::new(format!("node {node}"));
+        let log_memory = self.net.log_memory.lock(|bytes| *bytes);
         let started = group
             .spawn(move || match joins {
+                _ if log_memory.is_some() => {
+                    let origin = Origin::new(crate::core::Membership::of_voters(&config.core.voters));
+                    Replica::prepare_within(origin, config, ledger, disk, log_memory)?.start(transport)
+                }
                 true => Replica::join(config, ledger, disk, transport),
                 false => Replica::start(config, ledger, disk, transport),
             })

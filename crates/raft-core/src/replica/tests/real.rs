@@ -132,7 +132,11 @@ const CLUSTER: u64 = 0xabc;
 struct Counted {
     service: RaftService<Ledger>,
     bytes: Arc<AtomicU64>,
+    connections: Arc<Spin<Connections>>,
 }
+
+/// The connections of the last append and of the last heartbeat.
+type Connections = [Option<std::net::SocketAddr>; 2];
 
 impl fiber_rpc::Service for Counted {
     fn name(&self) -> &str {
@@ -150,6 +154,13 @@ impl fiber_rpc::Service for Counted {
         payload: Bytes,
     ) -> Result<Bytes, fiber_rpc::Status> {
         self.bytes.fetch_add(payload.len() as u64, Ordering::Relaxed);
+        for message in codec::decode_messages(CLUSTER, payload.clone()).unwrap_or_default() {
+            self.connections.lock(|[append, heartbeat]| match message.body {
+                Body::AppendEntries(_) => *append = Some(cx.peer()),
+                Body::Heartbeat(_) => *heartbeat = Some(cx.peer()),
+                _ => {}
+            });
+        }
         self.service.call(cx, method, payload)
     }
 }
@@ -157,6 +168,7 @@ impl fiber_rpc::Service for Counted {
 /// A node that talks to its peers over sockets.
 struct RpcNode {
     received: Arc<AtomicU64>,
+    connections: Arc<Spin<Connections>>,
     replica: Replica<Ledger>,
     shown: Arc<Spin<Lines>>,
     server: fiber_rpc::ServerHandle,
@@ -187,13 +199,15 @@ impl RpcNode {
         let shown = ledger.shown.clone();
         let replica = Replica::start(config, ledger, Arc::new(disk), transport.clone()).unwrap();
         let received = Arc::new(AtomicU64::new(0));
+        let connections = Arc::new(Spin::new([None; 2]));
         let service = Counted {
+            connections: Arc::clone(&connections),
             service: RaftService::new(replica.clone().with_forwarding(), CLUSTER),
             bytes: Arc::clone(&received),
         };
         let server =
             fiber_rpc::Server::builder().service(service).bind(addresses[&NodeId(id)]).unwrap().spawn();
-        RpcNode { received, replica, shown, server, transport }
+        RpcNode { received, connections, replica, shown, server, transport }
     }
 
     fn stop(self) {
@@ -273,6 +287,34 @@ fn large_entries_among_small_ones_are_sent_once() {
         for follower in nodes.iter().filter(|node| !leads(node)) {
             let received = follower.received.load(Ordering::Relaxed);
             assert!(received < once * 5 / 4, "{received} bytes of {once}");
+        }
+        nodes.into_iter().for_each(RpcNode::stop);
+    });
+}
+
+#[test]
+fn over_rpc_heartbeats_have_their_own_connection_and_every_node_measures_and_reads() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().to_owned();
+    let runtime = crate::testing::start(Runtime::builder().workers(4)).unwrap();
+    runtime.block_on(move || {
+        let addresses: BTreeMap<NodeId, _> = (0..3).map(|id| (NodeId(id), free_address())).collect();
+        let nodes: Vec<_> = (0..3).map(|id| RpcNode::start(&addresses, id, RealDisk, &dir, |_| {})).collect();
+        propose(&nodes, 1);
+        let deadline = time::now() + Duration::from_secs(20);
+        for RpcNode { replica, connections, shown, .. } in &nodes {
+            let measures =
+                || addresses.keys().all(|id| replica.round_trip(*id).is_some() == (*id != replica.id()));
+            let are_apart =
+                || connections.lock(|both| matches!(both, [Some(one), Some(other)] if one != other));
+            while !(measures()
+                && (are_apart() || replica.standing().0 == Role::Leader)
+                && replica.read_point(deadline).is_ok())
+            {
+                assert!(time::now() < deadline, "{:?}", replica.status());
+                time::sleep(Duration::from_millis(5));
+            }
+            assert_eq!(shown.lock(|shown| shown.len()), 1);
         }
         nodes.into_iter().for_each(RpcNode::stop);
     });

@@ -17,9 +17,10 @@ fn a_snapshot_shortens_the_log_and_serves_the_restart() {
         }
         let status = cluster.wait("snapshots", |cluster| {
             let status = cluster.replica(leader).status();
-            (status.snapshot_index >= 1450).then_some(status)
+            (status.snapshot_index >= 1350).then_some(status)
         });
-        assert!(status.counters.snapshots_saved >= 10, "{status:?}");
+        // Fewer than one in 50 entries: later snapshots wait for a log of their size.
+        assert!((10..27).contains(&status.counters.snapshots_saved), "{status:?}");
         cluster
             .wait("short logs", |cluster| (cluster.replica(leader).status().wal.segments <= 2).then_some(()));
         let kept = cluster.machines[leader].disk.paths();
@@ -390,6 +391,9 @@ fn a_node_that_needs_a_snapshot_catches_up_while_clients_write() {
         while distance(&cluster) > 100 {
             cluster.propose(leader, &(0..20).map(|next| value + next).collect::<Vec<_>>()).unwrap();
             value += 20;
+            if value % 200 == 0 {
+                cluster.replica(leader).trigger_snapshot();
+            }
             assert!(value < 1_020_000, "{} entries behind", distance(&cluster));
         }
         assert!(cluster.replica(leader).status().counters.snapshots_saved > saved + 1, "{value}");

@@ -6,6 +6,7 @@ mod errors;
 mod faults;
 mod identity;
 mod life;
+mod reader;
 mod reuse;
 mod writer;
 

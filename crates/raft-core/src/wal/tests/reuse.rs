@@ -124,7 +124,10 @@ fn an_old_sector_before_a_later_batch_is_damage() {
 
 #[test]
 fn spares_are_limited_and_a_start_removes_them() {
-    let (disk, log) = compacted(35);
+    let (disk, mut log) = compacted(36);
+    assert_eq!(spares(&disk), 36, "the next log will be as long");
+    log.rotate(1);
+    log.compact();
     assert_eq!(spares(&disk), 32);
     drop(log);
     open(&disk).unwrap();

@@ -93,3 +93,59 @@ fn a_failure_is_reported_once_and_nothing_after_it() {
     assert_eq!(failures, 1, "{reports:?}");
     assert!(matches!(reports.last(), Some((WalEvent::Failed(_), _))), "{reports:?}");
 }
+
+/// Runs the loop in a simulation in which a sync takes a millisecond. `body` gets a function that
+/// queues jobs and returns the time until the ticket of the last one is reported.
+fn timed(
+    config: WalConfig,
+    body: impl FnOnce(&SimDisk, &mut dyn FnMut(Vec<WalJob>) -> u128) + Send + 'static,
+) {
+    fiber_runtime::sim::Sim::new(1).run(move || {
+        let (disk, millisecond) = (SimDisk::new(1), std::time::Duration::from_millis(1));
+        let (wal, _) = Wal::open(Arc::new(disk.clone()), dir(), config).unwrap();
+        disk.set_sync_latency(millisecond, millisecond);
+        let ((sender, jobs), (report, reports)) = (channel::bounded(8), channel::bounded(8));
+        let writer = fiber_runtime::spawn(move || {
+            crate::wal::run(wal, &jobs, |event| match event {
+                WalEvent::Persisted { .. } => report.send(()).unwrap(),
+                WalEvent::Compacted { .. } => {}
+                WalEvent::Failed(error) => panic!("{error}"),
+            });
+        });
+        body(&disk, &mut |jobs| {
+            let began = fiber_runtime::time::now();
+            jobs.into_iter().for_each(|job| sender.send(job).unwrap());
+            reports.recv().unwrap();
+            (fiber_runtime::time::now() - began).as_millis()
+        });
+        drop(sender);
+        writer.join().unwrap();
+    });
+}
+
+#[test]
+fn small_batches_wait_for_zeros_only_once() {
+    let config = WalConfig { segment_bytes: 128 << 10, fill_bytes: 8 << 10, ..config() };
+    timed(config, |disk, write| {
+        let slow = (1..=1000)
+            .filter(|index| write(vec![persist(*index, entries(1, *index..=*index, 10))]) > 1)
+            .count();
+        // Once for zeros, and once for each further segment. Zeros for all would be 63 times.
+        assert_eq!(slow, segments(disk).len());
+        assert_eq!(open(&disk.crash()).unwrap().1.last_index(), 1000);
+    });
+}
+
+#[test]
+fn a_long_log_is_removed_in_steps_between_batches() {
+    timed(config(), |disk, write| {
+        for index in 1..=300 {
+            write(vec![persist(index, entries(1, index..=index, 10))]);
+        }
+        let before = segments(disk).len();
+        write(vec![WalJob::Compact { meta: meta(1, 300) }, persist(301, entries(1, 301..=301, 10))]);
+        assert!(segments(disk).len() > before / 2, "{} of {before} are left", segments(disk).len());
+        fiber_runtime::time::sleep(std::time::Duration::from_secs(1));
+        assert!(segments(disk).len() <= 2);
+    });
+}
