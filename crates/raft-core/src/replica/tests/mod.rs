@@ -131,6 +131,8 @@ struct Net {
     wanted: Spin<Option<u64>>,
     /// The memory for applied entries of the nodes that start now, unless it is the usual one.
     log_memory: Spin<Option<u64>>,
+    /// Whether the nodes that start now ask for leases.
+    has_leases: Spin<bool>,
 }
 
 impl Net {
@@ -284,11 +286,13 @@ impl Cluster {
         let (disk, transport) = (Arc::new(machine.disk.clone()), Arc::new(End(self.net.clone())));
         let group = Group::new(format!("node {node}"));
         let log_memory = self.net.log_memory.lock(|bytes| *bytes);
+        let has_lease = self.net.has_leases.lock(|has| *has);
         let started = group
             .spawn(move || match joins {
-                _ if log_memory.is_some() => {
+                _ if log_memory.is_some() || has_lease => {
                     let origin = Origin::new(crate::core::Membership::of_voters(&config.core.voters));
-                    Replica::prepare_within(origin, config, ledger, disk, log_memory)?.start(transport)
+                    let prepared = Replica::prepare_within(origin, config, ledger, disk, log_memory)?;
+                    if has_lease { prepared.with_lease() } else { prepared }.start(transport)
                 }
                 true => Replica::join(config, ledger, disk, transport),
                 false => Replica::start(config, ledger, disk, transport),

@@ -185,3 +185,45 @@ fn zones_are_recorded_only_when_all_members_know_them() {
         });
     });
 }
+
+/// Runs `body` on five near nodes, and passes the leader, which has a lease, and a follower.
+fn leased(seed: u64, body: impl FnOnce(&Cluster, usize, usize) + Send + 'static) {
+    Sim::new(seed).run(move || {
+        let mut cluster = Cluster::with(seed, 5, 5, plain);
+        cluster.net.has_leases.lock(|has| *has = true);
+        (0..5).for_each(|node| cluster.crash(node));
+        (0..5).for_each(|node| cluster.start(node));
+        let leader = cluster.leader();
+        cluster.wait("a lease", |cluster| cluster.replica(leader).has_lease().then_some(()));
+        body(&cluster, leader, (leader + 1) % 5);
+        cluster.end();
+    });
+}
+
+#[test]
+fn only_readers_that_trust_the_lease_do_without_a_majority() {
+    leased(11, |cluster, leader, follower| {
+        let others = (0..5).filter(|node| ![leader, follower].contains(node));
+        cluster.net.cut.lock(|cut| cut.extend(others.map(|node| NodeId(node as u64))));
+        let (point, took) = timed(|| cluster.replica(leader).read_point_by_lease(soon()));
+        assert!(point.is_ok() && took.is_zero(), "{point:?} after {took:?}");
+        assert!(cluster.replica(follower).read_point_by_lease(soon()).is_ok());
+        assert!(cluster.replica(follower).read_point(soon()).is_err());
+        assert!(cluster.replica(follower).read_point_by_lease(soon()).is_err());
+    });
+}
+
+#[test]
+fn a_leader_with_a_lease_shows_no_less_than_a_follower_has_shown() {
+    leased(12, |cluster, leader, follower| {
+        let slow = Duration::from_millis(60);
+        cluster.machines[leader].disk.set_sync_latency(slow, slow);
+        let replica = cluster.replica(leader).clone();
+        let writer = fiber_runtime::spawn(move || replica.propose(vec![command(1)], soon()));
+        cluster.wait("the follower to apply", |cluster| (cluster.lines(follower) == [1]).then_some(()));
+        assert!(cluster.replica(leader).has_lease() && cluster.lines(leader).is_empty());
+        cluster.replica(leader).lease_barrier(soon()).unwrap();
+        assert_eq!(cluster.lines(leader), [1]);
+        writer.join().unwrap().unwrap();
+    });
+}

@@ -505,3 +505,38 @@ fn a_leader_of_a_release_without_forwarding_is_reported_as_such() {
         assert_eq!(transport.forward(request, deadline), Err(ForwardError::Unsupported));
     });
 }
+
+/// Answers each command with the thread that applies it.
+struct Whereabouts;
+
+impl StateMachine for Whereabouts {
+    type Output = std::thread::ThreadId;
+
+    fn apply(&mut self, _: EntryId, _: Bytes) -> std::thread::ThreadId {
+        std::thread::current().id()
+    }
+
+    fn freeze(&mut self) -> Box<dyn FrozenState> {
+        Box::new(Frozen(Arc::default(), Duration::ZERO))
+    }
+
+    fn restore(&mut self, _: &mut dyn Read) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[test]
+fn with_four_workers_the_state_machine_runs_on_the_second() {
+    let runtime = crate::testing::start(Runtime::builder().workers(4)).unwrap();
+    let second = runtime.spawn_on(1, || std::thread::current().id()).join().unwrap();
+    let applies = runtime.spawn_on(3, || {
+        let config = ReplicaConfig::new(NodeId(0), vec![NodeId(0)], "/data");
+        let replica =
+            Replica::start(config, Whereabouts, Arc::new(SimDisk::new(1)), Arc::new(Nowhere)).unwrap();
+        let deadline = time::now() + Duration::from_secs(20);
+        let threads = replica.clone().with_forwarding().propose(vec![command(1)], deadline).unwrap();
+        replica.stop();
+        threads
+    });
+    assert_eq!(applies.join().unwrap(), [second]);
+}
