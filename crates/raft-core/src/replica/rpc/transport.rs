@@ -167,7 +167,8 @@ impl RpcTransport {
     }
 
     /// Sends a name and a value with each frame, for a service of the application that checks
-    /// frames before [`RaftService`] does. Call it once, before the replica starts.
+    /// frames before [`RaftService`](super::RaftService) does. Call it once, before the replica
+    /// starts.
     pub fn add_metadata(&self, name: &'static str, value: Bytes) {
         assert!(self.metadata.set((name, value)).is_ok(), "a transport takes metadata once");
     }
