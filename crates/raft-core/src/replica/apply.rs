@@ -215,7 +215,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         }
         let (store, id, sizes) = (self.store.clone(), meta.last, self.sizes.clone());
         let durable = self.durable;
-        let (restored, result) = offload(move || {
+        let (restored, result) = snapshots::load_aside(move || {
             let result = snapshots::restore(&store, id, &mut machine, durable);
             let bytes = store.file(id).map_or(0, |file| file.bytes());
             sizes.lock(|sizes| *sizes = Sizes::new(bytes));

@@ -96,6 +96,15 @@ impl<W: Write> Write for Paced<W> {
     }
 }
 
+/// Runs what builds a whole state, on a thread that ends with it. Allocators keep a heap for each
+/// thread: what apply frees in that of an idle thread of the pool would not be used again.
+pub(super) fn load_aside<T: Send + 'static>(load: impl FnOnce() -> T + Send + 'static) -> T {
+    if sim::is_simulated() {
+        return offload(load);
+    }
+    offload(|| thread::spawn(load).join().unwrap_or_else(|panic| resume_unwind(panic)))
+}
+
 /// Verifies the snapshot of `id` and passes it to the state machine. Returns the members at the
 /// snapshot. Blocks the thread.
 pub(super) fn restore<D: Disk, S: StateMachine>(

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use fiber_rpc::trace::SpanSink;
 use fiber_runtime::sync::channel::{self, Receiver, Sender};
 use fiber_runtime::sync::{Mutex, Spin, WaitToken};
-use fiber_runtime::{FiberBuilder, Handle, offload, sim};
+use fiber_runtime::{FiberBuilder, Handle, sim};
 
 use crate::core::{Effect, EntryId, Membership, Restored};
 use crate::snapshot::Spool;
@@ -133,7 +133,8 @@ impl<S: StateMachine> Replica<S> {
         config.validate().map_err(ReplicaError::Config)?;
         let config = Arc::new(config);
         let opened = config.clone();
-        let storage = offload(move || storage::open(&opened, &origin, machine, disk, log_memory))?;
+        let storage =
+            super::snapshots::load_aside(move || storage::open(&opened, &origin, machine, disk, log_memory))?;
         Ok(Prepared {
             config,
             storage,
