@@ -358,25 +358,26 @@ impl<T: Send + Sync + 'static> Front<T> {
         self.accepted.increment();
         let listed = Listed { front: self.clone(), id };
         let serve = serve.clone();
-        let served = FiberBuilder::new().name("client").spawn({
-            let connection = connection.clone();
-            move || {
-                // Set on both sides: here before `is_stopping` is read, so that `stop` finds every
-                // connection, and below before the next connection is accepted, which may take the
-                // place of this one.
-                let _ = connection.fiber.set(fiber_runtime::current());
-                if listed.front.is_stopping() {
-                    return;
-                }
-                match Stream::accept(stream, listed.front.tls.get()) {
-                    Ok(stream) => serve(&stream, &connection),
-                    Err(error) => {
-                        listed.front.not_encrypted.increment();
-                        tracing::info!(peer = %connection.peer, %error, "client refused");
+        let served =
+            FiberBuilder::new().name("client").balanced_among(crate::runtime::client_workers()).spawn({
+                let connection = connection.clone();
+                move || {
+                    // Set on both sides: here before `is_stopping` is read, so that `stop` finds
+                    // every connection, and below before the next connection is accepted, which may
+                    // take the place of this one.
+                    let _ = connection.fiber.set(fiber_runtime::current());
+                    if listed.front.is_stopping() {
+                        return;
+                    }
+                    match Stream::accept(stream, listed.front.tls.get()) {
+                        Ok(stream) => serve(&stream, &connection),
+                        Err(error) => {
+                            listed.front.not_encrypted.increment();
+                            tracing::info!(peer = %connection.peer, %error, "client refused");
+                        }
                     }
                 }
-            }
-        });
+            });
         let _ = connection.fiber.set(served.fiber().clone());
         served.detach();
     }

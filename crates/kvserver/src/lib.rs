@@ -50,6 +50,8 @@ mod durable;
 
 mod front;
 
+mod per_thread;
+
 mod runtime;
 
 mod stop;

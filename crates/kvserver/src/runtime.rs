@@ -1,8 +1,18 @@
-//! Starts the runtimes of the node and of the blocking clerk.
+//! Starts the runtimes of the node and of the blocking clerk, and places fibers on the workers.
+//!
+//! All writes pass the Raft owner, the executor and apply, one fiber each. With enough workers they
+//! do not wait for connections:
+//!
+//! | workers | owner | apply | executor | connections |
+//! |---|---|---|---|---|
+//! | 1 to 3 | 0 | any | any | all |
+//! | 4 or 5 | 0 | 1 | 1 | from 2 on |
+//! | 6 or more | 0 | 1 | 2 | from 3 on |
 
 use std::io;
+use std::ops::Range;
 
-use fiber_runtime::{Builder, Runtime};
+use fiber_runtime::{Builder, FiberBuilder, Handle, Runtime};
 
 /// Starts a runtime, also in a stripped program: no fiber here waits in a way that needs symbols.
 #[allow(unsafe_code, reason = "the one place where this crate starts a runtime")]
@@ -11,4 +21,20 @@ pub(crate) fn start(builder: Builder) -> io::Result<Runtime> {
     // SAFETY: no fiber of this crate waits while it uses a thread-local. `BlockingClerk::run`
     // states that condition for the closures of its callers.
     unsafe { builder.start() }
+}
+
+/// The workers of the connections. Those before them are kept free.
+pub(crate) fn client_workers() -> Range<usize> {
+    match Handle::current().workers() {
+        workers @ ..4 => 0..workers,
+        workers @ 4..6 => 2..workers,
+        workers => 3..workers,
+    }
+}
+
+pub(crate) fn beside_executor() -> FiberBuilder {
+    client_workers()
+        .start
+        .checked_sub(1)
+        .map_or_else(FiberBuilder::new, |last| FiberBuilder::new().worker(last))
 }

@@ -171,7 +171,7 @@ fn write_through_a_follower_is_answered_when_its_leader_has_vanished() {
     assert!(client.call(&["SET", "counter", "1"]).unwrap().is_ok());
     cluster.process(leader).pause();
     let reply = client.call(&["INCR", "counter"]).unwrap();
-    assert!(matches!(&reply, Reply::Error(text) if text.starts_with("UNKNOWN")), "{reply:?}");
+    assert_eq!(reply, Reply::Integer(2), "the next leader executes it");
     let follower = cluster.log_path((leader + 1) % 3);
     // The node answers before it writes the line.
     wait_until("the reason in the log of the follower", PATIENCE, || {

@@ -7,6 +7,7 @@
 mod basics;
 mod checker;
 mod counter;
+mod data_centres;
 mod faults;
 mod history;
 mod hostile;

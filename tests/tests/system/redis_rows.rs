@@ -10,7 +10,9 @@ use crate::redis::Redis;
 
 /// Commands that Redis 7.0 does not have.
 const OWN: &str = "cas client|no-touch client|read-mode client|setinfo delex delifeq hexpire hexpireat hexpiretime \
-    hpersist hpexpire hpexpireat hpexpiretime hpttl httl once";
+    hpersist hpexpire hpexpireat hpexpiretime hpttl httl once \
+    sentinel sentinel|ckquorum sentinel|get-master-addr-by-name sentinel|help sentinel|master sentinel|masters \
+    sentinel|myid sentinel|replicas sentinel|sentinels sentinel|slaves";
 
 /// The fields of `COMMAND INFO` that are compared, with their places.
 const FIELDS: [(usize, &str); 7] = [
@@ -28,6 +30,8 @@ const DIFFERENT: &[(&str, &[&str])] = &[
     // As in Redis 7.2: other arguments, and blocking commands in scripts.
     ("command|getkeys command|getkeysandflags zrank zrevrank", &["arity"]),
     ("blmove blpop brpop brpoplpush bzpopmax bzpopmin", &["flags"]),
+    // It takes a bound on staleness.
+    ("readonly", &["arity"]),
     // It does not read its destination.
     ("sinterstore", &["keys"]),
     // Every node has every channel.

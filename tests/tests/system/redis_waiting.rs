@@ -1,6 +1,7 @@
 //! Clients that wait at the nodes of a cluster: blocked ones, subscribers and caches. And eviction.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use moon_tests::cluster::{Cluster, Options, PATIENCE};
@@ -8,7 +9,7 @@ use moon_tests::resp::{Client, Reply};
 use moon_tests::wait::wait_until;
 
 /// Returns a reply as words.
-fn text(reply: &Reply) -> String {
+pub(crate) fn text(reply: &Reply) -> String {
     match reply {
         Reply::Array(parts) => parts.iter().map(text).collect::<Vec<_>>().join(" "),
         Reply::Integer(number) => number.to_string(),
@@ -17,11 +18,11 @@ fn text(reply: &Reply) -> String {
     }
 }
 
-fn call(client: &mut Client, command: &str) -> String {
+pub(crate) fn call(client: &mut Client, command: &str) -> String {
     text(&client.call(&command.split(' ').collect::<Vec<_>>()).unwrap())
 }
 
-fn next(client: &mut Client) -> String {
+pub(crate) fn next(client: &mut Client) -> String {
     text(&client.receive().unwrap())
 }
 
@@ -196,4 +197,81 @@ fn a_blocked_client_that_loses_the_right_to_its_key_takes_no_element() {
     wait_until("the end of the wait", PATIENCE, || has(0));
     call(&mut operator, "RPUSH jobs job");
     assert_eq!(call(&mut operator, "LLEN jobs"), "1");
+}
+
+#[test]
+fn a_client_with_noloop_is_told_only_of_the_writes_of_others() {
+    let cluster = Cluster::start(&Options::nodes(3));
+    for node in 0..3 {
+        let [mut own, mut other, mut invalidations] = [(); 3].map(|()| cluster.client(node));
+        let id = call(&mut invalidations, "CLIENT ID");
+        call(&mut invalidations, "SUBSCRIBE __redis__:invalidate");
+        assert_eq!(call(&mut own, &format!("CLIENT TRACKING ON REDIRECT {id} NOLOOP")), "OK");
+        for command in ["MGET a b", "SET a own", "GET a"] {
+            call(&mut own, command);
+        }
+        for key in ["b", "a"] {
+            call(&mut other, &format!("SET {key} other"));
+            assert_eq!(next(&mut invalidations), format!("message __redis__:invalidate {key}"));
+        }
+    }
+}
+
+#[test]
+fn writes_in_flight_at_a_failover_are_executed_once_and_get_their_replies() {
+    const PIPELINE: usize = 8;
+
+    // A busy machine must not end the wait for the next leader.
+    let options = Options::nodes(3).set("request_timeout_ms", 30_000).set("election_ms", 1000);
+    let mut cluster = Cluster::start(&options);
+    let leader = cluster.wait_for_leader();
+    let (rounds, stop) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let count = |number: usize, address| {
+        let (key, mut client, mut count) = (number.to_string(), Client::new(address, PATIENCE), 0);
+        let pair: [&[&[u8]]; 2] = [&[b"INCR", key.as_bytes()], &[b"GET", key.as_bytes()]];
+        while !stop.load(Ordering::Relaxed) {
+            for (place, reply) in client.pipeline(&pair.repeat(PIPELINE)).unwrap().iter().enumerate() {
+                if !reply.is_not_appended() {
+                    count += usize::from(place % 2 == 0);
+                    assert_eq!(text(reply), count.to_string());
+                }
+            }
+            rounds.fetch_add(1, Ordering::Relaxed);
+        }
+    };
+    std::thread::scope(|scope| {
+        for number in 0..8 {
+            let address = cluster.addresses((leader + 1 + number % 2) % 3).resp;
+            scope.spawn(move || count(number, address));
+        }
+        let go_on = || {
+            let (until, end) = (rounds.load(Ordering::Relaxed) + 100, Instant::now() + PATIENCE);
+            while rounds.load(Ordering::Relaxed) < until && Instant::now() < end {
+                std::thread::yield_now();
+            }
+        };
+        go_on();
+        cluster.kill(leader);
+        go_on();
+        stop.store(true, Ordering::Relaxed);
+    });
+    assert!(rounds.into_inner() >= 200);
+}
+
+#[test]
+fn latencies_are_counted_by_command_and_no_password_is_in_the_slow_log() {
+    let cluster = Cluster::start(&Options::nodes(1));
+    let mut client = cluster.client(0);
+    for command in ["CONFIG SET slowlog-log-slower-than 0", "CONFIG RESETSTAT", "SET a b", "INCR a", "INCR"] {
+        call(&mut client, command);
+    }
+    assert!(call(&mut client, "LATENCY HISTOGRAM set get").starts_with("set calls 1 histogram_usec "));
+    assert!(call(&mut client, "INFO commandstats").contains("rejected_calls=1,failed_calls=1"));
+    for command in
+        ["AUTH secret", "HELLO 2 AUTH user secret", "ACL SETUSER user >secret", "CONFIG SET x secret"]
+    {
+        call(&mut client, command);
+    }
+    let log = call(&mut client, "SLOWLOG GET 4");
+    assert!(log.matches("(redacted)").count() == 7 && !log.contains("secret"), "{log}");
 }

@@ -53,7 +53,7 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
     (
         "kvserver",
         &[
-            &["command", "durable", "logging", "runtime", "stop", "stream"],
+            &["command", "durable", "logging", "per_thread", "runtime", "stop", "stream"],
             &["value"],
             &["config", "metrics", "rdb"],
             &["front", "keyspace", "script", "traces"],

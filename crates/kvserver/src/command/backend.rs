@@ -226,8 +226,14 @@ pub trait Backend: Send + Sync + 'static {
     fn health(&self) -> Health {
         let status = self.status();
         let match_index = status.commit_index;
-        let up = |member: &Member| MemberHealth { id: member.id, votes: true, is_up: true, match_index };
-        Health { is_cut_off: false, members: status.members.iter().map(up).collect() }
+        let up = |member: &Member| MemberHealth {
+            id: member.id,
+            votes: true,
+            is_up: true,
+            match_index,
+            ..MemberHealth::default()
+        };
+        Health { members: status.members.iter().map(up).collect(), ..Health::default() }
     }
 
     /// Whether requests are sent on to the leader. If not, clients are sent there.

@@ -19,8 +19,8 @@ use super::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES, Outcome, Session};
 /// First byte of an entry with effects.
 pub(super) const EFFECTS: u8 = 3;
 
-/// The effects of one entry, in order. Most have one.
-pub(crate) type Effects = SmallVec<[Effect; 1]>;
+/// The effects of one entry, in order. Most have one, and a receipt if they were forwarded.
+pub(crate) type Effects = SmallVec<[Effect; 2]>;
 
 /// One change of the state. A `deadline` is a time in milliseconds since 1970, or 0 for no expiry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +47,11 @@ pub(crate) enum Effect {
     Message(Message),
     /// Gives a blocked client its encoded reply. An empty one has it ask again.
     Served { ticket: u64, reply: Bytes },
+    /// Tells the node that has forwarded a batch the encoded answers since its last receipt. Only
+    /// an author follows it.
+    Receipt { ticket: u64, answers: Bytes },
+    /// Names the connection that has made the entry and wants no invalidations for it. It is last.
+    Author(u64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -151,6 +156,15 @@ impl Effect {
                 put_varint(out, *ticket);
                 put_bytes(out, reply);
             }
+            Effect::Receipt { ticket, answers } => {
+                out.push(12);
+                put_varint(out, *ticket);
+                put_bytes(out, answers);
+            }
+            Effect::Author(author) => {
+                out.push(13);
+                put_varint(out, *author);
+            }
         }
     }
 
@@ -204,6 +218,8 @@ impl Effect {
                 payload: reader.bytes("message", usize::MAX)?,
             }),
             11 => Effect::Served { ticket: reader.varint()?, reply: reader.bytes("reply", usize::MAX)? },
+            12 => Effect::Receipt { ticket: reader.varint()?, answers: reader.bytes("answers", usize::MAX)? },
+            13 => Effect::Author(reader.varint()?),
             tag => return Err(DecodeError::Tag { what: "effect", tag }),
         })
     }
@@ -226,6 +242,8 @@ mod tests {
             Effect::Swap { one: 8, other: 9 },
             Effect::Message(Message { is_sharded: true, channel: key.clone(), payload: key.clone() }),
             Effect::Served { ticket: 1 << 60, reply: key.clone() },
+            Effect::Receipt { ticket: 1 << 61, answers: key.clone() },
+            Effect::Author(1 << 59),
             Effect::Remove { database: 5, key },
             Effect::Flush { database: 6 },
             Effect::Remember(Box::new(Remembered {

@@ -18,6 +18,8 @@ pub mod health;
 
 pub mod codec;
 
+mod origin;
+
 pub mod position;
 
 pub mod program;
@@ -59,6 +61,7 @@ pub use change::{Change, Event};
 pub use choice::{Choice, Compare, Relation, Test};
 pub use codec::DecodeError;
 pub use health::{Health, MemberHealth};
+pub(crate) use origin::Origin;
 pub use program::{Call, Program, Reply, Watched};
 pub use read::{KeyPage, Read, ReadMode, ReadOutcome, ScanPage};
 pub use since::{APPLICATION_VERSION, FIRST_APPLICATION_VERSION};

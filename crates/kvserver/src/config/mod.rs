@@ -255,7 +255,16 @@ impl Config {
             let origin = origin.unwrap_or_else(|| Origin::Nowhere(file.to_owned()));
             return Err(ConfigError::Value { origin, key: key.to_owned(), problem });
         }
-        let (nodes, advertised) = nodes::assemble(file, &node_keys)?;
+        let (nodes, advertised, zones) = nodes::assemble(file, &node_keys)?;
+        let mut later = settings.later().clone();
+        if let Some(zone) = later.preferred_zone.as_ref().filter(|zone| !zones.values().any(|it| it == *zone))
+        {
+            let key = "preferred_zone".to_owned();
+            let problem = format!("no node is in the zone {zone}: give each node a nodeNzone");
+            return Err(ConfigError::Value { origin: assignments[&key].1.clone(), key, problem });
+        }
+        later.zones = zones;
+        settings.set_later(later);
         if settings.has_tls()
             && settings.tls_name.is_none()
             && let Some((id, place)) =

@@ -1,5 +1,5 @@
-//! The nodes of a cluster: `node0ip`, `node0port`, `node0resp`, `node0http`, `node0listen`, then
-//! `node1ip` and so on.
+//! The nodes of a cluster: `node0ip`, `node0port`, `node0resp`, `node0http`, `node0listen`,
+//! `node0zone`, then `node1ip` and so on.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -115,7 +115,7 @@ fn split(key: &str) -> Option<(&str, &str)> {
     let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
     let (id, field) = rest.split_at(digits);
     let canonical = !id.is_empty() && (id == "0" || !id.starts_with('0'));
-    (canonical && matches!(field, "ip" | "port" | "resp" | "http" | "listen")).then_some((id, field))
+    (canonical && matches!(field, "ip" | "port" | "resp" | "http" | "listen" | "zone")).then_some((id, field))
 }
 
 pub(super) fn is_key(key: &str) -> bool {
@@ -128,7 +128,7 @@ pub(super) fn is_key_of_original(key: &str) -> bool {
 }
 
 /// What a file says about its nodes.
-type Nodes = (BTreeMap<u64, NodeAddresses>, BTreeMap<u64, Advertised>);
+type Nodes = (BTreeMap<u64, NodeAddresses>, BTreeMap<u64, Advertised>, BTreeMap<u64, String>);
 
 /// Puts the keys of each node together.
 pub(super) fn assemble(file: &Path, keys: &[(&str, &str, &Origin)]) -> Result<Nodes, ConfigError> {
@@ -146,14 +146,18 @@ pub(super) fn assemble(file: &Path, keys: &[(&str, &str, &Origin)]) -> Result<No
     if fields.is_empty() {
         return Err(fail("node0ip", &nowhere, "no node is given: at least node0ip and node0port".to_owned()));
     }
-    let (mut nodes, mut advertised) = (BTreeMap::new(), BTreeMap::new());
+    let (mut nodes, mut advertised, mut zones) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     let mut taken: BTreeMap<String, String> = BTreeMap::new();
     for (id, fields) in fields {
         let (addresses, place) = node(id, &fields, &mut taken)?;
         nodes.insert(id, addresses);
         advertised.extend(place.map(|place| (id, place)));
+        if let Some((key, text, origin)) = fields.get("zone") {
+            let zone = super::settings::zone(text).map_err(|problem| fail(key, origin, problem))?;
+            zones.extend(zone.map(|zone| (id, zone)));
+        }
     }
-    Ok((nodes, advertised))
+    Ok((nodes, advertised, zones))
 }
 
 /// The keys of one node, with their values and origins.

@@ -85,6 +85,8 @@ macro_rules! settings {
         #[non_exhaustive]
         pub struct LaterSettings {
             $($( #[doc = $later_why] pub $later: $later_type, )*)*
+            /// The zones of the nodes that have a `nodeNzone`.
+            pub zones: BTreeMap<u64, String>,
         }
 
         /// All keys but those of nodes, in the order of the reference.
@@ -106,6 +108,7 @@ macro_rules! settings {
             fn default() -> LaterSettings {
                 LaterSettings {
                     $($( $later: $later_parse($later_default).expect("the default of a key fits it"), )*)*
+                    zones: BTreeMap::new(),
                 }
             }
         }
@@ -161,18 +164,20 @@ settings! {
         "Whether a node without a password refuses Redis clients of other machines. Conf files of 0.1.0, which do not have this key, go on working as with off.";
     + hello_server: String = "moon", "text", text,
         "What HELLO returns as the name of the server. Set it to redis for clients that check it, as redis-py does before it caches on the client's side.";
+    + preferred_zone: Option<String> = "", "the nodeNzone of some node, none for no preference", zone,
+        "The zone whose voters lead whenever one of them is up and keeps up. Choose the one with the clients that write most. Equal on all nodes.";
     tick_ms: Duration = "10", "milliseconds, 1 to 1000", milliseconds(1, 1_000),
         "The clock of the Raft core: heartbeats and election timeouts are multiples of it. Smaller costs processor time while idle, larger makes timeouts coarser.";
     heartbeat_ms: Duration = "50", "milliseconds, 1 to 10000", milliseconds(1, 10_000),
-        "How often a leader tells its followers that it is alive. Raise it together with election_ms on slow networks.";
+        "How often a leader tells its followers that it is alive. The distance between the nodes needs no other value.";
     election_ms: Duration = "300", "milliseconds, 10 to 60000", milliseconds(10, 60_000),
-        "Shortest time without a leader after which a follower campaigns; each timeout is drawn between this and twice this. Smaller means faster failover, larger means fewer needless elections when disks or networks stall. At least three heartbeats.";
+        "Shortest time without a leader after which a follower campaigns; each timeout is drawn between this and twice this. Smaller means faster failover, larger means fewer needless elections when disks or networks stall. At least three heartbeats. On far links an election gets more time, by the measured round trips.";
     read_mode: LeaseUse = "quorum", "quorum, on_request or lease", one_of(&[("quorum", LeaseUse::Never), ("on_request", LeaseUse::OnRequest), ("lease", LeaseUse::Always)]),
         "How the leader makes sure that it answers reads with the newest data. With quorum it asks a majority, whatever their clocks do. With lease a majority promises to elect no other leader for four fifths of election_ms, and reads cost no messages. That is safe if no clock runs over 10 % faster or slower than real time, and if the clock of a virtual machine goes on while the machine is paused. With on_request it asks a majority, except for clients that want the lease. Equal on all nodes. Before you lower election_ms or downgrade to 0.1.0, go back to quorum on all nodes.";
     forward: bool = "on", "on or off", switch,
         "Whether followers forward requests to the leader. Off: they refuse them and name the leader, which only cluster-aware clients follow.";
     request_timeout_ms: Duration = "5000", "milliseconds, 10 to 600000", milliseconds(10, 600_000),
-        "How long a request of a Redis or HTTP client may take before it is answered with an error.";
+        "How long a request of a Redis or HTTP client may take before it is answered with an error. A Redis client gets 24 round trips to the farthest member on top.";
     idle_timeout_ms: Duration = "0", "milliseconds, 0 for never", milliseconds(0, 86_400_000),
         "Client connections without a request for this long are closed. Connections to machines that have vanished end without it: see keepalive_ms.";
     keepalive_ms: Duration = "300000", "milliseconds, 0 for never", milliseconds(0, 32_767_000),
@@ -180,7 +185,7 @@ settings! {
     stop_timeout_ms: Duration = "5000", "milliseconds, 0 to 600000", milliseconds(0, 600_000),
         "How long SIGTERM, SIGINT and SIGHUP let running requests finish before the process ends without them.";
     snapshot_log_bytes: usize = "64MiB", "bytes, 64KiB to 64GiB", bytes(64 << 10, 64 << 30),
-        "A snapshot is taken, and the log before it removed, when so many bytes of commands were written. While the data is small, that happens earlier: when they are eight times as many as the data has, but at least 8 MiB. Smaller saves disk space and memory and makes restarts faster, larger writes fewer snapshots. A node needs a disk of about twice its data, four times this value, and 64 MiB. When less is free than the next snapshot needs, it refuses writes that add data.";
+        "A snapshot is taken, and the log before it removed, when so many bytes of commands were written, but not before the log is as large as the last snapshot. While the data is small, that happens earlier: when they are eight times as many as the data has, but at least 8 MiB. Smaller saves disk space and makes restarts faster, larger writes fewer snapshots. A node needs a disk of about four times its data, four times this value, and 64 MiB. When less is free than the next snapshot needs, it refuses writes that add data.";
     trailing_entries: usize = "10000", "entries, 0 to 10000000", count(0, 10_000_000),
         "Entries kept behind a snapshot, so that a follower that is a little behind gets entries and not a whole snapshot.";
     trailing_bytes: usize = "16MiB", "bytes, 0 to 16GiB", bytes(0, 16 << 30),
@@ -351,6 +356,18 @@ fn share(text: &str) -> Result<Option<Share>, String> {
     if text.is_empty() { Ok(None) } else { text.parse().map(Some) }
 }
 
+/// The name of a zone, or none.
+pub(super) fn zone(text: &str) -> Result<Option<String>, String> {
+    let is_name =
+        text.len() <= 63 && text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it));
+    if !is_name {
+        return Err(format!(
+            "{text:?} is not a name of up to 63 letters, digits, '-', '_' and '.', such as eu-west-1a"
+        ));
+    }
+    Ok(Some(text.to_ascii_lowercase()).filter(|text| !text.is_empty() && text != "none"))
+}
+
 fn optional(text: &str) -> Result<Option<String>, String> {
     Ok(Some(text.to_owned()).filter(|text| !text.is_empty()))
 }
@@ -392,7 +409,8 @@ pub fn reference_for(nodes: usize) -> String {
          # looked up again while the node does not answer.\n\
          # nodeNresp: for Redis clients; nodeNhttp: for status, health and metrics. A port on the same address or\n\
          # ip:port. Omit the key to disable the listener.\n\
-         # nodeNlisten: an IP address on which node N listens instead, such as 0.0.0.0, if others reach it at nodeNip.\n",
+         # nodeNlisten: an IP address on which node N listens instead, such as 0.0.0.0, if others reach it at nodeNip.\n\
+         # nodeNzone: the data centre or availability zone of node N, such as eu-west-1a. Each node's own file counts.\n",
     );
     out.push_str(&node_lines(nodes));
     for key in KEYS {

@@ -274,10 +274,17 @@ impl Output {
                 };
                 object["address"] = look.place.clone().into();
                 object["up"] = look.status.as_ref().is_ok_and(|it| is_up(it, &survey.health)).into();
+                let member = look.id.and_then(|id| survey.health.get(id));
+                object["zone"] = json!(look.id.and_then(|id| survey.health.zones.get(&id)));
+                object["lag"] = json!(member.map(|member| member.lag));
+                object["round_trip_us"] = json!(member.map(|member| member.round_trip_us));
                 object
             };
             let nodes: Vec<Value> = survey.nodes.iter().map(node).collect();
-            return self.line(json!({ "nodes": nodes }).to_string().as_bytes());
+            let (spare_voters, (spare_zones, _)) =
+                (survey.health.spare_voters(), survey.health.spare_zones());
+            let all = json!({ "nodes": nodes, "spare_voters": spare_voters, "spare_zones": spare_zones });
+            return self.line(all.to_string().as_bytes());
         }
         let mut rows = vec![
             [
@@ -292,6 +299,9 @@ impl Output {
                 "snapshot",
                 "keys",
                 "state hash",
+                "zone",
+                "RTT",
+                "lag",
             ]
             .map(str::to_owned),
         ];
@@ -315,6 +325,8 @@ impl Output {
             if let Some(backup) = node.backup.as_ref().filter(|backup| !backup.problem.is_empty()) {
                 notes.push(format!("node {}: the last backup has failed: {}", node.id, backup.problem));
             }
+            let member = survey.health.get(node.id);
+            let round_trip = member.map(|member| member.round_trip_us).filter(|it| *it > 0);
             rows.push([
                 node.id.to_string(),
                 address.to_string(),
@@ -327,13 +339,17 @@ impl Output {
                 node.snapshot_index.to_string(),
                 node.keys.to_string(),
                 node.state_hash.clone(),
+                survey.health.zones.get(&node.id).map_or("-", String::as_str).to_owned(),
+                round_trip.map_or("-".to_owned(), |it| format!("{:.1}ms", it as f64 / 1000.0)),
+                member.map_or("-".to_owned(), |member| member.lag.to_string()),
             ]);
         }
         self.table(&rows);
         for note in notes {
             self.line(note.as_bytes());
         }
-        for line in silent {
+        // Programs read the output as one line for each node.
+        for line in silent.into_iter().chain(tolerance(&survey.health)) {
             eprintln!("{line}");
         }
     }
@@ -415,6 +431,24 @@ impl Output {
         let mut out = std::io::stdout().lock();
         out.write_all(bytes).and_then(|()| out.write_all(b"\n"))
     }
+}
+
+/// Says how many nodes and which zones may fail, if a leader has reported the members.
+fn tolerance(health: &Health) -> Option<String> {
+    let mut line = match health.spare_voters()? {
+        0 => "no voter may fail".to_owned(),
+        1 => "1 voter may fail".to_owned(),
+        spare => format!("{spare} voters may fail"),
+    };
+    let (spare, needed) = health.spare_zones();
+    for (title, zones) in
+        [("; one of these zones may fail: ", spare), ("; these zones must not fail: ", needed)]
+    {
+        if !zones.is_empty() {
+            line = line + title + &Vec::from_iter(zones.into_iter().map(String::as_str)).join(", ");
+        }
+    }
+    Some(line)
 }
 
 /// Whether a node that answers takes part: it knows a leader, and is not down for that leader.

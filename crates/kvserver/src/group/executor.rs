@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::sync::channel::{self, RecvTimeoutError, Sender};
-use fiber_runtime::{FiberBuilder, offload, time};
+use fiber_runtime::{offload, time};
 use raft_core::core::{EntryId, Term};
 use raft_core::replica::Appender;
 
@@ -23,14 +23,15 @@ use super::job::{Executed, Failure, Head, Task, answer_rounds};
 use super::operation::{Answer, Context, Operation};
 use super::presence::{self, Presence};
 use super::{Group, MAX_WAITING, from_read};
+use crate::command::effect::Effect;
 use crate::command::events::{EVENTS_SETTING, Events};
 use crate::command::since::{EFFECTS_SINCE, TYPES_SINCE};
 use crate::command::stop::Stop;
-use crate::command::{DatabaseCounts, KvError, Program, Refusal, Reply};
+use crate::command::{DatabaseCounts, KvError, Origin, Program, Refusal, Reply};
 use crate::keyspace::draft::MAX_WORK;
 use crate::keyspace::{Audience, Bounds, Draft, Pending, Usage};
 use crate::machine::KvMachine;
-use crate::{legacy, redis};
+use crate::{legacy, redis, runtime};
 
 /// Most jobs of one round.
 const ROUND_JOBS: usize = 1024;
@@ -78,7 +79,7 @@ struct Executor<'a> {
 pub(super) fn run(group: &Group) {
     let ((rounds, executed), queue) = (channel::bounded(MAX_WAITING), &group.queue);
     let has_failed = Arc::clone(&group.has_failed);
-    FiberBuilder::new().name("replier").spawn(move || answer_rounds(&executed, &has_failed)).detach();
+    runtime::beside_executor().name("replier").spawn(move || answer_rounds(&executed, &has_failed)).detach();
     let mut executor =
         Executor { group, rounds, chain: None, chains: 0, entry: Vec::new(), clients: Default::default() };
     let mut taken = Vec::new();
@@ -129,6 +130,10 @@ impl Executor<'_> {
     /// No job can be executed until `deadline`.
     fn round(&mut self, jobs: &mut Jobs, deadline: Instant) -> Result<(), KvError> {
         let (group, version) = (self.group, self.group.version());
+        if self.chain.is_none() && version >= Program::SINCE {
+            // A new leader asks for the dates while its first entry is committed.
+            group.now(deadline)?;
+        }
         let mut chain = self.ready_chain(jobs[0].head(), version, deadline)?;
         // The log of 0.1.0 has no time.
         let now = if version >= Program::SINCE { group.now(deadline) } else { Ok(0) };
@@ -312,21 +317,32 @@ impl Round<'_> {
         }
     }
 
+    /// Whether its entries have receipts that a node finds which looks up to the end of `term`.
+    pub(super) fn leaves_receipts(&self, term: Term) -> bool {
+        self.version >= EFFECTS_SINCE && self.output.appender.next().term <= term
+    }
+
     /// The work of the last operation.
     pub(super) fn work(&self) -> usize {
         self.draft.work() + self.draft.effect_bytes()
     }
 
     /// Executes one operation: all of it, or nothing if it passes a limit. Keys are evicted before
-    /// it, and blocked clients are served after it, in entries of their own.
-    pub(super) fn execute<T: Operation>(&mut self, operation: &T, head: &Head) -> (Answer<T>, Appended) {
+    /// it, and blocked clients are served after it, in entries of their own. `unlogged` are the
+    /// answers of its job since the last one with an entry.
+    pub(super) fn execute<T: Operation>(
+        &mut self,
+        operation: &T,
+        head: &Head,
+        unlogged: &[Answer<T>],
+    ) -> (Answer<T>, Appended) {
         let (mut needed, mut evictions) = (DatabaseCounts::KEY_BYTES, 0);
         let result = loop {
             while evictions < EVICTIONS && self.evict(needed) {
                 evictions += 1;
             }
             let may_evict = self.policy.is_some() && needed == DatabaseCounts::KEY_BYTES;
-            match self.attempt(operation, head, may_evict) {
+            match self.attempt(operation, head, unlogged, may_evict) {
                 Ok(result) => break result,
                 Err(bytes) => needed += bytes,
             }
@@ -394,6 +410,7 @@ impl Round<'_> {
         &mut self,
         operation: &T,
         head: &Head,
+        unlogged: &[Answer<T>],
         may_evict: bool,
     ) -> Result<(Answer<T>, Appended), u64> {
         let (draft, index) = (&mut self.draft, self.output.next_index());
@@ -427,6 +444,15 @@ impl Round<'_> {
         if self.full_disk.is_none() {
             // The client counts on them whatever has become of its script.
             redis::keep_scripts(draft, &context.texts);
+        }
+        if head.origin != Origin::default() && self.version >= EFFECTS_SINCE && draft.entry().is_some() {
+            let Origin { ticket, author, .. } = head.origin;
+            if ticket != 0 {
+                draft.annotate(&Effect::Receipt { ticket, answers: T::receipt(unlogged, &answer) });
+            }
+            if author != 0 {
+                draft.annotate(&Effect::Author(author));
+            }
         }
         let mut old_entry = None;
         let mut fits = draft.entry().is_none_or(|entry| entry.len() <= self.entry_bytes);

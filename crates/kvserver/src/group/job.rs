@@ -15,7 +15,7 @@ use raft_core::replica::{Appending, ProposeError};
 use super::executor::{Appended, Round};
 use super::operation::{Answer, Operation};
 use super::{Terms, from_propose};
-use crate::command::{KvError, Outcome, Refusal};
+use crate::command::{KvError, Origin, Outcome, Refusal};
 
 /// After so much work, or so long with scripts, the rest of a batch waits for another turn.
 const TURN_WORK: usize = 64 << 20;
@@ -41,6 +41,7 @@ pub(super) struct Head {
     pub(super) payload_bytes: usize,
     /// Whether its first operation [is opaque](Operation::is_opaque).
     pub(super) is_opaque: bool,
+    pub(super) origin: Origin,
     pub(super) trace: Option<TraceContext>,
     /// Set by the executor before it runs the job, or by the client that gives up before.
     is_taken: Arc<AtomicBool>,
@@ -95,7 +96,7 @@ impl<T: Operation> Job<T> {
     pub(super) fn new(
         operations: Vec<T>,
         needs_lua: bool,
-        Terms { deadline, reply_bytes, .. }: Terms,
+        Terms { deadline, reply_bytes, origin, .. }: Terms,
     ) -> (Box<Job<T>>, Ticket<T>) {
         let (is_taken, (reply, client)) = (Arc::<AtomicBool>::default(), oneshot::channel());
         let head = Head {
@@ -105,6 +106,7 @@ impl<T: Operation> Job<T> {
             operations: operations.len(),
             payload_bytes: operations.iter().map(T::payload_bytes).sum(),
             is_opaque: operations[0].is_opaque(),
+            origin,
             trace: TraceContext::current(),
             is_taken: Arc::clone(&is_taken),
         };
@@ -121,7 +123,11 @@ impl<T: Operation> Task for Job<T> {
     }
 
     fn run(&mut self, round: &mut Round<'_>) {
-        let (began, mut bytes, mut work) = (time::now(), 0, 0);
+        if self.head.origin.ticket != 0 && !round.leaves_receipts(self.head.origin.term) {
+            // Its node would conclude that it was not executed.
+            return self.answers.push(Err(KvError::refused(Refusal::NotLeader)));
+        }
+        let (began, mut bytes, mut work, mut logged) = (time::now(), 0, 0, 0);
         for (place, operation) in self.operations.iter().enumerate() {
             if place == 1 {
                 round.prefetch(&self.operations[1..]);
@@ -132,13 +138,16 @@ impl<T: Operation> Task for Job<T> {
             {
                 break;
             }
-            let (answer, appended) = round.execute(operation, &self.head);
+            let (answer, appended) = round.execute(operation, &self.head, &self.answers[logged..]);
             if let Appended::Opaque(entry) = appended {
                 self.from_log.push((self.answers.len(), entry));
             }
             self.has_entries |= appended != Appended::Nothing;
             (bytes, work) = (bytes + T::answer_bytes(&answer), work + round.work());
             self.answers.push(answer);
+            if appended != Appended::Nothing {
+                logged = self.answers.len();
+            }
             // The client retries it, so nothing may overtake it.
             if matches!(self.answers.last(), Some(Err(KvError::NotAppended { .. }))) {
                 break;

@@ -32,6 +32,11 @@ impl Group {
         POLICIES.get(self.store.view().setting(POLICY_SETTING)? as usize)?.1
     }
 
+    /// Whether the policy of eviction must see all reads.
+    pub(crate) fn counts_reads(&self) -> bool {
+        self.policy().is_some_and(Policy::needs_usage)
+    }
+
     /// Whether there is no room for a further key, and none is made.
     pub(crate) fn is_beyond_memory(&self) -> bool {
         let most = self.memory_limit();

@@ -43,7 +43,7 @@ mod versions;
 #[cfg(test)]
 mod tests;
 
-use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -52,10 +52,11 @@ use fiber_runtime::{FiberBuilder, time};
 use raft_core::core::{Membership, NodeId, Role, Term};
 use raft_core::replica::{ProposeError, ReadError, Replica};
 
-use crate::command::{KvError, ReadMode, Refusal};
+use crate::command::{KvError, Origin, ReadMode, Refusal};
 use crate::keyspace::{Bounds, Store, Usage};
 use crate::machine::KvMachine;
 use crate::redis::Needs;
+use crate::runtime;
 use crate::stop::Stop;
 use clock::Clock;
 pub(crate) use eviction::{POLICIES, POLICY_SETTING};
@@ -107,6 +108,7 @@ pub(crate) struct Terms {
     /// About how many bytes of answers are wanted. The operations after them are not started.
     pub(crate) reply_bytes: usize,
     pub(crate) read_mode: ReadMode,
+    pub(crate) origin: Origin,
 }
 
 /// See the module's documentation.
@@ -131,6 +133,8 @@ pub(crate) struct Group {
     usage: OnceLock<Usage>,
     /// Keys that this node has evicted as the leader.
     pub(crate) evicted: AtomicU64,
+    /// See [`Group::round_trip`], in microseconds.
+    round_trip_us: AtomicU64,
     /// A round has failed, so the clients that it has served are not served.
     has_failed: Arc<AtomicBool>,
 }
@@ -154,13 +158,17 @@ impl Group {
             known_version: AtomicU16::new(0),
             usage: OnceLock::new(),
             evicted: AtomicU64::new(0),
+            round_trip_us: AtomicU64::new(0),
             has_failed: Arc::default(),
         });
-        let fibers: [(_, fn(&Group)); 3] =
-            [("executor", executor::run), ("keep-time", clock::keep_time), ("expiry", expiry::remove_keys)];
-        for (name, run) in fibers {
+        let fibers: [(_, fn(&Group)); 3] = [
+            (runtime::beside_executor().name("executor"), executor::run),
+            (FiberBuilder::new().name("keep-time"), clock::keep_time),
+            (FiberBuilder::new().name("expiry"), expiry::remove_keys),
+        ];
+        for (builder, run) in fibers {
             let group = Arc::clone(&group);
-            FiberBuilder::new().name(name).spawn(move || run(&group)).detach();
+            builder.spawn(move || run(&group)).detach();
         }
         group
     }
@@ -194,7 +202,23 @@ impl Group {
     /// How long a request may wait for a leader to appear: time for two elections in a row, the
     /// second after a split vote.
     pub(crate) fn leader_patience(&self) -> Duration {
-        self.config.election_timeout * 4
+        self.config.election_timeout * 4 + self.round_trip() * 12
+    }
+
+    /// The longest round trip from this node to a member.
+    pub(crate) fn round_trip(&self) -> Duration {
+        // Relaxed: no other data depends on it.
+        Duration::from_micros(self.round_trip_us.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_round_trip(&self, longest: Duration) {
+        self.round_trip_us.store(longest.as_micros() as u64, Ordering::Relaxed);
+    }
+
+    /// The deadline of a call to a member that needs at most `near` in one data centre. It may have
+    /// to connect and log in first.
+    pub(crate) fn call_deadline(&self, near: Duration) -> Instant {
+        time::now() + near + self.round_trip() * 6
     }
 
     /// Waits until the store has everything that was acknowledged before this call.
@@ -202,15 +226,16 @@ impl Group {
     /// # Errors
     /// This node does not lead, or no majority confirms it until `deadline`.
     pub(crate) fn confirm(&self, deadline: Instant, mode: ReadMode) -> Result<(), KvError> {
-        let may_use_lease = match mode {
+        let barrier = if self.may_use_lease(mode) { Replica::lease_barrier } else { Replica::read_barrier };
+        barrier(self.replica(), deadline).map(drop).map_err(from_read)
+    }
+
+    pub(crate) fn may_use_lease(&self, mode: ReadMode) -> bool {
+        match mode {
             ReadMode::Configured => self.config.prefers_lease,
             ReadMode::Quorum => false,
             ReadMode::Lease => true,
-        };
-        if !(may_use_lease && self.replica().has_lease()) {
-            self.replica().read_barrier(deadline).map_err(from_read)?;
         }
-        Ok(())
     }
 
     /// Executes the first operations of a batch, at least one, and returns their answers.
@@ -234,7 +259,12 @@ impl Group {
     /// # Errors
     /// Never [`KvError::OutcomeUnknown`]: it may be repeated.
     fn log_time(&self, entries: usize, deadline: Instant) -> Result<(), KvError> {
-        let terms = Terms { deadline, reply_bytes: usize::MAX, read_mode: ReadMode::Configured };
+        let terms = Terms {
+            deadline,
+            reply_bytes: usize::MAX,
+            read_mode: ReadMode::Configured,
+            origin: Origin::default(),
+        };
         match self.write(&vec![Chore::Time; entries], false, terms) {
             Err(KvError::OutcomeUnknown { .. }) => Err(KvError::refused(Refusal::DeadlineExceeded)),
             result => result.map(drop),

@@ -6,10 +6,15 @@ use bytes::Bytes;
 
 use super::presence::{self, Presence};
 use super::{Group, Scripts, Terms};
+use crate::command::program::encode_answers;
+use crate::command::reply::Types;
 use crate::command::stop::{OUT_OF_MEMORY, Stop};
 use crate::command::{Call, Command, KvError, Outcome, Program, Refusal, Reply};
 use crate::keyspace::Draft;
 use crate::redis::{self, Needs};
+
+/// Most bytes of replies in one receipt.
+const RECEIPT_BYTES: usize = 32 << 10;
 
 /// The answer to one operation.
 pub(crate) type Answer<T> = Result<<T as Operation>::Output, KvError>;
@@ -41,6 +46,18 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     /// None was executed.
     fn read(_: &Group, _: &[Self], _needs_lua: bool, _: Terms) -> Result<Option<Vec<Answer<Self>>>, KvError> {
         Ok(None)
+    }
+
+    /// Executes the first operations of a batch without writes and scripts on the applied state,
+    /// when the leader's clock shows `now`. `None` if they meet a key that has expired only by
+    /// that.
+    fn read_applied(_: &Group, _: &[Self], _now: u64, _: Terms) -> Option<Vec<Answer<Self>>> {
+        None
+    }
+
+    /// Encodes answers for a [receipt](crate::keyspace::receipts).
+    fn receipt(_earlier: &[Answer<Self>], _last: &Answer<Self>) -> Bytes {
+        Bytes::new()
     }
 
     /// How many of the first operations of a batch may take one way together; at least one.
@@ -139,6 +156,33 @@ impl Operation for Program {
         terms: Terms,
     ) -> Result<Option<Vec<Answer<Program>>>, KvError> {
         group.read_programs(batch, needs_lua, terms)
+    }
+
+    fn read_applied(
+        group: &Group,
+        batch: &[Program],
+        now: u64,
+        terms: Terms,
+    ) -> Option<Vec<Answer<Program>>> {
+        group.read_once(batch, &mut group.read_context(false, terms), now, terms)
+    }
+
+    fn receipt(earlier: &[Answer<Program>], last: &Answer<Program>) -> Bytes {
+        if earlier.is_empty() && Program::answer_bytes(last) <= RECEIPT_BYTES {
+            return encode_answers(std::slice::from_ref(last), Types::All);
+        }
+        let mut room = RECEIPT_BYTES;
+        let kept = |answer: &Answer<Program>| match room.checked_sub(Program::answer_bytes(answer)) {
+            Some(left) => {
+                room = left;
+                answer.clone()
+            }
+            None => Err(KvError::OutcomeUnknown { reason: "its long reply was lost with the leader".into() }),
+        };
+        // The write first: it must not be repeated.
+        let mut answers: Vec<_> = earlier.iter().chain([last]).rev().map(kept).collect();
+        answers.reverse();
+        encode_answers(&answers, Types::All)
     }
 
     fn together(batch: &[Program]) -> usize {

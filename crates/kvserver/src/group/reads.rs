@@ -1,5 +1,5 @@
 //! Batches without a write. They pass a read barrier and read the applied state, beside the
-//! executor.
+//! executor. A follower reads its own state, at a point that the leader has confirmed.
 //!
 //! A key expires when an entry of the log carries a time that is not before its deadline. If a read
 //! meets a key that has expired by the leader's clock only, the log gets that time first. So no
@@ -23,28 +23,10 @@ impl Group {
         has_lua: bool,
         terms: Terms,
     ) -> Result<Option<Vec<Answer<Program>>>, KvError> {
-        let Terms { deadline, reply_bytes, read_mode } = terms;
-        let arrived = time::now();
-        self.confirm(deadline, read_mode)?;
+        let (deadline, mut context) = (terms.deadline, self.read_context(has_lua, terms));
+        self.confirm(deadline, terms.read_mode)?;
         let now = self.now(deadline)?;
-        let version = if has_lua { self.version() } else { 0 };
-        let mut context = Context {
-            scripts: &self.scripts,
-            presence: None,
-            arrived,
-            deadline,
-            version,
-            has_lua,
-            texts: Vec::new(),
-            has_missed: false,
-        };
-        let mut read = || {
-            let (pin, summary) = self.store.view().pin_with_summary();
-            let mut draft = Draft::for_reads(&pin, &summary.databases, now, self.config.bounds)
-                .with_usage(self.usage.get());
-            let answers = execute(&mut draft, &mut context, batch, reply_bytes);
-            (!draft.needs_time()).then_some(answers)
-        };
+        let mut read = || self.read_once(batch, &mut context, now, terms);
         let mut attempt = || -> Result<_, KvError> {
             if !has_lua {
                 return Ok(read());
@@ -70,13 +52,36 @@ impl Group {
         Ok(answers.filter(|_| !context.has_missed))
     }
 
-    /// Answers the first reads of clerks.
-    pub(super) fn read_requests(
+    pub(super) fn read_context(&self, has_lua: bool, terms: Terms) -> Context<'_> {
+        Context {
+            scripts: &self.scripts,
+            presence: None,
+            arrived: time::now(),
+            deadline: terms.deadline,
+            version: if has_lua { self.version() } else { 0 },
+            has_lua,
+            texts: Vec::new(),
+            has_missed: false,
+        }
+    }
+
+    /// See [`Operation::read_applied`].
+    pub(super) fn read_once(
         &self,
-        reads: &[&Read],
+        batch: &[Program],
+        context: &mut Context<'_>,
+        now: u64,
         terms: Terms,
-    ) -> Result<Vec<Answer<Request>>, KvError> {
-        self.prepare_reads(reads, terms)?;
+    ) -> Option<Vec<Answer<Program>>> {
+        let (pin, summary) = self.store.view().pin_with_summary();
+        let mut draft =
+            Draft::for_reads(&pin, &summary.databases, now, self.config.bounds).with_usage(self.usage.get());
+        let answers = execute(&mut draft, context, batch, terms.reply_bytes);
+        (!draft.needs_time()).then_some(answers)
+    }
+
+    /// Answers the first reads of clerks from the applied state.
+    pub(super) fn read_requests(&self, reads: &[&Read], terms: Terms) -> Vec<Answer<Request>> {
         let (view, limit) = (self.store.view(), self.config.bounds.reply_bytes);
         view.prefetch(reads.iter().copied());
         let (mut answers, mut bytes) = (Vec::with_capacity(reads.len()), 0);
@@ -106,7 +111,7 @@ impl Group {
                 break;
             }
         }
-        Ok(answers)
+        answers
     }
 
     /// Waits until the applied state is current, and has no expired key that `reads` would meet.

@@ -85,10 +85,19 @@ impl Operation for Request {
         _: bool,
         terms: Terms,
     ) -> Result<Option<Vec<Answer<Request>>>, KvError> {
-        let reads = batch
-            .iter()
-            .filter_map(|request| if let Request::Read(read) = request { Some(read) } else { None });
-        group.read_requests(&reads.collect::<Vec<_>>(), terms).map(Some)
+        let reads = reads(batch);
+        group.prepare_reads(&reads, terms)?;
+        Ok(Some(group.read_requests(&reads, terms)))
+    }
+
+    fn read_applied(
+        group: &Group,
+        batch: &[Request],
+        now: u64,
+        terms: Terms,
+    ) -> Option<Vec<Answer<Request>>> {
+        let (reads, view) = (reads(batch), group.store.view());
+        (!reads.iter().any(|read| view.has_ending(read, now))).then(|| group.read_requests(&reads, terms))
     }
 
     /// A page of keys in ascending order is read from the applied state only.
@@ -117,6 +126,13 @@ impl Operation for Request {
     fn from_outcome(outcome: Outcome) -> Response {
         Response::Written(outcome)
     }
+}
+
+fn reads(batch: &[Request]) -> Vec<&Read> {
+    batch
+        .iter()
+        .filter_map(|request| if let Request::Read(read) = request { Some(read) } else { None })
+        .collect()
 }
 
 /// Executes a command in the first database.

@@ -32,11 +32,18 @@ pub(crate) struct Scripts {
     surroundings: Arc<Surroundings>,
     users: Arc<Cache>,
     pub(super) readers: Semaphore,
-    /// For each program that runs: since when, and what stops it.
-    running: Spin<Vec<(Instant, Arc<AtomicBool>)>>,
+    /// For each program that runs: since when, what stops it, and whether it calls a function.
+    running: Spin<Vec<(Instant, Arc<AtomicBool>, bool)>>,
 }
 
 impl Group {
+    /// If a script has run for `least` or longer: whether it is a function.
+    pub(crate) fn slow_script(&self, least: Duration) -> Option<bool> {
+        self.scripts
+            .running
+            .lock(|running| running.iter().find(|(began, ..)| began.elapsed() >= least).map(|it| it.2))
+    }
+
     /// Lets scripts call `INFO`. Only the first call counts.
     pub(crate) fn serve_info(&self, info: Info) {
         self.scripts.surroundings.info.get_or_init(|| info);
@@ -71,9 +78,10 @@ impl Scripts {
             rights: if let Program::Limited { user, .. } = program { Some(self.rights(user)) } else { None },
             notes: Default::default(),
         };
-        self.running.lock(|running| running.push((began, Arc::clone(&killed))));
+        let is_function = redis::name_of_program(program).starts_with("fcall");
+        self.running.lock(|running| running.push((began, Arc::clone(&killed), is_function)));
         let (reply, notes) = session.run(|| redis::run(draft, program));
-        self.running.lock(|running| running.retain(|(_, other)| !Arc::ptr_eq(other, &killed)));
+        self.running.lock(|running| running.retain(|(_, other, _)| !Arc::ptr_eq(other, &killed)));
         if context.version >= RESERVED_SINCE {
             context.texts.extend(notes.texts);
         }
@@ -113,9 +121,9 @@ impl Scripts {
     /// Stops the scripts that have run for `least` or longer. Returns whether there are any.
     pub(super) fn kill(&self, least: Duration) -> bool {
         self.running.lock(|running| {
-            let slow = running.iter().filter(|(began, _)| began.elapsed() >= least);
+            let slow = running.iter().filter(|(began, ..)| began.elapsed() >= least);
             // Relaxed: no other data depends on it.
-            slow.map(|(_, killed)| killed.store(true, Ordering::Relaxed)).count() > 0
+            slow.map(|(_, killed, _)| killed.store(true, Ordering::Relaxed)).count() > 0
         })
     }
 

@@ -150,6 +150,7 @@ fn send(node: &Group, history: &Mutex<Vec<Record>>, plans: Vec<(Vec<usize>, bool
         is_refused: true,
     }));
     let terms = Terms {
+        origin: Default::default(),
         deadline: began + Duration::from_secs(600),
         reply_bytes: usize::MAX,
         read_mode: ReadMode::Quorum,

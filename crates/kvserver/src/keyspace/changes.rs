@@ -342,6 +342,11 @@ impl Changes {
         self.limit.store(bytes, Ordering::Relaxed);
     }
 
+    /// The memory that the kept changes take.
+    pub(crate) fn bytes(&self) -> usize {
+        self.kept.lock(|kept| kept.bytes)
+    }
+
     pub(crate) fn limit(&self) -> usize {
         self.limit.load(Ordering::Relaxed)
     }

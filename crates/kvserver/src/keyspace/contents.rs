@@ -21,7 +21,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
 
 use bytes::Bytes;
-use fiber_runtime::sync::Spin;
 
 use super::changes::Changes;
 use super::database::Database;
@@ -29,6 +28,7 @@ use super::hashes::Hashes;
 use super::notices::Notices;
 use super::page::HeldValue;
 use super::pins::{Horizon, Pins, Reach};
+use super::receipts::Receipts;
 use super::removals::Removals;
 use super::reserved::{self, RESERVED, RESERVED_DATABASE, USERS};
 use super::sessions::SessionRecord;
@@ -36,6 +36,7 @@ use super::versions::Versions;
 use crate::command::program::DATABASES;
 use crate::command::read::{MAX_SCAN_BYTES, MAX_SCAN_KEYS};
 use crate::command::{DatabaseCounts, KeyPage, Read, ReadOutcome, ScanPage};
+use crate::per_thread::{self, PerThread};
 pub(crate) use crate::value::{Collection, Value};
 
 /// How often a point read is tried without a pin.
@@ -132,7 +133,8 @@ pub struct Summary {
     /// The time of the log, in milliseconds since 1970: keys whose deadline it has reached do not
     /// exist. It goes back only when a leader corrects it, and no key exists again by that.
     pub time: u64,
-    /// The first deadline after `time`; `u64::MAX` if there is none.
+    /// No key expires after `time` and before this; `u64::MAX` only if none has a deadline. It may
+    /// be earlier than the next deadline, and then differ between replicas.
     pub next_deadline: u64,
     /// Whether keys have ended and wait to be removed.
     pub has_ended: bool,
@@ -168,9 +170,12 @@ pub(crate) struct Contents {
     horizon: AtomicU64,
     /// Revisions before it are readable only if they are pinned.
     floor: AtomicU64,
-    /// Also orders pinning against moving the horizon.
-    pins: Spin<Pins>,
-    summary: Spin<Summary>,
+    /// The newest revision that was pinned before it was published.
+    pinned_early: AtomicU64,
+    /// Only the writer publishes and moves the horizon, so a pin that it has missed is of the
+    /// published revision, or in the slot of an older pin.
+    pins: PerThread<Pins>,
+    summary: PerThread<Summary>,
 }
 
 impl Contents {
@@ -189,8 +194,9 @@ impl Contents {
             published: AtomicU64::new(0),
             horizon: AtomicU64::new(0),
             floor: AtomicU64::new(0),
-            pins: Spin::default(),
-            summary: Spin::new(Summary::default()),
+            pinned_early: AtomicU64::new(0),
+            pins: PerThread::default(),
+            summary: PerThread::default(),
         }
     }
 
@@ -200,7 +206,7 @@ impl Contents {
 
     /// The counts at the published revision.
     pub(crate) fn summary(&self) -> Summary {
-        self.summary.lock(|summary| *summary)
+        self.summary.get()
     }
 
     /// The time of the log at a revision.
@@ -220,7 +226,7 @@ impl Contents {
 
     /// Shows readers everything up to `summary.applied_index`.
     pub(crate) fn publish(&self, summary: Summary) {
-        self.summary.lock(|shown| *shown = summary);
+        self.summary.set(&summary);
         self.hashes.note(summary.applied_index, summary.state_hash);
         self.next_deadline.store(summary.next_deadline, Ordering::Relaxed);
         let memory_bytes = summary.databases.iter().map(DatabaseCounts::memory_bytes).sum();
@@ -235,17 +241,23 @@ impl Contents {
 
     /// Moves the horizon and the floor as far as the pins allow.
     pub(crate) fn advance_horizon(&self) -> Horizon {
-        self.pins.lock(|pins| {
-            let horizon = pins.horizon(self.published.load(Ordering::Acquire));
-            self.floor.store(horizon.floor, Ordering::SeqCst);
-            self.horizon.store(horizon.revision, Ordering::SeqCst);
-            horizon
-        })
+        let horizon = self.horizon();
+        self.floor.store(horizon.floor, Ordering::SeqCst);
+        self.horizon.store(horizon.revision, Ordering::SeqCst);
+        horizon
     }
 
     /// What readers may need at the moment.
     pub(crate) fn horizon(&self) -> Horizon {
-        self.pins.lock(|pins| pins.horizon(self.published.load(Ordering::Acquire)))
+        let mut horizon = Horizon::from(self.published.load(Ordering::Acquire));
+        self.pins.for_each(|pins| pins.hold_back(&mut horizon));
+        horizon
+    }
+
+    /// Whether [`Frozen`](crate::store::Frozen) holds this unpublished revision or a later one.
+    pub(crate) fn is_pinned_early(&self, revision: u64) -> bool {
+        // Relaxed: the writer takes such pins.
+        self.pinned_early.load(Ordering::Relaxed) >= revision
     }
 
     /// Removes all keys of a database at a revision.
@@ -254,8 +266,8 @@ impl Contents {
     }
 
     /// Keeps `revision` readable, or the published one if none is named.
-    fn hold(&self, revision: Option<u64>, reach: Reach) -> u64 {
-        self.pins.lock(|pins| {
+    fn hold(&self, slot: usize, revision: Option<u64>, reach: Reach) -> u64 {
+        self.pins.lock(slot, |pins| {
             let revision = revision.unwrap_or_else(|| self.published.load(Ordering::Acquire));
             let floor = self.floor.load(Ordering::SeqCst);
             assert!(floor <= revision, "revision {revision} is below {floor} and cannot be pinned");
@@ -263,30 +275,28 @@ impl Contents {
             revision
         })
     }
-
-    fn release(&self, revision: u64, reach: Reach) {
-        self.pins.lock(|pins| pins.remove(revision, reach));
-    }
 }
 
 /// The shared read side of the state machine. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Store {
-    current: Arc<Spin<Arc<Contents>>>,
+    current: Arc<PerThread<Arc<Contents>>>,
     changes: Arc<Changes>,
     pub(crate) notices: Arc<Notices>,
+    pub(crate) receipts: Arc<Receipts>,
 }
 
 impl Store {
     pub(crate) fn new(contents: Arc<Contents>) -> Store {
-        Store { current: Arc::new(Spin::new(contents)), changes: Arc::default(), notices: Arc::default() }
+        let current = Arc::new(PerThread::new(|| Arc::clone(&contents)));
+        Store { current, changes: Arc::default(), notices: Arc::default(), receipts: Arc::default() }
     }
 
     /// The state as it is now. It stays the same state, though not the same revision, until the
     /// state machine is restored from a snapshot; so take one per batch of reads and do not keep
     /// it.
     pub fn view(&self) -> View {
-        View { contents: self.current.lock(|current| Arc::clone(current)) }
+        View { contents: self.current.get() }
     }
 
     /// The latest changes, for watches.
@@ -321,13 +331,12 @@ impl Store {
 
     /// Whether `pin` belongs to the current state: a snapshot from a leader replaces it.
     pub fn has(&self, pin: &Pin) -> bool {
-        self.current.lock(|current| Arc::ptr_eq(current, &pin.contents))
+        Arc::ptr_eq(&self.current.get(), &pin.contents)
     }
 
     /// Puts another state in place of the current one; readers see the one or the other.
     pub(crate) fn replace(&self, contents: Arc<Contents>) {
-        let old = self.current.lock(|current| std::mem::replace(current, contents));
-        drop(old);
+        self.current.set(&contents);
     }
 }
 
@@ -341,6 +350,11 @@ impl View {
     /// The counts at the published revision.
     pub fn summary(&self) -> Summary {
         self.contents.summary()
+    }
+
+    /// The last entry that readers see.
+    pub(crate) fn published(&self) -> u64 {
+        self.contents.published.load(Ordering::Acquire)
     }
 
     /// About how much memory the keys and values take. Equal on every node at equal revisions.
@@ -429,12 +443,12 @@ impl View {
 
     /// Keeps the published revision readable, and all later ones, until the pin is dropped.
     pub fn pin(&self) -> Pin {
-        Pin::new(&self.contents, None, Reach::AllLater)
+        Pin::new(&self.contents, per_thread::slot(), None, Reach::AllLater)
     }
 
     /// Keeps only the published revision readable. That takes less memory if it takes long.
     pub(crate) fn pin_one(&self) -> Pin {
-        Pin::new(&self.contents, None, Reach::One)
+        Pin::new(&self.contents, per_thread::slot(), None, Reach::One)
     }
 
     /// A page of about `limit` keys in the order of their positions, from `position` on. A walk
@@ -507,25 +521,28 @@ pub struct Pin {
     contents: Arc<Contents>,
     revision: u64,
     reach: Reach,
+    slot: usize,
 }
 
 impl Pin {
-    fn new(contents: &Arc<Contents>, revision: Option<u64>, reach: Reach) -> Pin {
-        let revision = contents.hold(revision, reach);
-        Pin { contents: Arc::clone(contents), revision, reach }
+    fn new(contents: &Arc<Contents>, slot: usize, revision: Option<u64>, reach: Reach) -> Pin {
+        let revision = contents.hold(slot, revision, reach);
+        Pin { contents: Arc::clone(contents), revision, reach, slot }
     }
 
     /// Pins only a revision that the writer has applied, published or not.
     pub(crate) fn at(contents: &Arc<Contents>, revision: u64) -> Pin {
-        Pin::new(contents, Some(revision), Reach::One)
+        contents.pinned_early.fetch_max(revision, Ordering::Relaxed);
+        Pin::new(contents, per_thread::slot(), Some(revision), Reach::One)
     }
 
     /// A pin of the same state at a later revision, which must have been published. Every revision
-    /// since a pin of [`View::pin`] can be read.
+    /// since a pin of [`View::pin`] can be read. A large collection may be missing at one that was
+    /// published only together with later ones.
     pub fn later(&self, revision: u64) -> Pin {
         assert!(revision >= self.revision, "revision {revision} is before the pinned {}", self.revision);
         assert_eq!(self.reach, Reach::AllLater, "revision {revision} may be gone");
-        Pin::new(&self.contents, Some(revision), self.reach)
+        Pin::new(&self.contents, self.slot, Some(revision), self.reach)
     }
 
     pub(super) fn contents(&self) -> &Contents {
@@ -625,6 +642,30 @@ impl Pin {
         self.contents.database(database).visit(from, self.revision, visit);
     }
 
+    /// As [`Pin::visit_after`] for all keys, in the order in which they are stored. If this
+    /// `is_last` read of the database, no replaced versions are kept for the keys behind it.
+    pub(crate) fn visit_stored(
+        &self,
+        database: u8,
+        is_last: bool,
+        visit: impl FnMut(&[u8], u64, HeldValue<'_>) -> bool,
+    ) {
+        struct Pass<'a>(&'a Database);
+        impl Drop for Pass<'_> {
+            fn drop(&mut self) {
+                self.0.end_pass();
+            }
+        }
+        let others = || {
+            // Readers without a pin rely on the floor that is stored.
+            let mut horizon = Horizon::from(self.contents.floor.load(Ordering::SeqCst));
+            self.contents.pins.for_each(|pins| pins.hold_back(&mut horizon));
+            horizon.without(self.revision)
+        };
+        let pass = Pass(self.contents.database(database));
+        pass.0.visit_stored(self.revision, is_last.then_some(&others), visit);
+    }
+
     /// Sessions after `after` at this revision, until `count` of them are gathered.
     pub(crate) fn sessions_after(&self, after: Option<u128>, count: usize) -> Vec<(u128, SessionRecord)> {
         let mut found = Vec::new();
@@ -639,6 +680,6 @@ impl Pin {
 
 impl Drop for Pin {
     fn drop(&mut self) {
-        self.contents.release(self.revision, self.reach);
+        self.contents.pins.lock(self.slot, |pins| pins.remove(self.revision, self.reach));
     }
 }

@@ -20,12 +20,12 @@ use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 
 use super::contents::Datum;
-use super::keyset::{KeySet, Keys};
-use super::page::{HeldValue, Version};
+use super::keyset::{KeySet, Sorter};
+use super::page::{Held, HeldValue, Version};
 use super::past::Past;
 use super::pins::Horizon;
 use super::recent::{Moved, Recent};
-use super::table::{PREFETCH_KEYS, Records, Table};
+use super::table::{PREFETCH_KEYS, Table};
 use crate::command::KeyPage;
 use crate::command::position::{POSITION_BITS, hash};
 use crate::command::read::KeyPageBuilder;
@@ -36,6 +36,12 @@ const TURN_KEYS: usize = 4096;
 
 /// More keys are not prefetched at once: the first ones would leave the cache before their use.
 const MAX_PREFETCHED_KEYS: usize = 512;
+
+/// The last walk of a pin reports its progress after so many keys.
+const PASS_KEYS: usize = 128;
+
+/// The revision of a record whose value is [withdrawn](Database::withdraw).
+const WITHDRAWN: u64 = u64::MAX;
 
 /// The keys of one database.
 ///
@@ -57,6 +63,8 @@ pub(crate) struct Database {
     emptied: AtomicU64,
     /// All such revisions that a reader may need, in ascending order.
     emptied_before: Spin<Vec<u64>>,
+    /// A pin of this revision needs no key any more whose hash is below the second number.
+    passed: Spin<(u64, u64)>,
 }
 
 /// What an insertion has replaced.
@@ -77,23 +85,9 @@ pub(crate) struct Share {
     pub(crate) hash: u64,
 }
 
-/// Keys for an empty database, in ascending order: see [`Database::fill`].
-pub(crate) struct Load {
-    newest: Records,
-    keys: Keys,
-}
-
-impl Load {
-    pub(crate) fn new() -> Load {
-        Load { newest: Records::new(), keys: Keys::default() }
-    }
-
-    /// Adds a key with its `share` of the state hash.
-    pub(crate) fn push(&mut self, key: &[u8], revision: u64, string: HeldValue<'_>, share: u64) {
-        self.newest.push(hash(key), key, revision, string, share);
-        self.keys.push(key);
-    }
-}
+/// The keys that [`Database::load`] has added, until [`Database::end_load`].
+#[derive(Default)]
+pub(crate) struct Load(Sorter);
 
 /// The next keys of a walk, which are prefetched together.
 #[derive(Default)]
@@ -129,6 +123,7 @@ impl Database {
             keys: KeySet::new(),
             emptied: AtomicU64::new(0),
             emptied_before: Spin::new(Vec::new()),
+            passed: Spin::default(),
         }
     }
 
@@ -157,16 +152,31 @@ impl Database {
         read: impl FnOnce(u64, HeldValue<'_>) -> T,
     ) -> Option<T> {
         // Without a record the key has no past either that could still be read.
-        self.newest.read(hash, key, |newest| {
-            let older;
-            let (revision, string) = if newest.revision <= at {
-                (newest.revision, newest.string?)
-            } else {
-                older = self.recent.newest(hash, key, at).or_else(|| self.past.newest(hash, key, at))?;
-                (older.0, HeldValue::of(older.1.as_ref()?))
-            };
-            (revision >= self.emptied(at)).then(|| read(revision, string))
-        })?
+        self.newest.read(hash, key, |newest| self.resolve(key, newest, at, read))?
+    }
+
+    /// The same for a key whose record is at hand.
+    fn resolve<T>(
+        &self,
+        key: &[u8],
+        newest: Held<'_>,
+        at: u64,
+        read: impl FnOnce(u64, HeldValue<'_>) -> T,
+    ) -> Option<T> {
+        let older;
+        let (revision, string) = if newest.revision <= at {
+            (newest.revision, newest.string?)
+        } else {
+            let hash = hash(key);
+            older = self.recent.newest(hash, key, at).or_else(|| self.past.newest(hash, key, at))?;
+            (older.0, HeldValue::of(older.1.as_ref()?))
+        };
+        (revision >= self.emptied(at)).then(|| read(revision, string))
+    }
+
+    /// The first deadline of a key and its fields now; 0 if there is none.
+    pub(crate) fn due(&self, key: &[u8]) -> u64 {
+        self.read(hash(key), key, u64::MAX, |_, held| held.due()).unwrap_or(0)
     }
 
     /// What a key holds at a revision, with the revision that has set it.
@@ -209,6 +219,49 @@ impl Database {
         visit_all(&mut gathered);
     }
 
+    /// The same for all keys in the order of their hashes, which needs no lookups.
+    ///
+    /// With `others` it is the last use of its pin: a version that only this pin needs is freed
+    /// once it is visited. `others` gives what the other readers need. [`Database::end_pass`] must
+    /// follow before the pin is dropped.
+    pub(crate) fn visit_stored(
+        &self,
+        at: u64,
+        others: Option<&dyn Fn() -> Horizon>,
+        mut visit: impl FnMut(&[u8], u64, HeldValue<'_>) -> bool,
+    ) {
+        let (mut visited, mut needed) = (0_usize, None);
+        self.newest.visit(0, |place, key, newest| {
+            if let Some(others) = others.filter(|_| visited.is_multiple_of(PASS_KEYS)) {
+                self.passed.lock(|passed| *passed = (at, place));
+                needed = Some(others());
+            }
+            visited += 1;
+            if visited.is_multiple_of(TURN_KEYS) {
+                fiber_runtime::yield_now();
+            }
+            let Some((revision, goes_on)) =
+                self.resolve(key, newest, at, |revision, held| (revision, visit(key, revision, held)))
+            else {
+                return true;
+            };
+            if newest.revision > at && needed.as_ref().is_some_and(|it| !it.sees(revision, newest.revision)) {
+                self.remove(key, revision);
+            }
+            goes_on
+        });
+    }
+
+    pub(crate) fn end_pass(&self) {
+        self.passed.lock(|passed| *passed = (0, 0));
+    }
+
+    /// Drops the newest version of a key, which no reader can see. [`Database::put`] must follow
+    /// before the next publication.
+    pub(crate) fn withdraw(&self, key: &[u8]) {
+        self.newest.put(hash(key), key, (WITHDRAWN, None), |_| ());
+    }
+
     /// Sets what a key holds since a revision, or marks it as removed. `share` computes the share
     /// of the value that this replaces.
     pub(crate) fn put(
@@ -220,6 +273,9 @@ impl Database {
         let (hash, revision) = (hash(key), version.0);
         let found = self.newest.put(hash, key, version, |held| {
             let below = held.revision;
+            if below == WITHDRAWN {
+                return Replaced { share: None, must_settle: false };
+            }
             assert!(below < revision, "entry {revision} finds its key at revision {below}");
             let must_settle = !self.recent.push(hash, key, held, revision);
             let existing = held.string.filter(|_| below >= self.emptied(revision));
@@ -238,7 +294,9 @@ impl Database {
         if self.recent.len() == 0 {
             return;
         }
-        for place in self.recent.needed(horizon) {
+        let (pinned, passed) = self.passed.lock(|passed| *passed);
+        let others = (passed > 0).then(|| horizon.clone().without(pinned));
+        for place in self.recent.needed(|hash| others.as_ref().filter(|_| hash < passed).unwrap_or(horizon)) {
             let Moved { hash, key, version, replaced_at } = self.recent.copy(place);
             let (revision, is_value) = (version.0, version.1.is_some());
             self.past.insert(hash, Arc::clone(&key), version);
@@ -249,11 +307,15 @@ impl Database {
         self.recent.clear();
     }
 
-    /// Sets the keys of a database that has none. That takes a fraction of the time of inserting
-    /// them one by one.
-    pub(crate) fn fill(&self, load: Load) {
-        self.newest.fill(load.newest);
-        self.keys.fill(load.keys);
+    /// Adds a key of a snapshot to a database that has no other keys. False if it comes twice. Keys
+    /// in the order of their hashes fill one page after the other.
+    pub(crate) fn load(&self, load: &mut Load, key: &[u8], revision: u64, datum: Datum) -> bool {
+        load.0.push(key);
+        self.newest.put(hash(key), key, (revision, Some(datum)), |_| ()).is_none()
+    }
+
+    pub(crate) fn end_load(&self, Load(keys): Load) {
+        self.keys.fill(keys.finish());
     }
 
     /// Removes a version that was replaced and that no reader can see any more.
@@ -287,7 +349,7 @@ impl Database {
     /// on from; `None` at the end.
     pub(crate) fn sweep(&self, from: u64, before: u64, limit: usize) -> Option<u64> {
         let (mut left, mut next, mut old) = (limit, None, Vec::new());
-        self.newest.visit(from, |hash, key, revision| {
+        self.newest.visit(from, |hash, key, Held { revision, .. }| {
             if left == 0 {
                 next = Some(hash);
                 return false;

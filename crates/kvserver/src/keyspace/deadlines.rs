@@ -1,124 +1,162 @@
-//! The keys of a database that have a deadline, in the order of their deadlines.
+//! The keys of a database that have a deadline, in the order in which they expire.
 //!
-//! A key stands behind its deadline in a [`KeySet`], which takes less memory than a tree of pairs.
+//! A cache sets a TTL with each write, and nearly always a later one. So a key whose deadline
+//! moves later stays where it is, and is filed again when that time comes. All nodes still remove
+//! keys in the order of their deadlines and names, which is part of the state machine.
 
 use std::ops::Bound;
 
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-use super::keyset::{KeySet, Keys};
+use super::database::Database;
+use super::keyset::{KeySet, Sorter};
 
-/// The keys. Deadlines are in milliseconds since 1970.
+/// Entries that are checked for each one that was left without its key.
+const CHECKS_PER_ORPHAN: usize = 3;
+
+/// Other fibers of the worker get their turn after so many entries were filed again.
+const TURN_ENTRIES: usize = 4096;
+
+/// A time in milliseconds since 1970, and a key.
+type Entry = SmallVec<[u8; 128]>;
+
+/// # Invariants
+/// Each key with a [deadline](super::page::HeldValue::due) has an entry that is not later.
 #[derive(Debug)]
 pub(crate) struct Deadlines {
-    keys: KeySet,
-    /// The first deadline; `u64::MAX` if there is none.
+    entries: KeySet,
+    /// The time of the first entry; `u64::MAX` if there is none.
     first: u64,
+    /// How many entries [`Deadlines::tidy`] is to check, and the last one that it has.
+    checks: usize,
+    checked: Entry,
 }
 
 impl Default for Deadlines {
     fn default() -> Deadlines {
-        Deadlines { keys: KeySet::new(), first: u64::MAX }
+        Deadlines { entries: KeySet::new(), first: u64::MAX, checks: 0, checked: Entry::new() }
     }
 }
 
-/// Keys are gathered until they take about so many bytes.
-const GATHERED_BYTES: usize = if cfg!(test) { 4 << 10 } else { 64 << 20 };
-
-/// Keys with their deadlines for [`Deadlines::insert_all`], in ascending order of the keys.
+/// Keys with their deadlines in any order, for [`Deadlines::of`].
 #[derive(Default)]
-pub(crate) struct Ending {
-    keys: Vec<u8>,
-    /// Deadlines, and where their keys are.
-    entries: Vec<(u64, usize, usize)>,
-}
+pub(crate) struct Expiring(Sorter);
 
-impl Ending {
+impl Expiring {
     pub(crate) fn push(&mut self, deadline: u64, key: &[u8]) {
-        let start = self.keys.len();
-        self.keys.extend_from_slice(key);
-        self.entries.push((deadline, start, self.keys.len()));
-    }
-
-    /// Whether it is time to insert them: they take memory that the finished state does not need.
-    pub(crate) fn is_full(&self) -> bool {
-        self.keys.len() + self.entries.len() * size_of::<(u64, usize, usize)>() >= GATHERED_BYTES
+        self.0.push(&entry(deadline, key));
     }
 }
 
-fn entry(deadline: u64, key: &[u8]) -> SmallVec<[u8; 128]> {
-    let mut entry = SmallVec::from_elem(0, 8 + key.len());
-    entry[..8].copy_from_slice(&deadline.to_be_bytes());
-    entry[8..].copy_from_slice(key);
+fn entry(time: u64, key: &[u8]) -> Entry {
+    let mut entry = Entry::from_slice(&time.to_be_bytes());
+    entry.extend_from_slice(key);
     entry
 }
 
+fn parts(entry: &[u8]) -> (u64, &[u8]) {
+    let (time, key) = entry.split_first_chunk().expect("a time stands before each key");
+    (u64::from_be_bytes(*time), key)
+}
+
 impl Deadlines {
-    pub(crate) fn insert(&mut self, deadline: u64, key: &[u8]) {
-        self.keys.insert(&entry(deadline, key));
-        self.first = self.first.min(deadline);
+    pub(crate) fn of(Expiring(keys): Expiring) -> Deadlines {
+        let mut deadlines = Deadlines::default();
+        deadlines.entries.fill(keys.finish());
+        deadlines.find_first();
+        deadlines
     }
 
-    /// Inserts keys in the order of their deadlines. That takes a fraction of the time of inserting
-    /// them as they come.
-    pub(crate) fn insert_all(&mut self, Ending { keys, mut entries }: Ending) {
-        // Keys with equal deadlines stay in their order.
-        entries.sort_unstable();
-        let sorted = entries.iter().map(|(deadline, start, end)| entry(*deadline, &keys[*start..*end]));
-        if self.first == u64::MAX {
-            let mut all = Keys::default();
-            sorted.for_each(|entry| all.push(&entry));
-            self.keys.fill(all);
-        } else {
-            for entry in sorted {
-                self.keys.insert(&entry);
-            }
+    /// Notes that the deadline of a key has changed. 0 is none.
+    pub(crate) fn change(&mut self, key: &[u8], old: u64, new: u64) {
+        if old != 0 && new >= old {
+            return;
         }
-        self.first = self.first.min(entries.first().map_or(u64::MAX, |(first, ..)| *first));
-    }
-
-    pub(crate) fn remove(&mut self, deadline: u64, key: &[u8]) {
-        self.keys.remove(&entry(deadline, key));
-        if deadline == self.first {
-            self.first = self.from(0).map_or(u64::MAX, |(first, _)| first);
+        if old != 0 && !self.remove(old, key) {
+            self.checks += CHECKS_PER_ORPHAN;
+        }
+        if new != 0 {
+            self.entries.insert(&entry(new, key));
+            self.first = self.first.min(new);
         }
     }
 
-    /// The first deadline; `u64::MAX` if there is none.
+    /// No key expires before this. After [`Deadlines::reached`], one does if this is not after the
+    /// time of that call.
     pub(crate) fn first(&self) -> u64 {
         self.first
     }
 
-    /// The first deadline after `time`; `u64::MAX` if there is none.
-    pub(crate) fn after(&self, time: u64) -> u64 {
-        if self.first > time {
-            return self.first;
+    /// The first key of `database` whose deadline is not after `time`.
+    pub(crate) fn reached(&mut self, time: u64, database: &Database) -> Option<Bytes> {
+        let mut filed = 0_usize;
+        while self.first <= time {
+            let first = self.after(&[])?;
+            if self.check(&first, database) {
+                return Some(Bytes::copy_from_slice(parts(&first).1));
+            }
+            filed += 1;
+            if filed.is_multiple_of(TURN_ENTRIES) {
+                fiber_runtime::yield_now();
+            }
         }
-        self.from(time.saturating_add(1)).map_or(u64::MAX, |(next, _)| next)
+        None
     }
 
-    /// The first key whose deadline is not after `time`.
-    pub(crate) fn reached(&self, time: u64) -> Option<Bytes> {
-        if self.first > time {
-            return None;
+    /// Goes round the entries and removes those of removed keys, faster than they come.
+    pub(crate) fn tidy(&mut self, database: &Database) {
+        let checks = self.checks.min(TURN_ENTRIES);
+        self.checks -= checks;
+        for _ in 0..checks {
+            let Some(next) = self.after(&self.checked).or_else(|| self.after(&[])) else { return };
+            self.check(&next, database);
+            self.checked = next;
         }
-        self.from(0).map(|(_, key)| key)
     }
 
     /// Frees the memory of about `keys` keys. After this the rest can only be freed. False at the
     /// end.
     pub(crate) fn discard(&mut self, keys: usize) -> bool {
-        self.keys.discard(keys)
+        self.entries.discard(keys)
     }
 
-    fn from(&self, deadline: u64) -> Option<(u64, Bytes)> {
+    /// Returns whether an entry has the deadline of its key, and otherwise moves or removes it.
+    fn check(&mut self, filed: &[u8], database: &Database) -> bool {
+        let (time, key) = parts(filed);
+        let due = database.due(key);
+        if due > time {
+            self.entries.insert(&entry(due, key));
+        }
+        if due != time {
+            self.remove(time, key);
+        }
+        due == time
+    }
+
+    fn remove(&mut self, time: u64, key: &[u8]) -> bool {
+        let is_removed = self.entries.remove(&entry(time, key));
+        if is_removed && time == self.first {
+            self.find_first();
+        }
+        is_removed
+    }
+
+    fn find_first(&mut self) {
+        self.first = self.after(&[]).map_or(u64::MAX, |first| parts(&first).0);
+    }
+
+    fn after(&self, entry: &[u8]) -> Option<Entry> {
         let mut found = None;
-        self.keys.visit(Bound::Included(&deadline.to_be_bytes()), |entry| {
-            let (deadline, key) = entry.split_first_chunk().expect("a deadline stands before each key");
-            found = Some((u64::from_be_bytes(*deadline), Bytes::copy_from_slice(key)));
+        self.entries.visit(Bound::Excluded(entry), |next| {
+            found = Some(Entry::from_slice(next));
             false
         });
         found
+    }
+
+    #[cfg(test)]
+    pub(crate) fn len(&self) -> usize {
+        std::iter::successors(self.after(&[]), |entry| self.after(entry)).count()
     }
 }

@@ -276,6 +276,11 @@ impl<'a> Draft<'a> {
         (self.effect_bytes() > 0 || writer.is_claimed || self.needs_time()).then_some(writer.entry)
     }
 
+    /// Adds an effect that changes no data, whatever the limits on effects are.
+    pub(crate) fn annotate(&mut self, effect: &Effect) {
+        effect.put(self.writer.as_mut().expect("only the executor makes entries").entry);
+    }
+
     /// Ends the entry: later ones see its changes.
     pub(crate) fn seal(&mut self) {
         let writer = self.writer.as_mut().expect("only the executor makes entries");
@@ -481,6 +486,7 @@ impl<'a> Draft<'a> {
             Effect::Edit { database, key, kind, edits } => self.edit(database, key, kind, &edits),
             Effect::Swap { one, other } => self.swap(one, other),
             Effect::Message(_) | Effect::Served { .. } if self.writer.is_some() => {}
+            Effect::Receipt { .. } | Effect::Author(_) => {}
             Effect::Message(message) => self.changes.notices.push(Notice::Message(message)),
             Effect::Served { ticket, reply } => self.changes.notices.push(Notice::Served { ticket, reply }),
             Effect::Remember(remembered) => {

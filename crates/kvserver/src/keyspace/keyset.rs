@@ -12,6 +12,8 @@
 //! One writer changes the set. Readers hold the lock only while they copy a block, and read the
 //! copy afterwards.
 
+mod sorter;
+
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -21,6 +23,7 @@ use fiber_runtime::sync::Spin;
 use smallvec::SmallVec;
 
 use crate::command::codec::put_varint;
+pub(crate) use sorter::Sorter;
 
 /// Most keys in a block. Its first byte holds their number.
 const MAX_KEYS: usize = 64;
@@ -471,9 +474,10 @@ mod tests {
             let (set, mut model) = (KeySet::new(), BTreeSet::new());
             if seed % 2 == 0 {
                 model.extend((0..seed * 100).map(|_| random_key(&mut random)));
-                let mut keys = Keys::default();
-                model.iter().for_each(|key| keys.push(key));
-                set.fill(keys);
+                let (mut keys, mut shuffled) = (Sorter::default(), Vec::from_iter(&model));
+                shuffled.sort_by_cached_key(|_| random.below(1000));
+                shuffled.into_iter().for_each(|key| keys.push(key));
+                set.fill(keys.finish());
                 assert!(content(&set).iter().eq(&model), "seed {seed}");
             }
             for step in 0..6000 {

@@ -49,6 +49,8 @@ pub(crate) mod sessions;
 
 pub(crate) mod notices;
 
+pub(crate) mod receipts;
+
 mod audience;
 
 mod usage;

@@ -30,7 +30,12 @@ pub(crate) enum Notice {
         is_gone: bool,
     },
     /// A key has changed, in any database. Only while [a client caches](Notices::caches).
-    Changed(Bytes),
+    Changed {
+        key: Bytes,
+        /// The connection of this node that has changed it and has `NOLOOP`. Otherwise a number
+        /// that no connection has.
+        author: u64,
+    },
     /// A database was emptied. The same.
     Flushed,
     /// Notices are missing, because a snapshot has replaced their entries or they were too many.
@@ -44,6 +49,8 @@ pub(crate) struct Notices {
     is_wanted: AtomicBool,
     /// Clients that cache keys.
     pub(crate) caches: AtomicUsize,
+    /// Rises after a publication that may have changed the users.
+    pub(crate) user_changes: AtomicU64,
     /// Each with the index of its entry, and the bytes of all.
     queue: Spin<(Vec<(u64, Notice)>, usize)>,
     news: Notify,
@@ -75,7 +82,7 @@ impl Notices {
                 Notice::Message(message) => message.channel.len() + message.payload.len(),
                 Notice::Served { reply: bytes, .. }
                 | Notice::Expired { key: bytes, .. }
-                | Notice::Changed(bytes) => bytes.len(),
+                | Notice::Changed { key: bytes, .. } => bytes.len(),
                 Notice::Flushed | Notice::Gap => 0,
             };
             let added = fresh.iter().map(weight).sum::<usize>() + size_of_val(&fresh[..]);

@@ -10,8 +10,6 @@
 //! body but its own allocation, so that neither a change nor a read copies the value. So has a
 //! large collection. A packed one is kept as a string is, with its type in the high half of `kind`.
 
-mod loose;
-
 use std::cmp::Ordering;
 use std::ops::Range;
 
@@ -21,8 +19,6 @@ use fiber_runtime::cache::prefetch;
 use super::contents::{Datum, Item, Value};
 use super::keyset::varint;
 use crate::value::{Collection, Kind};
-
-pub(crate) use loose::Loose;
 
 /// A page with more records is divided.
 const MAX_RECORDS: usize = 48;
@@ -363,25 +359,20 @@ impl Page {
         self.get(place, key).map(|held| held.revision)
     }
 
-    /// Calls `visit` with the place, the key and the revision of each record from `place` on, in
+    /// Calls `visit` with the place, the key and the version of each record from `place` on, in
     /// order, until it returns false.
-    pub(crate) fn visit(&self, place: u64, mut visit: impl FnMut(u64, &[u8], u64) -> bool) -> bool {
-        let Spot { index, mut body, large } = self.first_at(place);
-        let mut large = self.large[large..].iter();
-        for head in &self.heads[index..] {
-            let (key, revision) = if head.is_large() {
-                let Large { key, revision, .. } = large.next().expect("each such record has its element");
-                (&key[..], *revision)
-            } else {
-                let Body { key, revision, .. } = self.body(*head, body);
-                (key, revision)
-            };
-            if !visit(head.place(), key, revision) {
-                return false;
-            }
-            body += head.bytes();
-        }
-        true
+    pub(crate) fn visit(&self, place: u64, mut visit: impl FnMut(u64, &[u8], Held<'_>) -> bool) -> bool {
+        let mut spot = self.first_at(place);
+        self.heads[spot.index..].iter().all(|head| {
+            let goes_on = visit(head.place(), self.key(spot), self.held(spot));
+            spot.pass(*head);
+            goes_on
+        })
+    }
+
+    fn key(&self, spot: Spot) -> &[u8] {
+        let head = self.heads[spot.index];
+        if head.is_large() { &self.large[spot.large].key } else { self.body(head, spot.body).key }
     }
 
     /// Bytes of all records, without the large ones.
@@ -451,12 +442,7 @@ impl Page {
     fn find(&self, place: u64, key: &[u8]) -> Result<Spot, Spot> {
         let mut spot = self.first_at(place);
         while let Some(head) = self.heads.get(spot.index).filter(|head| head.place() == place) {
-            let found = if head.is_large() {
-                &self.large[spot.large].key[..]
-            } else {
-                self.body(*head, spot.body).key
-            };
-            match found.cmp(key) {
+            match self.key(spot).cmp(key) {
                 Ordering::Less => {}
                 Ordering::Equal => return Ok(spot),
                 Ordering::Greater => break,

@@ -27,7 +27,6 @@ type Shard = FxHashMap<u64, Chain>;
 /// The table.
 pub(super) struct Past {
     shards: Box<[Spin<Shard>]>,
-    /// Changed by the writer alone.
     versions: AtomicUsize,
 }
 

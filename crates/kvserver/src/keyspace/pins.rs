@@ -43,32 +43,50 @@ impl Pins {
         }
     }
 
-    /// Returns the revisions that readers may need while `published` is the newest one.
-    pub(crate) fn horizon(&self, published: u64) -> Horizon {
+    /// Adds the revisions that these pins need to a horizon.
+    pub(crate) fn hold_back(&self, horizon: &mut Horizon) {
         let oldest =
-            |pins: &BTreeMap<u64, usize>| pins.first_key_value().map_or(published, |(oldest, _)| *oldest);
-        let floor = published.min(oldest(&self.all_later));
-        let pinned = self.one.keys().copied().take_while(|revision| *revision < floor).collect();
-        Horizon { revision: floor.min(oldest(&self.one)), floor, pinned }
+            |pins: &BTreeMap<u64, usize>| pins.first_key_value().map_or(u64::MAX, |(oldest, _)| *oldest);
+        horizon.floor = horizon.floor.min(oldest(&self.all_later));
+        horizon.revision = horizon.revision.min(horizon.floor).min(oldest(&self.one));
+        for (revision, count) in self.one.range(..horizon.floor) {
+            horizon.pinned.extend(std::iter::repeat_n(*revision, *count.min(&2)));
+        }
+        horizon.pinned.sort_unstable();
+    }
+
+    #[cfg(test)]
+    fn horizon(&self, published: u64) -> Horizon {
+        let mut horizon = Horizon::from(published);
+        self.hold_back(&mut horizon);
+        horizon
     }
 }
 
 /// The revisions that readers may need.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Horizon {
     /// The oldest revision that can be read.
     pub(crate) revision: u64,
     /// All revisions from here on can be read.
     pub(crate) floor: u64,
-    /// The pinned ones before `floor`, in ascending order.
+    /// The pinned ones before `floor`, and maybe others, in ascending order. One with
+    /// several pins comes more than once.
     pinned: Vec<u64>,
 }
 
 impl Horizon {
     /// All revisions from `floor` on.
-    #[cfg(test)]
     pub(crate) fn from(floor: u64) -> Horizon {
         Horizon { revision: floor, floor, pinned: Vec::new() }
+    }
+
+    /// The same without one pin of a revision, for [`Horizon::sees`].
+    pub(crate) fn without(mut self, revision: u64) -> Horizon {
+        if let Ok(place) = self.pinned.binary_search(&revision) {
+            self.pinned.remove(place);
+        }
+        self
     }
 
     /// Whether a reader may need what a key held from one revision until another one.

@@ -131,10 +131,11 @@ impl Recent {
         })
     }
 
-    /// The places of the versions that a reader may need.
-    pub(super) fn needed(&self, horizon: &Horizon) -> Vec<usize> {
-        let is_needed = |old: &Old| horizon.sees(old.revision, old.replaced_at);
-        self.olds.lock(|all| (0..all.olds.len()).filter(|place| is_needed(&all.olds[*place])).collect())
+    /// The places of the versions that a reader may need. `horizon` gives that of a key's hash.
+    pub(super) fn needed<'a>(&self, horizon: impl Fn(u64) -> &'a Horizon) -> Vec<usize> {
+        let is_needed = |hash, old: &Old| horizon(hash).sees(old.revision, old.replaced_at);
+        self.olds
+            .lock(|all| (0..all.olds.len()).filter(|at| is_needed(all.hashes[*at], &all.olds[*at])).collect())
     }
 
     /// The version at a place. It stays here, too.
@@ -193,7 +194,8 @@ mod tests {
 
             if random.below(300) == 0 {
                 let floor = replaced_at - random.below(4);
-                let moved = recent.needed(&Horizon::from(floor)).into_iter().map(|place| recent.copy(place));
+                let horizon = Horizon::from(floor);
+                let moved = recent.needed(|_| &horizon).into_iter().map(|place| recent.copy(place));
                 let moved: Vec<_> = moved.map(|old| (old.hash, old.key, old.replaced_at)).collect();
                 let later = model.iter().filter(|old| old.2 > floor);
                 let expected: Vec<_> = later.map(|old| (old.0, old.1.as_bytes().into(), old.2)).collect();

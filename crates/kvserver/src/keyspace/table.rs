@@ -16,16 +16,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use fiber_runtime::cache::prefetch;
 use fiber_runtime::sync::Spin;
 
-use super::page::{Held, HeldValue, Loose, Page, Version};
+use super::page::{Held, Page, Version};
 
 const SHARD_BITS: u32 = 8;
 const PLACE_BITS: u32 = 48;
 
 /// Bits of a hash behind its place.
 const UNUSED_BITS: u32 = 64 - SHARD_BITS - PLACE_BITS;
-
-/// After how many records [`Table::fill`] lets other fibers of its worker run.
-const TURN_RECORDS: usize = 4096;
 
 /// Pages that are tried one by one before a binary search. Clients can choose uneven hashes.
 const NEAR_PAGES: usize = 24;
@@ -44,22 +41,6 @@ pub(super) struct Table {
     shards: Box<[Spin<Shard>]>,
     /// Changed by the writer alone.
     records: AtomicUsize,
-}
-
-/// The records of a whole table, see [`Table::fill`].
-pub(super) struct Records {
-    shards: Vec<Loose>,
-}
-
-impl Records {
-    pub(super) fn new() -> Records {
-        Records { shards: (0..1 << SHARD_BITS).map(|_| Loose::default()).collect() }
-    }
-
-    /// Adds a key, see [`Loose::push`].
-    pub(super) fn push(&mut self, hash: u64, key: &[u8], revision: u64, string: HeldValue<'_>, share: u64) {
-        self.shards[shard_index(hash)].push(place(hash), key, revision, string, share);
-    }
 }
 
 fn shard_index(hash: u64) -> usize {
@@ -182,26 +163,6 @@ impl Table {
         kept
     }
 
-    /// Sets the records of a table that has none.
-    pub(super) fn fill(&self, records: Records) {
-        let mut since_yield = 0;
-        for (shard, records) in self.shards.iter().zip(records.shards) {
-            since_yield += records.len();
-            self.records.fetch_add(records.len(), Ordering::Relaxed);
-            let pages = records.into_pages().into_iter().map(|(first, page)| (first, Arc::new(page)));
-            let pages: Shard = pages.collect();
-            shard.lock(|shard| {
-                assert!(shard.is_empty(), "a table is filled once");
-                *shard = pages;
-            });
-            // There are other fibers on this worker.
-            if since_yield >= TURN_RECORDS {
-                since_yield = 0;
-                fiber_runtime::yield_now();
-            }
-        }
-    }
-
     /// Removes the record of a key if it has this revision.
     pub(super) fn remove(&self, hash: u64, key: &[u8], revision: u64) -> bool {
         let place = place(hash);
@@ -221,10 +182,10 @@ impl Table {
         old.is_some()
     }
 
-    /// Calls `visit` with the hash, the key and the revision of each record from a hash on, in
+    /// Calls `visit` with the hash, the key and the version of each record from a hash on, in
     /// order, until it returns false. The last bits of the hash are 0. `visit` may suspend the
     /// fiber.
-    pub(super) fn visit(&self, from: u64, mut visit: impl FnMut(u64, &[u8], u64) -> bool) {
+    pub(super) fn visit(&self, from: u64, mut visit: impl FnMut(u64, &[u8], Held<'_>) -> bool) {
         let first = from >> (64 - SHARD_BITS);
         let mut from = place(from);
         for (number, shard) in (first..).zip(&self.shards[first as usize..]) {
@@ -235,7 +196,7 @@ impl Table {
                 });
                 let Some((page, next)) = found else { break };
                 let hash = |place| number << (64 - SHARD_BITS) | place << UNUSED_BITS;
-                if !page.visit(from, |place, key, revision| visit(hash(place), key, revision)) {
+                if !page.visit(from, |place, key, held| visit(hash(place), key, held)) {
                     return;
                 }
                 match next {
@@ -304,8 +265,8 @@ mod tests {
     #[track_caller]
     fn assert_equal(table: &Table, model: &Model, from: u64) {
         let mut found = Vec::new();
-        table.visit(from, |hash, key, revision| {
-            found.push((hash, Bytes::copy_from_slice(key), revision));
+        table.visit(from, |hash, key, held| {
+            found.push((hash, Bytes::copy_from_slice(key), held.revision));
             true
         });
         let expected = model.range((from, Bytes::new())..);
@@ -337,19 +298,6 @@ mod tests {
         for seed in 1..=6 {
             let mut random = Random(seed);
             let (table, mut model) = (Table::new(), Model::new());
-            if seed % 2 == 0 {
-                model.extend((0..900).map(|number| {
-                    let length = if number % 50 == 0 { 3000 } else { random.below(60) as usize };
-                    (hashed_key(number), plain(version(1, length)))
-                }));
-                let mut records = Records::new();
-                for ((hash, key), (revision, item)) in &model {
-                    let datum = Datum { item: item.clone().unwrap(), hash: None };
-                    records.push(*hash, key, *revision, HeldValue::of(&datum), 0);
-                }
-                table.fill(records);
-                assert_equal(&table, &model, 0);
-            }
             for revision in 2..=4000 {
                 let (hash, key) = hashed_key(random.below(900));
                 // It grows in the first half and shrinks in the second.

@@ -71,7 +71,12 @@ fn call(effect: Effect) -> Result<Call, Stop> {
         Effect::Remove { database, key } => (database, vec![word("DEL"), key]),
         Effect::Flush { database } => (database, vec![word("FLUSHDB")]),
         Effect::Remember(_) => unreachable!("a write with a session is appended as it is"),
-        Effect::Edit { .. } | Effect::Swap { .. } | Effect::Message(_) | Effect::Served { .. } => {
+        Effect::Edit { .. }
+        | Effect::Swap { .. }
+        | Effect::Message(_)
+        | Effect::Served { .. }
+        | Effect::Receipt { .. }
+        | Effect::Author(_) => {
             return Err(Stop::Version);
         }
     };

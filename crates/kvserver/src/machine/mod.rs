@@ -7,10 +7,12 @@
 //! entry. Only an entry of its own kind sets that clock back, and only when all of them are gone.
 
 mod ahead;
+mod edits;
 
 mod garbage;
 
 mod old_entries;
+mod restore;
 
 mod snapshot;
 
@@ -19,6 +21,7 @@ pub(crate) mod tests;
 
 use std::collections::VecDeque;
 use std::io;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
@@ -32,18 +35,17 @@ use crate::command::write::MAX_VALUE_BYTES;
 use crate::command::{CommandError, DatabaseCounts, Outcome, Session};
 use crate::keyspace::changes::Fresh;
 use crate::keyspace::contents::{Contents, Datum, Item, Pin, Store, Summary, Value};
-use crate::keyspace::database::{Load, Share};
-use crate::keyspace::deadlines::{Deadlines, Ending};
+use crate::keyspace::database::Share;
+use crate::keyspace::deadlines::Deadlines;
 use crate::keyspace::draft::{Changes, Counts, Draft};
 use crate::keyspace::notices::Notice;
 use crate::keyspace::page::{self, HeldValue};
 use crate::keyspace::pins::Horizon;
 use crate::keyspace::sessions::SessionTable;
-use crate::keyspace::{hashes, is_hidden};
+use crate::keyspace::{USERS, hashes, is_hidden};
 use ahead::Ahead;
 use garbage::{Garbage, Version};
 pub use snapshot::{Frozen, SnapshotError};
-use snapshot::{SnapshotReader, StoredKey};
 
 /// Versions removed per published batch beyond four for each one the batch superseded: the queue
 /// shrinks faster than it grows, and no batch pays for a long pin all at once.
@@ -80,7 +82,7 @@ pub struct KvMachine {
     replaced_bytes: u64,
     index: u64,
     revision: u64,
-    databases: [Totals; DATABASES as usize],
+    databases: Box<[Totals; DATABASES as usize]>,
     /// See [`Summary::time`].
     time: u64,
     /// See [`Summary::ended_keys`].
@@ -91,6 +93,14 @@ pub struct KvMachine {
     fresh: Fresh,
     /// What the clients of this node will be told, each with its entry.
     notices: Vec<(u64, Notice)>,
+    /// The connection of this node that has made the present entry, see [`Effect::Author`].
+    author: u64,
+    /// The users may have changed since the last publication.
+    has_changed_users: bool,
+    /// The unpublished entries that have only edited a large collection, in ascending order.
+    edits: Vec<u64>,
+    /// An entry with effects was applied, so all members read the newest snapshots.
+    has_effects: bool,
     ahead: Ahead,
 }
 
@@ -100,7 +110,6 @@ struct Totals {
     counts: DatabaseCounts,
     /// Sum of the hashes of its keys.
     hash: u64,
-    collections: u64,
     /// Each key under its [first deadline](HeldValue::due).
     deadlines: Deadlines,
 }
@@ -142,6 +151,10 @@ impl KvMachine {
             sweeps: VecDeque::new(),
             fresh: Fresh::default(),
             notices: Vec::new(),
+            author: 0,
+            has_changed_users: false,
+            edits: Vec::new(),
+            has_effects: false,
             ahead: Ahead::default(),
         }
     }
@@ -149,10 +162,19 @@ impl KvMachine {
     /// An empty state behind `store`: all clones of it read this state from now on.
     pub(crate) fn behind(store: Store) -> KvMachine {
         let machine = KvMachine::new();
-        store.replace(Arc::clone(&machine.contents));
-        store.changes().restart(0);
-        store.notices.publish(0, &mut vec![(0, Notice::Gap)]);
-        KvMachine { store, ..machine }
+        let machine = KvMachine { store, ..machine };
+        machine.take_over();
+        machine
+    }
+
+    /// Makes this state the one that its store shows, in place of another.
+    fn take_over(&self) {
+        let store = &self.store;
+        store.receipts.note_gap();
+        store.replace(Arc::clone(&self.contents));
+        store.changes().restart(self.index);
+        store.notices.user_changes.fetch_add(1, Ordering::SeqCst);
+        store.notices.publish(self.index, &mut vec![(self.index, Notice::Gap)]);
     }
 
     /// The read side. Stays valid across restores.
@@ -182,14 +204,14 @@ impl KvMachine {
         }
         self.index = index;
         #[cfg(test)]
-        if self.contents.skips_entry.swap(false, std::sync::atomic::Ordering::Relaxed) {
+        if self.contents.skips_entry.swap(false, Ordering::Relaxed) {
             return Outcome::Done { revision: index };
         }
         let Some(time) = time else { return self.apply_body(index, body) };
         // 0 stands for a log without a clock.
         let time = time.max(1);
-        let may_go_back = || matches!(body, Body::SetBack) && !self.has_ended_keys();
-        if time > self.time || (time < self.time && may_go_back()) {
+        let sets_back = time < self.time && matches!(body, Body::SetBack);
+        if time > self.time || (sets_back && (0..DATABASES).all(|it| self.next_expired(it).is_none())) {
             self.set_time(index, time);
         }
         let outcome = self.apply_body(index, body);
@@ -199,13 +221,29 @@ impl KvMachine {
 
     fn apply_body(&mut self, index: u64, body: Body) -> Outcome {
         match body {
-            Body::Effects(effects) => self.apply_effects(index, effects),
+            Body::Effects(mut effects) => {
+                self.has_effects = true;
+                self.take_annotations(&mut effects);
+                self.apply_effects(index, effects);
+                self.author = 0;
+            }
             Body::SetBack => {}
             Body::Command(command) => return self.write(index, command, MAX_VALUE_BYTES),
             Body::Bounded { value_bytes, command } => return self.write(index, command, value_bytes),
             Body::Programs(batch) => return self.run(index, &batch),
         }
         Outcome::Done { revision: index }
+    }
+
+    /// Takes the effects from the end that are meant for the node which the write came from.
+    fn take_annotations(&mut self, effects: &mut Effects) {
+        while let Some(Effect::Author(_) | Effect::Receipt { .. }) = effects.last() {
+            match effects.pop() {
+                Some(Effect::Author(author)) => self.author = self.store.receipts.connection(author),
+                Some(Effect::Receipt { ticket, answers }) => self.store.receipts.note(ticket, answers),
+                _ => {}
+            }
+        }
     }
 
     fn apply_effects(&mut self, index: u64, mut effects: Effects) {
@@ -218,6 +256,11 @@ impl KvMachine {
             let item = Some(item).filter(|item| !item.has_ended(self.time));
             return self.store_key(index, *database, key, item, true);
         }
+        if let [Effect::Edit { database, key, kind, edits }] = &effects[..]
+            && self.edit_large(index, *database, key, *kind, edits)
+        {
+            return;
+        }
         let mut draft = Draft::for_entry(&self.contents, &COUNTS, index, self.time);
         effects.into_iter().for_each(|effect| draft.apply(effect));
         let changes = draft.replace_changes(Changes::default());
@@ -225,7 +268,7 @@ impl KvMachine {
     }
 
     /// Stores the changes of an entry. Old entries do not note the keys that [may
-    /// vanish](KvMachine::may_vanish).
+    /// vanish](KvMachine::store_key).
     fn commit(&mut self, index: u64, mut changes: Changes, notes_vanishing: bool) {
         for database in changes.emptied() {
             self.empty(index, database);
@@ -243,16 +286,26 @@ impl KvMachine {
         self.notices.extend(changes.notices.into_iter().map(|notice| (index, notice)));
     }
 
+    /// With `notes_vanishing`, it notes a key that may be gone before a removal is noted for it:
+    /// the entry has set and removed it, or it gets its first deadline. A key that has expired is
+    /// removed only later.
     fn store_key(&mut self, index: u64, database: u8, key: &[u8], item: Option<Item>, notes_vanishing: bool) {
-        if notes_vanishing && self.may_vanish(database, key, item.as_ref()) {
-            self.contents.removals.note_key(database, key, index);
-        }
         if let Some(ended) = self.expired(database, key).filter(|_| self.store.notices.is_wanted()) {
             self.note_expiry(index, database, key, &ended);
         }
-        match item {
-            Some(item) => self.set(index, database, key, item),
-            None => drop(self.unset(index, database, key)),
+        let may_vanish = match item {
+            Some(item) => {
+                let expires = item.deadline != 0 || item.value.next_expiry() != 0;
+                let old_deadline = self.set(index, database, key, item);
+                expires && old_deadline <= self.time
+            }
+            None => {
+                self.unset(index, database, key);
+                true
+            }
+        };
+        if notes_vanishing && may_vanish {
+            self.contents.removals.note_key(database, key, index);
         }
     }
 
@@ -262,19 +315,9 @@ impl KvMachine {
         });
     }
 
-    /// Whether a key that is about to hold `item` may be gone before a removal is noted for it: the
-    /// entry has set and removed it, or it gets its first deadline. A key that has expired is
-    /// removed only later.
-    fn may_vanish(&self, database: u8, key: &[u8], item: Option<&Item>) -> bool {
-        let Some(item) = item else { return true };
-        let is_noted = |(_, old): (u64, Datum)| old.item.deadline > self.time;
-        (item.deadline != 0 || item.value.next_expiry() != 0)
-            && !self.contents.database(database).get(key, u64::MAX).is_some_and(is_noted)
-    }
-
-    /// Whether keys have ended and wait to be removed.
-    fn has_ended_keys(&self) -> bool {
-        self.databases.iter().any(|totals| totals.deadlines.first() <= self.time)
+    /// The first key of a database that has expired and waits to be removed.
+    fn next_expired(&mut self, database: u8) -> Option<Bytes> {
+        self.databases[usize::from(database)].deadlines.reached(self.time, self.contents.database(database))
     }
 
     fn set_time(&mut self, index: u64, time: u64) {
@@ -290,11 +333,11 @@ impl KvMachine {
         let mut left = EXPIRY_STEP;
         for database in 0..DATABASES {
             while left > 0
-                && let Some(key) = self.databases[usize::from(database)].deadlines.reached(self.time)
+                && let Some(key) = self.next_expired(database)
             {
                 let item = self.expired(database, &key).expect("a deadline has its key");
                 match self.note_expiry(index, database, &key, &item) {
-                    Some(rest) => self.set(index, database, &key, rest),
+                    Some(rest) => drop(self.set(index, database, &key, rest)),
                     None => drop(self.unset(index, database, &key)),
                 }
                 self.ended_keys += u64::from(item.has_ended(self.time));
@@ -328,6 +371,7 @@ impl KvMachine {
         if self.store.notices.wants_changes() && !matches!(self.notices.last(), Some((_, Notice::Flushed))) {
             self.notices.push((index, Notice::Flushed));
         }
+        self.has_changed_users = true;
         let totals = &mut self.databases[usize::from(database)];
         if totals.counts.keys == 0 {
             return;
@@ -365,7 +409,16 @@ impl KvMachine {
     pub fn publish(&mut self, index: u64) {
         self.index = self.index.max(index);
         self.replaced_bytes = 0;
+        self.edits.clear();
+        for database in 0..DATABASES {
+            self.databases[usize::from(database)].deadlines.tidy(self.contents.database(database));
+            // It makes `has_ended` exact.
+            self.next_expired(database);
+        }
         self.contents.publish(self.summary());
+        if std::mem::take(&mut self.has_changed_users) {
+            self.store.notices.user_changes.fetch_add(1, Ordering::SeqCst);
+        }
         self.store.changes().publish(self.index, &mut self.fresh);
         self.store.notices.publish(self.index, &mut self.notices);
         let horizon = self.contents.advance_horizon();
@@ -399,7 +452,7 @@ impl KvMachine {
         let databases = self.counts();
         let versions: usize =
             (0..DATABASES).map(|database| self.contents.database(database).versions()).sum();
-        let deadlines = self.databases.iter().map(|totals| &totals.deadlines);
+        let first = self.databases.iter().map(|totals| totals.deadlines.first()).min().unwrap_or(u64::MAX);
         Summary {
             applied_index: self.index,
             revision: self.revision,
@@ -410,8 +463,8 @@ impl KvMachine {
             versions: (versions + self.contents.sessions.len()) as u64,
             databases,
             time: self.time,
-            next_deadline: deadlines.map(|all| all.after(self.time)).min().unwrap_or(u64::MAX),
-            has_ended: self.has_ended_keys(),
+            next_deadline: first.max(self.time.saturating_add(1)),
+            has_ended: first <= self.time,
             ended_keys: self.ended_keys,
             is_sweeping: !self.sweeps.is_empty(),
         }
@@ -431,81 +484,27 @@ impl KvMachine {
 
     /// The state as it is now, in constant time; it can be written out while entries are applied.
     pub fn frozen(&self) -> Frozen {
-        let has_collections = self.databases.iter().any(|totals| totals.collections > 0);
         Frozen::new(
             Pin::at(&self.contents, self.index),
             self.summary(),
             self.contents.removals.all(),
-            has_collections,
+            self.has_effects,
         )
     }
 
-    /// Replaces the state by what [`Frozen::write`] wrote. Readers see the old state or the new
-    /// one.
-    ///
-    /// # Errors
-    /// The snapshot cannot be read or is damaged. The state is then what it was.
-    pub fn restore_from(&mut self, source: &mut dyn std::io::Read) -> Result<(), SnapshotError> {
-        let mut reader = SnapshotReader::open(source)?;
-        let mut fresh = KvMachine::new();
-        fresh.index = reader.header().applied_index;
-        fresh.revision = reader.header().revision;
-        if reader.header().time > 0 {
-            fresh.contents.clock.insert(0, fresh.index, Some(reader.header().time));
-            fresh.time = reader.header().time;
-        }
-        let mut loads: Vec<(u8, Load, Ending)> = Vec::new();
-        while let Some(block) = reader.next_block(|stored| fresh.load(stored, &mut loads))? {
-            fresh.contents.removals.restore(&block.removals);
-            for (client_id, record) in block.sessions {
-                if !fresh.sessions.restore(client_id, &record) {
-                    return Err(reader.damaged(format!("entry {} used two sessions", record.used)));
-                }
-                fresh.contents.sessions.insert(client_id, record.used, Some(record));
-            }
-        }
-        for (database, load, ending) in loads {
-            fresh.contents.database(database).fill(load);
-            fresh.databases[usize::from(database)].deadlines.insert_all(ending);
-        }
-        reader.verify(fresh.summary())?;
-        fresh.contents.publish(fresh.summary());
-        self.store.replace(Arc::clone(&fresh.contents));
-        self.store.changes().restart(fresh.index);
-        self.store.notices.publish(fresh.index, &mut vec![(fresh.index, Notice::Gap)]);
-        fresh.store = self.store.clone();
-        *self = fresh;
-        Ok(())
-    }
-
-    /// Counts a key of a snapshot, and adds it to the load of its database.
-    fn load(&mut self, stored: StoredKey<'_>, loads: &mut Vec<(u8, Load, Ending)>) {
-        let StoredKey { database, key, revision, string } = stored;
-        if loads.last().is_none_or(|(last, ..)| *last != database) {
-            loads.push((database, Load::new(), Ending::default()));
-        }
-        let (_, load, ending) = loads.last_mut().expect("there is one for each database");
-        let share = share(database, key, revision, string);
-        if share.due != 0 {
-            ending.push(share.due, key);
-            if ending.is_full() {
-                self.databases[usize::from(database)].deadlines.insert_all(std::mem::take(ending));
-            }
-        }
-        self.count(database, &share);
-        load.push(key, revision, string, share.hash);
-    }
-
-    /// Sets a key. An entry sets a key at most once.
-    fn set(&mut self, index: u64, database: u8, key: &[u8], item: Item) {
+    /// Sets a key. An entry sets a key at most once. Returns the deadline that it had.
+    fn set(&mut self, index: u64, database: u8, key: &[u8], item: Item) -> u64 {
         if database == 0 {
             if self.expired(0, key).is_some_and(|old| old.has_ended(self.time)) {
                 self.fresh.note_removed(index, key);
             }
             self.fresh.note_set(index, key, &item);
         }
-        self.insert(database, key, index, item);
+        let datum = datum(database, key, item, index);
+        let added = share(database, key, index, HeldValue::of(&datum));
+        self.count(database, &added);
         self.revision = index;
+        self.put(database, key, (index, Some(datum)), added.due)
     }
 
     /// Removes a key and gives its value, if it was there and had not ended.
@@ -514,7 +513,7 @@ impl KvMachine {
         if database == 0 {
             self.fresh.note_removed(index, key);
         }
-        self.put(database, key, (index, None));
+        self.put(database, key, (index, None), 0);
         // Nodes of the first release, whose logs have no time, do not have the table.
         if self.time > 0 {
             self.contents.removals.note_key(database, key, index);
@@ -524,29 +523,28 @@ impl KvMachine {
         if old.item.has_ended(self.time) { None } else { old.item.value.into_string() }
     }
 
-    /// Adds a value to the state, the counts and the hash.
-    fn insert(&mut self, database: u8, key: &[u8], revision: u64, item: Item) {
-        let datum = datum(database, key, item, revision);
-        let added = share(database, key, revision, HeldValue::of(&datum));
-        // First, because the value before may have the same deadline.
-        self.put(database, key, (revision, Some(datum)));
-        self.count(database, &added);
-        if added.due != 0 {
-            self.databases[usize::from(database)].deadlines.insert(added.due, key);
-        }
-    }
-
-    /// Replaces what a key holds, and takes that out of the counts and the hash.
-    fn put(&mut self, database: u8, key: &[u8], version: page::Version) {
-        if self.store.notices.wants_changes() && !is_hidden(database, key) {
-            self.notices.push((version.0, Notice::Changed(Bytes::copy_from_slice(key))));
+    /// Replaces what a key holds by a version that is [`due`](HeldValue::due) then. Takes the old
+    /// one out of the counts and the hash, and returns its deadline.
+    fn put(&mut self, database: u8, key: &[u8], version: page::Version, due: u64) -> u64 {
+        if is_hidden(database, key) {
+            self.has_changed_users |= key == USERS;
+        } else if self.store.notices.wants_changes() {
+            let notice = Notice::Changed { key: Bytes::copy_from_slice(key), author: self.author };
+            self.notices.push((version.0, notice));
         }
         let share = |revision, old: HeldValue<'_>| share(database, key, revision, old);
         let replaced = self.contents.database(database).put(key, version, share);
-        self.discount(database, key, replaced.share);
+        let (old_deadline, old_due) = replaced.share.as_ref().map_or((0, 0), |old| (old.deadline, old.due));
+        self.databases[usize::from(database)].deadlines.change(key, old_due, due);
+        if let Some(old) = replaced.share {
+            self.discount(database, &old);
+            // The versions of a collection share most of their memory.
+            self.replaced_bytes += if old.is_collection { old.bytes.min(16 << 10) } else { old.bytes };
+        }
         if replaced.must_settle {
             self.settle(database, &self.contents.horizon());
         }
+        old_deadline
     }
 
     /// Removes values that were replaced since the last publication and that no reader needs.
@@ -558,27 +556,19 @@ impl KvMachine {
 
     /// Adds a version to the counts and the hash.
     fn count(&mut self, database: u8, share: &Share) {
-        let Totals { counts, hash, collections, .. } = &mut self.databases[usize::from(database)];
+        let Totals { counts, hash, .. } = &mut self.databases[usize::from(database)];
         counts.keys += 1;
         counts.bytes += share.bytes;
         counts.ending += u64::from(share.deadline != 0);
-        *collections += u64::from(share.is_collection);
         *hash = hash.wrapping_add(share.hash);
     }
 
     /// Takes a version that is not live any more out of the counts and the hash.
-    fn discount(&mut self, database: u8, key: &[u8], share: Option<Share>) {
-        let Some(share) = share else { return };
-        let Totals { counts, hash, collections, deadlines } = &mut self.databases[usize::from(database)];
+    fn discount(&mut self, database: u8, share: &Share) {
+        let Totals { counts, hash, .. } = &mut self.databases[usize::from(database)];
         counts.keys -= 1;
         counts.bytes -= share.bytes;
         counts.ending -= u64::from(share.deadline != 0);
-        *collections -= u64::from(share.is_collection);
-        // The versions of a collection share most of their memory.
-        self.replaced_bytes += if share.is_collection { share.bytes.min(16 << 10) } else { share.bytes };
-        if share.due != 0 {
-            deadlines.remove(share.due, key);
-        }
         *hash = hash.wrapping_sub(share.hash);
     }
 }
@@ -621,7 +611,8 @@ impl StateMachine for KvMachine {
 }
 
 impl FrozenState for Frozen {
-    fn write_to(self: Box<Self>, sink: &mut dyn io::Write) -> io::Result<()> {
+    fn write_to(mut self: Box<Self>, sink: &mut dyn io::Write) -> io::Result<()> {
+        self.is_last = true;
         self.write(sink)
     }
 }

@@ -8,7 +8,7 @@
 //!                       version 2: time
 //!     kind 6  removals  the index in each place of the table    (version 2, the second block)
 //!     kind 2  data      key, revision, value              ascending keys
-//!     kind 5  keys      database u8, then type u8, key, revision, deadline, value    ascending keys
+//!     kind 5  keys      database u8, then type u8, key, revision, deadline, value
 //!     kind 7  part      type u8, records of the large collection in the next key (version 3)
 //!     kind 3  sessions  client_id, sequence, used, outcome ascending clients
 //!     kind 4  trailer   keys, live_bytes, sessions, state_hash   (the last block)
@@ -16,8 +16,9 @@
 //!
 //! Version 2 has kind 6, and kind 5 in place of kind 2. A state without a time, which is one
 //! without databases and deadlines, is written in version 1, which the first release reads.
-//! Version 3 is written if there are collections. The value of a packed one is its records, and
-//! that of a large one is empty.
+//! In both, keys ascend. Version 3 has collections: the value of a packed one is its records, and
+//! that of a large one is empty. Version 4 has the keys in the order in which the store holds them,
+//! by their hashes. It is written once the log has had effects, which all members then understand.
 //!
 //! A block's checksum is verified before its payload is looked at, and the trailer must agree with
 //! what was read: a snapshot that is cut, damaged or from a state that does not hash to the same
@@ -47,10 +48,13 @@ const MAGIC_2: [u8; 8] = *b"MOONKV\x02\0";
 /// The same for one with collections.
 const MAGIC_3: [u8; 8] = *b"MOONKV\x03\0";
 
+/// The same for one whose keys do not ascend.
+const MAGIC_4: [u8; 8] = *b"MOONKV\x04\0";
+
 /// Type of a value that is no [`Kind`].
 const TYPE_STRING: u8 = 1;
 
-/// A block ends after about so many bytes. It is gathered in one go, which must not take long.
+/// A block ends after about so many bytes.
 const BLOCK_BYTES: usize = 8 << 10;
 
 /// Sessions in one block; their outcomes may carry values.
@@ -104,12 +108,14 @@ pub struct Frozen {
     summary: Summary,
     /// See [`Removals`](crate::keyspace::removals::Removals).
     removals: Vec<u64>,
-    has_collections: bool,
+    has_effects: bool,
+    /// It is written only once.
+    pub(super) is_last: bool,
 }
 
 impl Frozen {
-    pub(super) fn new(pin: Pin, summary: Summary, removals: Vec<u64>, has_collections: bool) -> Frozen {
-        Frozen { pin, summary, removals, has_collections }
+    pub(super) fn new(pin: Pin, summary: Summary, removals: Vec<u64>, has_effects: bool) -> Frozen {
+        Frozen { pin, summary, removals, has_effects, is_last: false }
     }
 
     /// The counts at that moment.
@@ -125,7 +131,7 @@ impl Frozen {
         let time = self.pin.time();
         sink.write_all(match time {
             0 => &MAGIC,
-            _ if self.has_collections => &MAGIC_3,
+            _ if self.has_effects => &MAGIC_4,
             _ => &MAGIC_2,
         })?;
         let mut block = vec![KIND_HEADER];
@@ -173,38 +179,32 @@ impl Frozen {
     /// Writes the blocks of a database, in version 2 if the state `has_time`.
     fn write_keys(&self, sink: &mut dyn io::Write, database: u8, has_time: bool) -> io::Result<()> {
         let mut block = if has_time { vec![KIND_KEYS, database] } else { vec![KIND_DATA] };
-        let (empty, mut after) = (block.len(), None);
-        loop {
-            let mut large = None;
-            self.pin.visit_after(database, after.take().as_ref(), |key, revision, held| {
-                large = held.large().map(|collection| (collection.clone(), block.len()));
-                if has_time {
-                    block.push(held.kind.map_or(TYPE_STRING, |kind| kind as u8));
-                }
-                put_bytes(&mut block, key);
-                put_varint(&mut block, revision);
-                if has_time {
-                    put_varint(&mut block, held.deadline);
-                }
-                put_bytes(&mut block, held.value);
-                after = (block.len() >= BLOCK_BYTES || large.is_some()).then(|| Bytes::copy_from_slice(key));
-                after.is_none()
-            });
-            if let Some((collection, start)) = large {
-                if start > empty {
-                    write_block(sink, &block[..start])?;
-                }
-                block.drain(empty..start);
-                write_parts(sink, &collection)?;
-            }
-            if block.len() > empty {
+        let (empty, mut result) = (block.len(), Ok(()));
+        let mut write = |key: &[u8], revision, held: HeldValue<'_>| {
+            if block.len() > empty && (block.len() >= BLOCK_BYTES || held.large().is_some()) {
                 write_block(sink, &block)?;
+                block.truncate(empty);
             }
-            if after.is_none() {
-                return Ok(());
+            held.large().map_or(Ok(()), |collection| write_parts(sink, collection))?;
+            block.extend(has_time.then(|| held.kind.map_or(TYPE_STRING, |kind| kind as u8)));
+            put_bytes(&mut block, key);
+            put_varint(&mut block, revision);
+            if has_time {
+                put_varint(&mut block, held.deadline);
             }
-            block.truncate(empty);
+            put_bytes(&mut block, held.value);
+            Ok(())
+        };
+        let visit = |key: &[u8], revision, held: HeldValue<'_>| {
+            result = write(key, revision, held);
+            result.is_ok()
+        };
+        if has_time && self.has_effects {
+            self.pin.visit_stored(database, self.is_last, visit);
+        } else {
+            self.pin.visit_after(database, None, visit);
         }
+        result.and_then(|()| if block.len() > empty { write_block(sink, &block) } else { Ok(()) })
     }
 }
 
@@ -237,6 +237,8 @@ pub(super) struct Header {
     pub(super) revision: u64,
     /// 0 in a snapshot of version 1.
     pub(super) time: u64,
+    /// Whether it has version 3 or 4.
+    pub(super) has_effects: bool,
 }
 
 /// A key of a snapshot, where it lies in its block.
@@ -272,10 +274,11 @@ impl<'a> SnapshotReader<'a> {
     pub(super) fn open(source: &'a mut dyn io::Read) -> Result<SnapshotReader<'a>, SnapshotError> {
         let mut magic = [0; 8];
         source.read_exact(&mut magic)?;
-        if ![MAGIC, MAGIC_2, MAGIC_3].contains(&magic) {
+        if ![MAGIC, MAGIC_2, MAGIC_3, MAGIC_4].contains(&magic) {
             return Err(SnapshotError::Foreign(magic));
         }
-        let header = Header { applied_index: 0, revision: 0, time: 0 };
+        let has_effects = magic >= MAGIC_3;
+        let header = Header { applied_index: 0, revision: 0, time: 0, has_effects };
         let mut reader = SnapshotReader {
             source,
             header,
@@ -292,7 +295,7 @@ impl<'a> SnapshotReader<'a> {
         let header = (|| {
             let (applied_index, revision) = (payload.varint()?, payload.varint()?);
             let time = if magic == MAGIC { 0 } else { payload.varint()? };
-            Ok(Header { applied_index, revision, time })
+            Ok(Header { applied_index, revision, time, has_effects })
         })();
         let header = header.map_err(|error: DecodeError| reader.damaged(error))?;
         payload.finish().map_err(|error| reader.damaged(error))?;
@@ -307,10 +310,11 @@ impl<'a> SnapshotReader<'a> {
         self.header
     }
 
-    /// The next block of records, or nothing after the trailer. `load` gets the keys in it.
+    /// The next block of records, or nothing after the trailer. `load` gets the keys in it, and
+    /// returns whether each is new.
     pub(super) fn next_block(
         &mut self,
-        load: impl FnMut(StoredKey<'_>),
+        load: impl FnMut(StoredKey<'_>) -> bool,
     ) -> Result<Option<Block>, SnapshotError> {
         if self.trailer.is_some() {
             return Ok(None);
@@ -406,7 +410,7 @@ impl<'a> SnapshotReader<'a> {
         kind: u8,
         database: u8,
         mut rest: &[u8],
-        mut load: impl FnMut(StoredKey<'_>),
+        mut load: impl FnMut(StoredKey<'_>) -> bool,
     ) -> Result<(), SnapshotError> {
         let mut last = self.last_key.as_ref().map(|(database, key)| (*database, &key[..]));
         while !rest.is_empty() {
@@ -415,16 +419,19 @@ impl<'a> SnapshotReader<'a> {
             if revision == 0 || revision > newest {
                 return Err(self.damaged(format!("revision {revision} is not in 1..={newest}")));
             }
-            if last >= Some((database, stored.key)) {
+            if !self.header.has_effects && last >= Some((database, stored.key)) {
                 return Err(self.damaged("keys are not in ascending order"));
             }
             last = Some((database, stored.key));
-            match self.large.take() {
+            let is_new = match self.large.take() {
                 None => load(stored),
                 Some(large) => {
                     let item = Item { value: Value::Collection(large), deadline: stored.string.deadline };
-                    load(StoredKey { string: HeldValue::of(&Datum { item, hash: None }), ..stored });
+                    load(StoredKey { string: HeldValue::of(&Datum { item, hash: None }), ..stored })
                 }
+            };
+            if !is_new {
+                return Err(self.damaged("a key comes twice"));
             }
         }
         self.last_key = last.map(|(database, key)| (database, key.to_vec()));

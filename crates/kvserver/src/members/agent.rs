@@ -253,6 +253,14 @@ impl<H: Host> Agent<H> {
         Ok(step)
     }
 
+    /// The deadline of what takes at most `near` in one data centre.
+    fn deadline(&self, near: Duration) -> Instant {
+        let longest = |replica: &Replica<_>| {
+            replica.members().members().iter().filter_map(|it| replica.round_trip(it.id)).max()
+        };
+        time::now() + near + self.roster().replica.get().and_then(longest).unwrap_or_default() * 4
+    }
+
     /// Asks at all known places at the same time, and then at those that the answers name.
     fn ask_all(&self) -> Vec<Answer> {
         let (roster, own) = (self.roster(), self.roster().introduction());
@@ -278,7 +286,7 @@ impl<H: Host> Agent<H> {
             if places.is_empty() {
                 return answers;
             }
-            let deadline = time::now() + ANSWER_TIMEOUT;
+            let deadline = self.deadline(ANSWER_TIMEOUT);
             let ask = |((id, place), is_expected): ((NodeId, String), bool)| {
                 let question = Question {
                     start: own.data().and_then(|data| data.start),
@@ -395,7 +403,7 @@ impl<H: Host> Agent<H> {
             answer.node().and_then(|node| node.data()).is_some_and(|data| data.leader == Some(answer.id))
         }) {
             self.host.reach(answer.id, &answer.place);
-            self.host.end_term(answer.id, term, time::now() + ANSWER_TIMEOUT);
+            self.host.end_term(answer.id, term, self.deadline(ANSWER_TIMEOUT));
         }
         let mut origin = Origin::new(founders);
         (origin.forgotten_term, origin.votes_at_once) = (term, stand_in.is_some());
@@ -416,7 +424,7 @@ impl<H: Host> Agent<H> {
         }
         match upkeep {
             Upkeep::Done | Upkeep::Later => {}
-            Upkeep::Request(leader) => self.host.ask_to_replace(leader, time::now() + ANSWER_TIMEOUT),
+            Upkeep::Request(leader) => self.host.ask_to_replace(leader, self.deadline(ANSWER_TIMEOUT)),
             Upkeep::HandOver(heir) => replica.transfer_leadership(heir),
             Upkeep::Record(next, text) => {
                 // The list may have changed since the round began. Then the next round decides
@@ -427,7 +435,7 @@ impl<H: Host> Agent<H> {
                         *members = next.clone();
                     }
                 };
-                match replica.change_members(edit, time::now() + CHANGE_TIMEOUT) {
+                match replica.change_members(edit, self.deadline(CHANGE_TIMEOUT)) {
                     Ok(_) => tracing::info!("{text}"),
                     Err(error) => tracing::debug!(%error, "not recorded yet: {text}"),
                 }

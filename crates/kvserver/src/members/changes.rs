@@ -11,16 +11,17 @@ use fiber_runtime::time;
 use raft_core::core::{ChangeRefused, Member, Membership, NodeId, Standing};
 use raft_core::replica::{ChangeError, Replica, StateMachine};
 
-use super::facts::{Introduction, is_majority, is_recorded, numbers, recorded_place};
+use super::facts::{DIRECTORIES_SINCE, Introduction, is_majority, is_recorded, numbers, recorded_place};
 use super::roster::Roster;
 use crate::command::FIRST_APPLICATION_VERSION;
+use crate::command::health::spare_voters;
 use crate::command::since::lowest_version;
 
 /// Pause between two attempts to reach a node.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// How long a node that is to be added may take to answer. It may be about to start.
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a node that is to be added may take to answer. It may be about to start, or far away.
+const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 type Ask<'a> = dyn Fn(NodeId, &str, Instant) -> Result<Introduction, String> + 'a;
 
@@ -47,7 +48,8 @@ pub(crate) enum Failure {
 }
 
 /// Changes member `id` at the leader. Unless `is_forced`, the voters that answer must be a majority
-/// afterwards. `ask` asks for a node at an address, until a deadline.
+/// afterwards, and each zone that may fail still may. `ask` asks for a node at an address, until a
+/// deadline.
 pub(crate) fn change<S: StateMachine>(
     roster: &Roster<S>,
     ask: &Ask<'_>,
@@ -81,6 +83,7 @@ pub(crate) fn change<S: StateMachine>(
     let is_addition = matches!(change, Change::Add { .. });
     let edit = move |members: &mut Membership| edit(members, id, &change, newcomer.as_ref(), &known);
     if !is_forced {
+        check_zones(&members, &edit)?;
         check_majority(roster, replica, ask, &edit, deadline)?;
     }
     match replica.change_members(edit, deadline) {
@@ -111,6 +114,9 @@ fn edit(
         let mut member = Member::new(id);
         (member.incarnation, member.application) =
             (node.incarnation, node.application.max(FIRST_APPLICATION_VERSION));
+        if lowest_version(members) >= DIRECTORIES_SINCE {
+            member.zone.clone_from(&node.zone.name);
+        }
         member
     });
     let Some(mut member) = members.get(id).cloned().or(newcomer) else { return };
@@ -184,6 +190,29 @@ fn is_too_old(node: &Introduction, members: &Membership) -> bool {
     node.application.max(FIRST_APPLICATION_VERSION) < lowest_version(members)
 }
 
+/// Refuses a change after which the loss of a zone would stop the cluster, if it does not now.
+fn check_zones(members: &Membership, edit: &dyn Fn(&mut Membership)) -> Result<(), Failure> {
+    // Learners that are to vote count as they will.
+    let survives = |members: &Membership, zone: &str| {
+        let voters = members.members().iter().filter(|member| member.votes() || member.promote);
+        spare_voters(voters.map(|member| member.zone != zone)).is_some()
+    };
+    let mut target = members.clone();
+    edit(&mut target);
+    let mut zones = members
+        .members()
+        .iter()
+        .filter(|member| member.votes() || member.promote)
+        .map(|member| &member.zone)
+        .filter(|zone| !zone.is_empty());
+    match zones.find(|zone| survives(members, zone) && !survives(&target, zone)) {
+        None => Ok(()),
+        Some(zone) => Err(Failure::Refused(format!(
+            "the cluster survives the loss of the zone {zone} now, and would not afterwards. Use --force if that is meant"
+        ))),
+    }
+}
+
 /// Refuses a change after which nothing could be written.
 fn check_majority<S: StateMachine>(
     roster: &Roster<S>,
@@ -248,6 +277,33 @@ fn check_majority<S: StateMachine>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_change_that_ends_the_tolerance_of_a_zone_is_refused() {
+        let member = |(id, zone): (u64, char)| {
+            let mut member = Member::new(NodeId(id)).with(Standing::Voter);
+            member.zone = zone.into();
+            member
+        };
+        let allows = |before: &str, after: &str| {
+            let [before, after] =
+                [before, after].map(|zones| Membership::new(1, (0..).zip(zones.chars()).map(member)));
+            check_zones(&before, &|members| members.clone_from(&after)).is_ok()
+        };
+        assert!(
+            !allows("abc", "ab")
+                && !allows("abc", "abca")
+                && !allows("aabbc", "aabb")
+                && !allows("aabbc", "aabbca")
+        );
+        assert!(
+            allows("a", "ab")
+                && allows("abc", "abcd")
+                && allows("ab", "abc")
+                && allows("aaa", "aa")
+                && allows("aabbc", "aabbcc")
+        );
+    }
 
     #[test]
     fn a_member_that_is_added_again_keeps_the_ports_that_the_request_leaves_out() {

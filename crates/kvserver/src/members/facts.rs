@@ -23,6 +23,7 @@ pub(crate) struct Conf {
     pub(crate) nodes: BTreeMap<NodeId, Vec<String>>,
     /// The version of the application that this program understands.
     pub(crate) application: u16,
+    pub(crate) zone: Zone,
     /// `--join`: without data, the node never founds a cluster.
     pub(crate) joins: bool,
     /// [`VOTE_FLAG`](super::VOTE_FLAG).
@@ -44,7 +45,16 @@ pub(crate) struct Introduction {
     pub(crate) is_forced: bool,
     /// The nodes of its conf file. Empty before version 0.3.
     pub(crate) configured: Vec<NodeId>,
+    pub(crate) zone: Zone,
     pub(crate) holds: Holds,
+}
+
+/// Where a node stands, by its own conf file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Zone {
+    /// Empty if it has none.
+    pub(crate) name: String,
+    pub(crate) is_preferred: bool,
 }
 
 /// What a directory holds.

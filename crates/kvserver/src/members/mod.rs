@@ -48,7 +48,7 @@ mod tests;
 
 pub(crate) use agent::{Agent, Host, StartError};
 pub(crate) use changes::{Change, Failure, change};
-pub(crate) use facts::{Conf, Data, Holds, Introduction, Question, Reply, StandIn};
+pub(crate) use facts::{Conf, Data, Holds, Introduction, Question, Reply, StandIn, Zone};
 pub(crate) use notes::Start;
 pub use recover::{RecoverError, Survivor};
 pub(crate) use recover::{Recoverable, recover};

@@ -94,6 +94,7 @@ impl<S: StateMachine> Roster<S> {
             application: *application,
             is_forced: *is_forced,
             configured: nodes.keys().copied().collect(),
+            zone: self.conf.zone.clone(),
             holds: match replica {
                 Some(replica) => Holds::Data(Box::new(self.data(replica))),
                 None if self.state.lock(|state| state.is_damaged) => Holds::Damage,

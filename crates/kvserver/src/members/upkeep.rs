@@ -1,5 +1,5 @@
 //! The rules by which a leader keeps the list of members true to what the nodes answer: their
-//! directories, addresses and versions, and the number of the cluster. Pure, as all rules.
+//! directories, addresses, zones and versions, and the number of the cluster. Pure, as all rules.
 //!
 //! The lowest version among the members decides which commands the log may have. It never falls:
 //! versions are recorded when all have risen, and an older node is neither added nor replaced. So
@@ -9,13 +9,18 @@ use std::time::Duration;
 
 use raft_core::core::{Member, Membership, NodeId, Standing};
 
-use super::facts::{Data, Facts, Introduction, Peer, is_majority, is_recorded, recorded_place};
+use super::facts::{
+    DIRECTORIES_SINCE, Data, Facts, Introduction, Peer, is_majority, is_recorded, recorded_place,
+};
 use crate::command::FIRST_APPLICATION_VERSION;
 use crate::command::since::lowest_version;
 
 /// What an upgraded cluster records about itself waits so long after a start. Until then, nodes
 /// that are compared have equal logs.
 const SETTLING: Duration = if cfg!(test) { Duration::ZERO } else { Duration::from_secs(2) };
+
+/// The priority of the members in the preferred zone, unless an operator has given them another.
+const PREFERRED: i8 = 64;
 
 /// What a node does about the list.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +43,12 @@ pub(super) fn upkeep(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkee
     if data.members.is_joint() {
         return Upkeep::Later;
     }
-    let steps = [addresses(facts, data, peers), directories(facts, data, peers), upgrade(facts, data, peers)];
+    let steps = [
+        addresses(facts, data, peers),
+        directories(facts, data, peers),
+        upgrade(facts, data, peers),
+        zones(facts, data, peers),
+    ];
     let rank = |step: &Upkeep| match step {
         Upkeep::Record(..) | Upkeep::HandOver(_) | Upkeep::Request(_) => 0,
         Upkeep::Later => 1,
@@ -169,4 +179,35 @@ fn upgrade(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
         }
         _ => Upkeep::Later,
     }
+}
+
+/// Records the zone that each member names, and the priority that follows from it. Members before
+/// version 0.3 would drop the zones.
+fn zones(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
+    let (own, mut next) = (facts.own, data.members.clone());
+    if lowest_version(&next) < DIRECTORIES_SINCE {
+        return Upkeep::Done;
+    }
+    for mut member in data.members.members().iter().cloned() {
+        let node =
+            if member.id == own.id { Some(own) } else { process(data, peers, member.id).map(|it| it.node) };
+        let Some(zone) = node.filter(|node| data.counts(node)).map(|node| &node.zone) else { continue };
+        member.priority = match (member.priority, zone.is_preferred) {
+            (0, true) => PREFERRED,
+            (PREFERRED, false) if !member.zone.is_empty() => 0,
+            (priority, _) => priority,
+        };
+        member.zone.clone_from(&zone.name);
+        next.set(member);
+    }
+    if next == data.members {
+        return Upkeep::Done;
+    }
+    let zones = next
+        .members()
+        .iter()
+        .filter(|it| !it.zone.is_empty())
+        .map(|it| format!("node {} {}", it.id, it.zone));
+    let text = format!("the zones of the members are: {}", zones.collect::<Vec<_>>().join(", "));
+    Upkeep::Record(next, text)
 }

@@ -18,12 +18,12 @@ use crate::http;
 /// `/proc` during a scrape, connections that are being refused.
 const OWN_FILES: usize = 72;
 
-/// Files for each peer: the raft channel, the pool's connections for forwarding, and a snapshot on
+/// Files for each peer: two Raft channels, the connections for forwarding, and a snapshot on
 /// its way.
-const FILES_PER_PEER: usize = 8;
+const FILES_PER_PEER: usize = 9;
 
 /// Connections of other members that are admitted when clients have taken all of the RPC listener.
-pub(super) const MEMBER_CONNECTIONS: usize = 24;
+pub(super) const MEMBER_CONNECTIONS: usize = 30;
 
 /// A listener serves at least so many connections, however low the limit is.
 const FEWEST_CONNECTIONS: usize = 4;

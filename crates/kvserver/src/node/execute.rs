@@ -1,4 +1,5 @@
 //! Executing batches: here if this node leads, else on the leader, else after a short wait for one.
+//! A follower answers [reads](super::reads) itself.
 //!
 //! What makes this correct is the line between "nothing was appended", after which the batch may
 //! take another way, and everything else, after which it may not: a batch is never sent twice if it
@@ -38,12 +39,7 @@ impl Node {
         deadline: Instant,
         forwarding: Forwarding,
     ) -> Vec<Answer<Request>> {
-        let options = ExecuteOptions {
-            deadline,
-            reply_bytes: self.reply_bytes(),
-            read_mode: ReadMode::Configured,
-            forwarding,
-        };
+        let options = ExecuteOptions::new(deadline, self.reply_bytes(), ReadMode::Configured, forwarding);
         let mut answers = Vec::with_capacity(batch.len());
         while answers.len() < batch.len() {
             answers.extend(self.execute_first(&batch[answers.len()..], options));
@@ -72,9 +68,12 @@ impl Node {
             (Ok(part), None) => self.execute_here(part, options),
             (Ok(part), Some(hop)) => self.forward(hop, part, options),
         };
-        let answers =
-            self.at_leader(options.deadline, options.forwarding, |_| attempt(None), |hop| attempt(Some(hop)));
-        let mut answers = answers.unwrap_or_else(|trouble| vec![Err(trouble.error()); part.len()]);
+        let mut answers = self.read_as_follower(part, options).unwrap_or_default();
+        while answers.is_empty() {
+            answers = self
+                .at_leader(options.deadline, options.forwarding, |_| attempt(None), |hop| attempt(Some(hop)))
+                .unwrap_or_else(|trouble| vec![Err(trouble.error()); part.len()]);
+        }
         if matches!(answers.last(), Some(Err(KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. }))) {
             let skipped =
                 |operation: &T| operation.check(&limits).and(Err(KvError::refused(Refusal::Skipped)));

@@ -6,7 +6,7 @@
 //!   a node without a leader  keeps what it knew; after the limit it is cut off, and no member is up
 //! ```
 //!
-//! The limit is the election timeout, and at least [`SHORTEST_LIMIT`].
+//! The limit is the election timeout, at least [`SHORTEST_LIMIT`], and six round trips.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -45,6 +45,8 @@ struct Observed {
 struct Peer {
     is_up: bool,
     match_index: u64,
+    /// As the leader has reported it.
+    round_trip_us: u64,
     /// On the leader: the first look after its last answer.
     silent_since: Option<Instant>,
 }
@@ -65,14 +67,22 @@ impl Observed {
                 (!peer.recent_active).then(|| before.and_then(|before| before.silent_since).unwrap_or(now));
             let was_up = before.is_none_or(|before| before.is_up);
             let is_up = silent_since.is_none_or(|since| was_up && now < since + limit);
-            (peer.id.0, Peer { is_up, match_index: peer.match_index, silent_since })
+            (peer.id.0, Peer { is_up, match_index: peer.match_index, round_trip_us: 0, silent_since })
         };
         self.peers = peers.iter().map(observe).collect();
     }
 
     fn note_report(&mut self, members: &[MemberHealth]) {
         let peer = |member: &MemberHealth| {
-            (member.id, Peer { is_up: member.is_up, match_index: member.match_index, silent_since: None })
+            (
+                member.id,
+                Peer {
+                    is_up: member.is_up,
+                    match_index: member.match_index,
+                    round_trip_us: member.round_trip_us,
+                    silent_since: None,
+                },
+            )
         };
         self.peers = members.iter().map(peer).collect();
     }
@@ -91,13 +101,19 @@ impl Node {
             (observed.peers.clone(), observed.last_contact)
         });
         let is_cut_off = leader.is_none() && now >= last_contact + limit;
+        let newest = peers.values().map(|peer| peer.match_index).max().unwrap_or(0);
         let member = |&MemberEntry { id, votes, .. }: &MemberEntry| {
             let (is_up, match_index) = match (peers.get(&id), &raft) {
                 (_, Some(raft)) if id == self.id.0 => (true, raft.persisted_index),
                 (Some(peer), _) => (peer.is_up || leader == Some(NodeId(id)), peer.match_index),
                 (None, _) => (true, 0),
             };
-            MemberHealth { id, votes, is_up: is_up && !is_cut_off, match_index }
+            let (last, round_trip_us) = match raft.as_ref().filter(|raft| raft.role == Role::Leader) {
+                Some(raft) => (raft.last_log_index, self.round_trip_to(NodeId(id)).as_micros() as u64),
+                None => (newest, peers.get(&id).map_or(0, |peer| peer.round_trip_us)),
+            };
+            let lag = last.saturating_sub(match_index);
+            MemberHealth { id, votes, is_up: is_up && !is_cut_off, match_index, lag, round_trip_us }
         };
         let mut members: Vec<MemberHealth> = self.member_entries().iter().map(member).collect();
         if members.is_empty() {
@@ -105,10 +121,26 @@ impl Node {
             let unheard = |id: &u64| MemberHealth { id: *id, ..MemberHealth::default() };
             members = self.config.nodes.keys().map(unheard).collect();
         }
-        Health { is_cut_off, members }
+        let listed = self.group.replica.get().map(Replica::members).unwrap_or_default();
+        let zones =
+            listed.members().iter().filter(|it| !it.zone.is_empty()).map(|it| (it.id.0, it.zone.clone()));
+        Health { is_cut_off, members, zones: zones.collect() }
     }
 
-    /// Writes what the leader knows about each other member. Other nodes write no samples.
+    /// Zero if it is not known.
+    fn round_trip_to(&self, id: NodeId) -> Duration {
+        self.group.replica.get().and_then(|replica| replica.round_trip(id)).unwrap_or_default()
+    }
+
+    /// The other members, each with the round trip from this node.
+    fn round_trips(&self) -> Vec<(NodeId, Duration)> {
+        let members = self.group.replica.get().map(Replica::members).unwrap_or_default();
+        let others = members.members().iter().map(|member| member.id).filter(|id| *id != self.id);
+        others.map(|id| (id, self.round_trip_to(id))).collect()
+    }
+
+    /// Writes what the leader knows about each other member. Other nodes write only their round
+    /// trips.
     pub(super) fn write_health(&self, text: &mut Text<'_>) {
         let leads = self.group.replica.get().map(Replica::status).filter(|raft| raft.role == Role::Leader);
         let (peers, last_index) = leads.map_or((Vec::new(), 0), |raft| (raft.peers, raft.last_log_index));
@@ -128,10 +160,17 @@ impl Node {
         family("kv_raft_peer_match_index", "As a leader: how far a peer's log agrees.", &|peer| {
             peer.match_index
         });
+        let name = "kv_raft_peer_round_trip_seconds";
+        text.family(name, "The round trip from this node to a peer.", "gauge");
+        for (id, round_trip) in self.round_trips().into_iter().filter(|(_, it)| !it.is_zero()) {
+            text.sample(name, &labels(&[("peer", &id.to_string())]), round_trip.as_secs_f64());
+        }
+        let spare = health.spare_voters().map_or(-1, |spare| spare as i64);
+        text.gauge("kv_raft_spare_voters", "Voters that may still fail; -1 without a majority.", spare);
     }
 
     fn silence_limit(&self) -> Duration {
-        self.config.settings.election_ms.max(SHORTEST_LIMIT)
+        self.config.settings.election_ms.max(SHORTEST_LIMIT) + self.group.round_trip() * 6
     }
 
     /// Takes a look as the leader, and logs the changes against `gone`. Returns the pause until the
@@ -164,7 +203,7 @@ impl Node {
     fn ask_for_health(&self, leader: Option<NodeId>) -> Option<Vec<MemberHealth>> {
         let asked = self.leader_now(leader).or_else(|| self.detour().map(|hop| hop.to))?;
         let channel = Intercepted::new(self.pool.channel_to(&self.target(asked)?), self.calls.clone());
-        match ask_health(channel, time::now() + PERIOD) {
+        match ask_health(channel, self.group.call_deadline(PERIOD)) {
             Ok(health) => Some(health.members),
             // Before 0.3.0 a leader does not report. The members say whether they follow one.
             Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
@@ -186,6 +225,7 @@ impl Node {
 pub(super) fn observe_members(node: &Node) {
     let mut gone = BTreeSet::new();
     while !node.is_stopping() {
+        node.group.set_round_trip(node.round_trips().into_iter().map(|(_, it)| it).max().unwrap_or_default());
         let raft = node.group.replica.get().map(Replica::status);
         let leader = raft.as_ref().and_then(|raft| raft.leader);
         let (pause, report) = match raft.filter(|raft| raft.role == Role::Leader) {

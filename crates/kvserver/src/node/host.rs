@@ -17,7 +17,7 @@ use super::startup::replica_config;
 use super::{Node, directory, space};
 use crate::config::{Config, LeaseUse};
 use crate::machine::KvMachine;
-use crate::members::{Conf, Host, Question, Reply, Roster, Start, StartError};
+use crate::members::{Conf, Host, Question, Reply, Roster, Start, StartError, Zone};
 use crate::wire::proto::{EndTermRequest, KvPeerClient, ReplaceRequest};
 
 /// A node as the [`Host`] of its agent.
@@ -69,6 +69,8 @@ impl Host for NodeHost {
         let (node, settings) = (&self.node, &self.node.config.settings);
         self.node.transport.add_metadata(START_METADATA, start.encode());
         let replica = prepared.start(Arc::clone(&self.node.transport) as Arc<dyn Transport>)?;
+        let group = Arc::downgrade(&node.group);
+        replica.set_read_stamp(move || group.upgrade().map_or(0, |group| group.stamp()));
         let roster = Arc::clone(&node.roster);
         let service = RaftService::new(replica.clone(), xxh3_64(settings.cluster.as_bytes()))
             .with_filter(move |incarnation, message| roster.admits(incarnation, message));
@@ -121,6 +123,8 @@ impl Host for NodeHost {
 /// What the conf file and the command line say about the place of node `id`.
 pub(super) fn conf(config: &Config, id: NodeId, options: Options) -> Conf {
     let members = config.nodes.keys().filter_map(|id| config.member(*id));
+    let later = config.settings.later();
+    let zone = later.zones.get(&id.0).cloned();
     Conf {
         id,
         name: config.settings.cluster.clone(),
@@ -128,6 +132,10 @@ pub(super) fn conf(config: &Config, id: NodeId, options: Options) -> Conf {
             .map(|member| (NodeId(member.id), vec![member.rpc, member.resp, member.http]))
             .collect(),
         application: options.application(),
+        zone: Zone {
+            is_preferred: zone.is_some() && zone == later.preferred_zone,
+            name: zone.unwrap_or_default(),
+        },
         joins: options.joins,
         is_forced: options.votes_without_data,
     }

@@ -3,7 +3,7 @@
 
 use raft_core::core::{EntryId, Member, Membership, NodeId, Standing};
 
-use crate::members::{Data, Holds, Introduction, StandIn, Start};
+use crate::members::{Data, Holds, Introduction, StandIn, Start, Zone};
 use crate::wire::proto::{self, Acquaintance, IntroduceResponse, LogState, Place};
 
 /// Encodes everything but the fields for nodes outside of the cluster.
@@ -19,7 +19,15 @@ pub(super) fn encode(node: &Introduction) -> Acquaintance {
     };
     let log = node.data().map(|data| encode_data(node.id, data, &mut message));
     let configured = node.configured.iter().map(|id| id.0).collect();
-    Acquaintance { node: Some(message), addresses: node.addresses.clone(), configured, log }
+    let Zone { name: zone, is_preferred } = node.zone.clone();
+    Acquaintance {
+        node: Some(message),
+        addresses: node.addresses.clone(),
+        configured,
+        log,
+        zone,
+        is_preferred,
+    }
 }
 
 /// Adds to `message` what version 0.2 knows of the data of node `id`, and returns the rest.
@@ -50,7 +58,7 @@ fn encode_data(id: NodeId, data: &Data, message: &mut IntroduceResponse) -> LogS
 
 /// Decodes a message. The error is text for operators.
 pub(super) fn decode(
-    Acquaintance { node, addresses, configured, log }: Acquaintance,
+    Acquaintance { node, addresses, configured, log, zone, is_preferred }: Acquaintance,
 ) -> Result<Introduction, String> {
     let message = node.ok_or("it does not introduce itself")?;
     let holds =
@@ -63,6 +71,7 @@ pub(super) fn decode(
         application: u16::try_from(message.application).unwrap_or(u16::MAX),
         is_forced: message.votes_without_data,
         configured: configured.into_iter().map(NodeId).collect(),
+        zone: Zone { name: zone, is_preferred },
         holds,
     })
 }

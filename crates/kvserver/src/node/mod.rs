@@ -28,6 +28,7 @@ mod host;
 
 mod introduction;
 
+mod link;
 mod manager;
 
 mod members;
@@ -46,6 +47,7 @@ mod peers;
 
 mod process;
 
+mod reads;
 mod recovery;
 
 mod reload;
@@ -113,7 +115,7 @@ use crate::group::{Group, Scripts};
 use crate::keyspace::RESERVED_DATABASE;
 use crate::machine::KvMachine;
 use crate::members::Roster;
-use crate::metrics::Registry;
+use crate::metrics::{Counter, Registry};
 use crate::redis::monitor::Monitors;
 use crate::service::{ExecuteOptions, Forwarding};
 use crate::traces::Traces;
@@ -134,6 +136,10 @@ pub struct Node {
     monitors: Arc<Monitors>,
     /// With leases: the index that a leader had applied when it last reported to a watch.
     applied_at_leader: AtomicU64,
+    /// An index that no answer to a forwarded program has gone beyond.
+    shown_by_leader: AtomicU64,
+    /// Until this uptime, linearizable reads go to the leader.
+    rests_until_ms: AtomicU64,
     /// Its place in the cluster.
     roster: Arc<Roster<KvMachine>>,
     /// Set with the replica.
@@ -158,7 +164,9 @@ pub struct Node {
     pool: Pool,
     started: Instant,
     metrics: Registry,
-    forwarded: Arc<crate::metrics::Counter>,
+    forwarded: Arc<Counter>,
+    follower_reads: Arc<Counter>,
+    local_reads: Arc<Counter>,
     /// Calls to the other nodes, by method.
     calls: CallMetrics,
     /// What `/metrics` and `rpcctl` show of the RPC between the nodes.
@@ -185,6 +193,11 @@ impl Node {
         let metrics = Registry::new();
         let forwarded =
             metrics.counter("kv_forwarded_total", "Batches of requests forwarded to the leader.", &[]);
+        let [follower_reads, local_reads] = ["linearizable", "local"].map(|kind| {
+            let help =
+                "Batches of reads answered from this node's state: linearizable as a follower, or local.";
+            metrics.counter("kv_replica_reads_total", help, &[("kind", kind)])
+        });
         let calls = CallMetrics::new();
         let diagnostics = Diagnostics::new().pool("forward", &pool).calls(&calls);
         let path = directory::path(&config.settings.data, id);
@@ -200,6 +213,8 @@ impl Node {
             findings: comparison::Findings::default(),
             monitors,
             applied_at_leader: AtomicU64::new(0),
+            shown_by_leader: AtomicU64::new(0),
+            rests_until_ms: AtomicU64::new(0),
             roster,
             raft: OnceLock::new(),
             space,
@@ -217,6 +232,8 @@ impl Node {
             started: time::now(),
             metrics,
             forwarded,
+            follower_reads,
+            local_reads,
             calls,
             diagnostics,
             traces: OnceLock::new(),
@@ -284,7 +301,7 @@ impl Backend for Node {
         read_mode: ReadMode,
     ) -> Vec<Answer> {
         let forwarding = self.forwarding();
-        self.execute_first(batch, ExecuteOptions { deadline, reply_bytes, read_mode, forwarding })
+        self.execute_first(batch, ExecuteOptions::new(deadline, reply_bytes, read_mode, forwarding))
     }
 
     fn scan(
@@ -294,11 +311,7 @@ impl Backend for Node {
         deadline: Instant,
         read_mode: ReadMode,
     ) -> Result<KeyPage, KvError> {
-        self.scan_keys(
-            from,
-            limit,
-            ExecuteOptions { deadline, reply_bytes: 1, read_mode, forwarding: self.forwarding() },
-        )
+        self.scan_keys(from, limit, ExecuteOptions::new(deadline, 1, read_mode, self.forwarding()))
     }
 
     fn takes_programs(&self) -> bool {
@@ -313,7 +326,7 @@ impl Backend for Node {
         read_mode: ReadMode,
     ) -> Vec<ProgramAnswer> {
         let forwarding = self.forwarding();
-        self.execute_first(programs, ExecuteOptions { deadline, reply_bytes, read_mode, forwarding })
+        self.execute_first(programs, ExecuteOptions::new(deadline, reply_bytes, read_mode, forwarding))
     }
 
     fn users(&self) -> Option<Bytes> {

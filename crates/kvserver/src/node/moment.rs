@@ -22,13 +22,13 @@ impl Node {
         let leader = self.group.replica.get().and_then(|replica| replica.standing().2);
         if let Some(leader) = leader.filter(|leader| *leader != self.id) {
             // The request has succeeded either way.
-            let _ = self.catch_up_with(leader, patience(deadline));
+            let _ = self.catch_up_with(leader, self.patience(deadline));
         }
     }
 
     /// Waits a short time until this node knows that `leader` leads.
     pub(crate) fn await_own_leader(&self, leader: NodeId, deadline: Instant) {
-        let deadline = patience(deadline);
+        let deadline = self.patience(deadline);
         let is_behind =
             || self.group.replica.get().is_some_and(|replica| replica.standing().2 != Some(leader));
         while is_behind() && time::now() < deadline {
@@ -56,10 +56,10 @@ impl Node {
         }
         Ok(self.group.store.view().pin_one())
     }
-}
 
-/// Returns the end of a wait that leaves time for the reply before `deadline`.
-fn patience(deadline: Instant) -> Instant {
-    let now = time::now();
-    now + OWN_STATE_TIMEOUT.min(deadline.saturating_duration_since(now) / 2)
+    /// Returns the end of a wait that leaves time for the reply before `deadline`.
+    fn patience(&self, deadline: Instant) -> Instant {
+        let now = time::now();
+        self.group.call_deadline(OWN_STATE_TIMEOUT).min(now + deadline.saturating_duration_since(now) / 2)
+    }
 }

@@ -85,7 +85,7 @@ impl Node {
         }
         let (reply_bytes, read_mode, forwarding) =
             (usize::MAX, ReadMode::Configured, Forwarding::ThroughOthers);
-        let options = ExecuteOptions { deadline, reply_bytes, read_mode, forwarding };
+        let options = ExecuteOptions::new(deadline, reply_bytes, read_mode, forwarding);
         let record = record::read(|program| self.execute_first(&[program], options).remove(0))?;
         record::parse(record.as_ref(), &self.openings().password.lock(|password| password.clone()))
             .map(Arc::new)

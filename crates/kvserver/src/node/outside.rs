@@ -210,7 +210,7 @@ pub(super) fn follow_members(node: &Arc<Node>) {
 /// Asks all known nodes for the members. The answer with the newest term counts. Of equal terms,
 /// the answer of a member counts, because others may know an older list.
 fn ask(node: &Arc<Node>) -> Option<Report> {
-    let deadline = time::now() + ANSWER_TIMEOUT;
+    let deadline = node.group.call_deadline(ANSWER_TIMEOUT);
     let ask = |(id, place): (NodeId, String)| {
         let node = Arc::clone(node);
         let ask = move || node.ask_for_report(id, &place, deadline).map(|report| (id, place, report));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fiber_rpc::intercept::Intercepted;
-use fiber_runtime::{FiberBuilder, JoinHandle, time};
+use fiber_runtime::{FiberBuilder, JoinHandle};
 use raft_core::core::NodeId;
 
 use super::Node;
@@ -36,9 +36,10 @@ impl Node {
         let address = self.target(NodeId(member.id));
         let channel =
             address.map(|address| Intercepted::new(self.pool.channel_to(&address), self.calls.clone()));
+        let deadline = self.group.call_deadline(PATIENCE);
         FiberBuilder::new().name("overview").spawn(move || {
             let client = KvClient::new(channel.ok_or("its address is not known")?);
-            let answer = client.status(&StatusRequest {}, time::now() + PATIENCE);
+            let answer = client.status(&StatusRequest {}, deadline);
             let answer = answer.map_err(|error| error.to_string())?;
             serde_json::from_str(&answer.json).map_err(|error| error.to_string())
         })

@@ -192,7 +192,9 @@ impl Service for LateRaftService {
     }
 
     fn call(&self, cx: &CallContext, method: &str, payload: Bytes) -> Result<Bytes, Status> {
-        let is_accepted = self.0.roster.accepts(cx.metadata().get(START_METADATA).and_then(Start::decode));
+        // Nodes ask for the protocol to measure the round trip, also before there is a cluster.
+        let is_accepted = method == "Protocol"
+            || self.0.roster.accepts(cx.metadata().get(START_METADATA).and_then(Start::decode));
         match self.0.raft.get() {
             Some(service) if is_accepted => service.call(cx, method, payload),
             Some(_) => Err(Status::new(Code::Unavailable, "the start of the sender is not known here yet")),

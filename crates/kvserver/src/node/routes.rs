@@ -1,18 +1,24 @@
 //! The way to the leader: forwarding over rpc, and what every failure on it means for the batch.
 
-use std::time::Duration;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use fiber_rpc::intercept::Intercepted;
 use fiber_rpc::{CallError, Caller, Code};
 use fiber_runtime::time;
-use raft_core::core::NodeId;
+use raft_core::core::{NodeId, Term};
 
 use super::Node;
 use super::execute::{Hop, failed};
 use crate::command::backend::MAX_BATCH_REQUESTS;
-use crate::command::program::MAX_PROGRAMS;
-use crate::command::{Choice, CommandError, KvError, Limits, NodeStatus, Program, Refusal, Request, Write};
+use crate::command::program::{MAX_PROGRAMS, decode_answers};
+use crate::command::since::{EFFECTS_SINCE, lowest_version};
+use crate::command::{
+    Choice, CommandError, KvError, Limits, NodeStatus, Origin, Program, Refusal, Request, Write,
+};
 use crate::group::{Answer, Operation};
+use crate::keyspace::receipts::Ticket;
 use crate::redis::{self, Needs};
 use crate::service::ExecuteOptions;
 use crate::wire::programs::{self, Failure};
@@ -44,10 +50,15 @@ impl Trouble {
     }
 }
 
+type ReadReceipt<T> = fn(Bytes) -> Option<Vec<Answer<T>>>;
+
 /// An operation that clients send to any node.
 pub(crate) trait Routed: Operation {
     /// Most of them in one call.
     const MAX_BATCH: usize;
+
+    /// Reads a receipt; `None` for operations that have sessions instead.
+    const RECEIPT: Option<ReadReceipt<Self>> = None;
 
     /// # Errors
     /// It is wrong in every state.
@@ -61,12 +72,13 @@ pub(crate) trait Routed: Operation {
         batch
     }
 
-    /// Has another node execute the first of them.
+    /// Has another node execute the first of them. See [`programs::forward`] for the number.
     fn send<C: Caller + Clone>(
         caller: &C,
         batch: &[Self],
         options: Options,
-    ) -> Result<Vec<Answer<Self>>, Failure>;
+        origin: Origin,
+    ) -> Result<(Vec<Answer<Self>>, u64), Failure>;
 }
 
 impl Routed for Request {
@@ -96,14 +108,15 @@ impl Routed for Request {
         caller: &C,
         batch: &[Request],
         options: Options,
-    ) -> Result<Vec<Answer<Request>>, Failure> {
+        _: Origin,
+    ) -> Result<(Vec<Answer<Request>>, u64), Failure> {
         match requests::execute(caller, batch, options) {
-            Ok(answers) => Ok(answers.answers),
+            Ok(answers) => Ok((answers.answers, 0)),
             Err(requests::Failure::BadReply(reason)) => Err(Failure::Unknown(reason)),
             Err(requests::Failure::Call(CallError::Remote(status)))
                 if status.code() == Code::InvalidArgument =>
             {
-                Ok(vec![Err(KvError::Invalid { message: status.to_string() }); batch.len()])
+                Ok((vec![Err(KvError::Invalid { message: status.to_string() }); batch.len()], 0))
             }
             Err(requests::Failure::Call(error)) => Err(error.into()),
         }
@@ -112,6 +125,8 @@ impl Routed for Request {
 
 impl Routed for Program {
     const MAX_BATCH: usize = MAX_PROGRAMS;
+
+    const RECEIPT: Option<ReadReceipt<Program>> = Some(|receipt| decode_answers(receipt).ok());
 
     fn check(&self, limits: &Limits) -> Result<(), KvError> {
         if let Program::Choice(choice) = self {
@@ -128,8 +143,9 @@ impl Routed for Program {
         caller: &C,
         batch: &[Program],
         options: Options,
-    ) -> Result<Vec<Answer<Program>>, Failure> {
-        programs::forward(caller, batch, options)
+        origin: Origin,
+    ) -> Result<(Vec<Answer<Program>>, u64), Failure> {
+        programs::forward(caller, batch, options, origin)
     }
 }
 
@@ -145,17 +161,21 @@ fn check_choice(choice: &Choice) -> Result<(), KvError> {
 /// How long a node may take to say whether its disk has room.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// Pause between two looks for the next leader.
+const PAUSE: Duration = Duration::from_millis(5);
+
 impl Node {
     /// Whether another node answers, and its disk is not full.
     pub(super) fn has_room(&self, id: NodeId) -> bool {
         let Some(address) = self.target(id) else { return false };
         let client = KvClient::new(Intercepted::new(self.pool.channel_to(&address), self.calls.clone()));
-        let answer = client.status(&StatusRequest {}, time::now() + STATUS_TIMEOUT).ok();
+        let answer = client.status(&StatusRequest {}, self.group.call_deadline(STATUS_TIMEOUT)).ok();
         let status = answer.and_then(|answer| serde_json::from_str::<NodeStatus>(&answer.json).ok());
         status.is_some_and(|status| !status.disk_full)
     }
 
     /// Sends a batch to the leader or towards it, once. The leader answers its first operations.
+    /// There are no answers if it has died before it executed any, and another one leads.
     ///
     /// # Errors
     /// Nothing of the batch was or will be appended: it may be sent again.
@@ -163,7 +183,7 @@ impl Node {
         &self,
         Hop { to: leader, must_lead }: Hop,
         batch: &[T],
-        ExecuteOptions { deadline, reply_bytes, read_mode, .. }: ExecuteOptions,
+        ExecuteOptions { deadline, reply_bytes, read_mode, origin, .. }: ExecuteOptions,
     ) -> Result<Vec<Answer<T>>, Trouble> {
         let refuse = |reason| Err(Trouble { reason, leader: Some(leader) });
         let Some(address) = self.target(leader) else { return refuse(Refusal::LeaderUnreachable) };
@@ -184,17 +204,66 @@ impl Node {
                 deadline
             },
         };
+        let term = self.receipt_term(leader).filter(|_| must_lead && needs.writes && T::RECEIPT.is_some());
+        let ticket = term.map(|_| self.group.store.receipts.ticket());
+        let origin =
+            Origin { ticket: ticket.as_ref().map_or(0, |it| it.number), term: term.unwrap_or(0), ..origin };
         let channel = self.pool.channel_to(&address);
-        let _under_way = self.forwards.begin(leader, &channel);
-        match T::send(&self.commands_over(channel), batch, options) {
-            Ok(answers) => common_refusal(&answers).map_or(Ok(answers), Err),
-            Err(Failure::NotStarted(reason)) => refuse(reason),
+        let in_flight = self.forwards.begin(leader, &channel);
+        let answers = match T::send(&self.commands_over(channel), batch, options, origin) {
+            Ok((answers, index)) => {
+                // Relaxed: only the fiber that has the answers depends on it.
+                self.shown_by_leader.fetch_max(index, Ordering::Relaxed);
+                common_refusal(&answers).map_or(Ok(answers), Err)?
+            }
+            Err(Failure::NotStarted(reason)) => return refuse(reason),
             Err(Failure::Unknown(reason)) if needs.writes => {
                 let unreachable =
                     KvError::NotAppended { reason: Refusal::LeaderUnreachable, leader: Some(leader) };
-                Ok(failed(batch, &KvError::OutcomeUnknown { reason }, unreachable))
+                failed(batch, &KvError::OutcomeUnknown { reason }, unreachable)
             }
-            Err(_) => refuse(Refusal::LeaderUnreachable),
+            Err(_) => return refuse(Refusal::LeaderUnreachable),
+        };
+        drop(in_flight);
+        let is_unknown = answers.iter().any(|answer| matches!(answer, Err(KvError::OutcomeUnknown { .. })));
+        let settled = ticket
+            .filter(|_| is_unknown)
+            .and_then(|it| self.settle::<T>(&it, batch.len(), origin.term, deadline));
+        Ok(settled.unwrap_or(answers))
+    }
+
+    /// The term of `leader`, if this node follows it and the log may have receipts.
+    fn receipt_term(&self, leader: NodeId) -> Option<Term> {
+        let replica = self.group.replica.get()?;
+        let (_, term, own) = replica.standing();
+        (own == Some(leader) && lowest_version(&replica.members()) >= EFFECTS_SINCE).then_some(term)
+    }
+
+    /// Waits until the log has all that a leader of `term` has executed of a batch of `length`, and
+    /// returns the answers to that. `None` if it is not known until `deadline`, or that leader
+    /// stays.
+    fn settle<T: Routed>(
+        &self,
+        ticket: &Ticket<'_>,
+        length: usize,
+        term: Term,
+        deadline: Instant,
+    ) -> Option<Vec<Answer<T>>> {
+        let (replica, patience) = (self.group.replica.get()?, time::now() + self.group.leader_patience());
+        loop {
+            let (_, present, leader) = replica.standing();
+            let is_over = present > term && replica.read_point(deadline).is_ok();
+            let receipts: Option<Vec<_>> = ticket.receipts()?.into_iter().map(T::RECEIPT?).collect();
+            let answers = receipts?.concat();
+            // A receipt is noted before local reads can see its entry.
+            if is_over || (answers.len() == length && replica.read_point(deadline).is_ok()) {
+                return Some(answers);
+            }
+            let has_stayed = present == term && leader.is_some() && time::now() >= patience;
+            if has_stayed || self.is_stopping() || time::now() + PAUSE >= deadline {
+                return None;
+            }
+            time::sleep(PAUSE);
         }
     }
 }

@@ -100,7 +100,7 @@ pub(super) fn hand_over(node: &Node, replica: &Replica<KvMachine>, except: Optio
     let alive = status.peers.iter().filter(|peer| peer.recent_active && votes(peer.id));
     let Some(heir) = alive.max_by_key(|peer| peer.match_index) else { return };
     replica.transfer_leadership(heir.id);
-    let deadline = time::now() + HAND_OVER;
+    let deadline = node.group.call_deadline(HAND_OVER);
     while replica.status().role == Role::Leader && time::now() < deadline && !node.is_stopping() {
         node.pause(Duration::from_millis(5));
     }

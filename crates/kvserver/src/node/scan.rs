@@ -76,12 +76,7 @@ impl Node {
         let unreachable =
             || KvError::NotAppended { reason: Refusal::LeaderUnreachable, leader: Some(leader) };
         let began = time::now();
-        let options = ExecuteOptions {
-            deadline,
-            reply_bytes: 1,
-            read_mode: ReadMode::Configured,
-            forwarding: Forwarding::Off,
-        };
+        let options = ExecuteOptions::new(deadline, 1, ReadMode::Configured, Forwarding::Off);
         let answers = self.forward(Hop::to_leader(leader), &[Request::Read(Read::Count)], options);
         answers.map_err(Trouble::error)?.remove(0)?;
         let status = self.status_at(leader, deadline)?;

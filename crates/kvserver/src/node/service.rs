@@ -93,6 +93,10 @@ impl Host for Node {
         self.execute_first(batch, options)
     }
 
+    fn shown_index(&self) -> u64 {
+        self.newest_shown()
+    }
+
     fn page(&self, from: u64, limit: u32, options: ExecuteOptions) -> Result<KeyPage, KvError> {
         self.scan_keys(from, limit, options)
     }

@@ -123,11 +123,33 @@ impl Space {
     }
 }
 
+/// The newest snapshot, and how much the log had written then.
+#[derive(Default)]
+struct LogGrowth {
+    snapshot_index: u64,
+    wal_bytes: u64,
+}
+
+impl LogGrowth {
+    fn since_snapshot(&mut self, snapshot_index: u64, wal_bytes: u64) -> u64 {
+        if snapshot_index != self.snapshot_index {
+            *self = LogGrowth { snapshot_index, wal_bytes };
+        }
+        wal_bytes.saturating_sub(self.wal_bytes)
+    }
+}
+
+/// The log may grow as large as the data before a snapshot is due. A disk without room for that
+/// gets one after each `snapshot_log_bytes`, and not only when it is full.
+fn is_snapshot_urgent(free: u64, needed: u64, grown: u64, snapshot_log_bytes: u64) -> bool {
+    (needed..needed + needed / 2).contains(&free) && grown >= snapshot_log_bytes
+}
+
 /// Watches the disk that `dir` is on, for as long as the node runs. Called in a fiber.
 pub(super) fn watch(node: &Arc<Node>, replica: &Replica<KvMachine>, dir: &Path) {
     let (node, replica, dir) = (Arc::clone(node), replica.clone(), dir.to_owned());
     let body = move || {
-        let mut relieved = time::now();
+        let (mut relieved, mut growth) = (time::now(), LogGrowth::default());
         while !node.is_stopping() {
             let (path, space) = (directory::path(&dir, node.id), Arc::clone(&node.space));
             let live_bytes = node.group.store.summary().live_bytes;
@@ -135,6 +157,17 @@ pub(super) fn watch(node: &Arc<Node>, replica: &Replica<KvMachine>, dir: &Path) 
             let mut has_plenty = false;
             if let Ok((free, total)) = offload(move || measure(&space, &path, live_bytes)) {
                 look(&node, free, total);
+                let status = replica.status();
+                let grown = growth.since_snapshot(status.snapshot_index, status.wal_bytes);
+                if is_snapshot_urgent(
+                    free,
+                    needed_bytes(live_bytes, total),
+                    grown,
+                    replica.config().snapshot_log_bytes,
+                ) {
+                    replica.trigger_snapshot();
+                    growth.wal_bytes = status.wal_bytes;
+                }
                 has_plenty = free >= needed_bytes(live_bytes, total) + PLENTY;
             }
             if node.space.is_full() && time::now() >= relieved + RELIEF_PERIOD {
@@ -233,6 +266,16 @@ mod tests {
         assert!(ballast().is_none() && space.note(1 << 40, 1) && space.is_full());
         space.keep_ballast(folder.path(), 4096);
         assert!(ballast().is_some() && space.note(1 << 40, 1) && !space.is_full());
+    }
+
+    #[test]
+    fn a_disk_without_room_for_a_long_log_gets_snapshots_before_it_is_full() {
+        let is_urgent = |free, grown| is_snapshot_urgent(free, 1000, grown, 64);
+        assert!(is_urgent(1400, 64) && !is_urgent(1400, 63) && !is_urgent(1500, 900));
+        let mut growth = LogGrowth::default();
+        let grown =
+            [(0, 10), (7, 50), (7, 80)].map(|(snapshot, written)| growth.since_snapshot(snapshot, written));
+        assert_eq!(grown, [10, 0, 30]);
     }
 
     #[test]

@@ -27,7 +27,7 @@ use super::process::{NodeError, Options};
 use super::running::Running;
 use super::surroundings::ClockService;
 use super::vanished::leave_vanished_leaders;
-use super::watches::{link, tell_watches};
+use super::watches::tell_watches;
 use super::{Node, certificates, directory};
 use crate::clerk::Credentials;
 use crate::command::Backend;
@@ -127,6 +127,7 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         .service(KvService::health(Arc::clone(&node)))
         .service(KvService::backups(Arc::clone(&node)))
         .service(KvService::watches(Arc::clone(&node)))
+        .workers(crate::runtime::client_workers())
         .limits(server_limits(&settings, limits))
         .overflow(MEMBER_CONNECTIONS, move |address| member.has_peer_at(address))
         .plaintext(settings.rpc_plaintext);
@@ -255,7 +256,7 @@ fn open_resp(
     let backend: Arc<dyn Backend> = Arc::clone(node) as Arc<dyn Backend>;
     let server = resp::Server::bind(address, config, backend, &node.metrics)
         .map_err(|source| NodeError::Listen { door: "resp", address, source })?;
-    let server = server.link(link(node));
+    let server = server.link(Arc::<Node>::clone(node));
     let password = load_password(settings)?;
     // A certificate that every client must show is as good as a password.
     let is_protected = settings.protected_mode && !shows_certificates(settings);

@@ -3,7 +3,7 @@
 //! A write that was sent to the leader waits for its answer, because it may have been executed. If
 //! the machine or the network of the leader is gone, the connection ends only after several pings.
 //! So a node that hears another leader, or none, asks the former one for a sign of life. Without it
-//! the connection is closed, and its writes are answered at once: their outcome is unknown.
+//! the connection is closed, and the log of the next leader shows what has become of its writes.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -88,7 +88,10 @@ pub(super) fn leave_vanished_leaders(node: &Node) {
         let Some(replica) = node.group.replica.get() else { continue };
         let leader = node.leader_now(replica.standing().2);
         for (id, channels) in node.forwards.elsewhere(leader) {
-            if channels[0].ping(time::now() + node.config.settings.election_ms).is_ok() {
+            if channels[0]
+                .ping(time::now() + node.config.settings.election_ms + node.group.round_trip())
+                .is_ok()
+            {
                 continue;
             }
             tracing::warn!(node = %id, "requests under way are given up: the node does not lead any more, and does not answer");

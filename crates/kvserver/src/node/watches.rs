@@ -1,17 +1,13 @@
 //! What clients learn from this node's own log: watches, and the notices for Redis clients.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use fiber_runtime::time;
 use raft_core::core::Role;
 
 use super::Node;
-use crate::command::since::TYPES_SINCE;
 use crate::command::{KvError, Refusal};
 use crate::config::LeaseUse;
-use crate::resp::Link;
 
 /// Changes within this time are sent together.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -34,7 +30,7 @@ impl Node {
         let (role, _, leader) = replica.standing();
         if role != Role::Leader {
             let leader = self.leader_now(leader).ok_or(KvError::refused(Refusal::NoLeader))?;
-            self.await_applied_at(leader, index, time::now() + PATIENCE)?;
+            self.await_applied_at(leader, index, self.group.call_deadline(PATIENCE))?;
             // Later leaders have applied it before they have a lease.
             self.applied_at_leader.fetch_max(index, Ordering::Relaxed);
         }
@@ -50,18 +46,4 @@ pub(super) fn tell_watches(node: &Node) {
     }
     // They end.
     node.group.store.changes().wake_all();
-}
-
-/// Returns what the listener for Redis clients needs of a node.
-pub(super) fn link(node: &Arc<Node>) -> Link {
-    let [one, two, three] = [(); 3].map(|()| Arc::clone(node));
-    Link {
-        node: node.id.0,
-        notices: Arc::clone(&node.group.store.notices),
-        // Without a leader there is no read under a lease.
-        announce: Box::new(move |index| drop(one.await_leader(index))),
-        has_types: Box::new(move || two.group.understands(TYPES_SINCE)),
-        evicted_keys: Box::new(move || three.group.evicted.load(Ordering::Relaxed)),
-        server_name: node.config.settings.later().hello_server.clone(),
-    }
 }

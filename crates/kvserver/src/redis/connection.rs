@@ -1,6 +1,6 @@
 //! The commands about a connection, and `Local`: all commands that `resp/local/` executes.
 
-use super::server::{Acl, Cluster, Config, Slowlog};
+use super::server::{Acl, Cluster, Config, Latency, Sentinel, Slowlog};
 use super::spec::*;
 use super::{Reply, Result, SYNTAX, Words, wrong_arguments};
 use crate::command::events::Topic;
@@ -11,6 +11,7 @@ use crate::command::events::Topic;
 pub(crate) enum Local {
     Auth, Hello, Quit, Reset, Select, Http, Multi, Discard, Unwatch, Info, Monitor, Role, Time, Lastsave, Wait,
     Subscribe(Topic), Unsubscribe(Topic), Client(Client), Acl(Acl), Cluster(Cluster), Config(Config), Slowlog(Slowlog),
+    ReadOnly, Latency(Latency), Sentinel(Sentinel),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +55,7 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("Turns replies on or off.").differs("Refused in transactions."),
         client("client|tracking (ON|OFF) [REDIRECT client-id] [PREFIX prefix...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", Client::Tracking)
             .doc("Turns invalidations for client-side caching on or off. Writes at any node cause them.")
-            .differs("`REDIRECT` needs a connection to the same node. `NOLOOP` has no effect. Of a script, the keys that it declares are tracked."),
+            .differs("`REDIRECT` needs a connection to the same node. Of a script, the keys that it declares are tracked."),
         client("client|caching (YES|NO)", Client::Caching).doc("Says whether the keys of the next command are tracked."),
         client("client|getredir", Client::GetRedir).doc("Returns the connection that gets the invalidations."),
         client("client|trackinginfo", Client::TrackingInfo).doc("Describes the tracking of the connection."),

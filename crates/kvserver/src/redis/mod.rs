@@ -67,7 +67,7 @@ pub(crate) use connection::{Client, Local};
 pub(crate) use evaluated::keep_scripts;
 pub(crate) use number::parse_integer;
 pub(crate) use programs::{Needs, choose, name_of, name_of_program, needs, only_reads, run, runs_scripts};
-pub(crate) use server::{Acl, Cluster, Config, Slowlog};
+pub(crate) use server::{Acl, Cluster, Config, Latency, Sentinel, Slowlog};
 pub(crate) use sort::first_pattern;
 pub(crate) use spec::{Run, Spec};
 pub(crate) use strings::range;

@@ -19,15 +19,20 @@ pub(crate) enum Config { Get, Set, ResetStat }
 #[rustfmt::skip]
 pub(crate) enum Slowlog { Get, Len, Reset }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[rustfmt::skip]
+pub(crate) enum Latency { Doctor, Graph, Histogram, History, Latest, Reset }
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[rustfmt::skip]
+pub(crate) enum Sentinel { Address, CheckQuorum, Master, Masters, MyId, Replicas, Sentinels }
+
 /// A change of the users could not be undone if a watched key has changed.
 const NO_USERS_IN_MULTI: &str = "ERR ACL SETUSER and ACL DELUSER are not allowed in transactions";
 const NO_ACL_FILE: &str =
     "ERR there is no ACL file: the users are kept with the data on all nodes. Change them with ACL SETUSER";
 const NO_SHUTDOWN: &str =
     "ERR SHUTDOWN is not supported: stop the node with its service manager or with SIGTERM";
-const NO_EVENTS: &str =
-    "Events are not sampled here. SLOWLOG GET shows slow commands, /metrics shows latencies.\n";
-
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     const OWN: u32 = NOSCRIPT | ALWAYS;
@@ -35,6 +40,7 @@ pub(super) fn rows() -> Vec<Spec> {
     const FILES: u32 = ADMIN | NOSCRIPT | NO_ASYNC_LOADING;
     let empty = |_: Words<'_>| Ok(Reply::Array(Vec::new()));
     let no_modules = |line| plain(line, |_| Err("ERR modules are not supported".into())).flags(FILES | UNLISTED);
+    let latency = |line, variant| local(line, Local::Latency(variant)).flags(MANAGES);
     let server = family("server", "", 2, [
         local("info [section...]", Local::Info).flags(ALWAYS | DIAGNOSTIC).categories("dangerous")
             .doc("Reports the state of the node and its cluster.").differs("Has the fields that tools use, and a section `raft`."),
@@ -56,7 +62,7 @@ pub(super) fn rows() -> Vec<Spec> {
         local("config|get pattern...", Local::Config(Config::Get)).flags(MANAGES)
             .doc("Returns the settings that match a pattern.").differs("Has the few settings that tools ask for."),
         local("config|set (name value)...", Local::Config(Config::Set)).flags(MANAGES).doc("Changes settings on all nodes.")
-            .differs("Changes `maxmemory`, `maxmemory-policy`, `notify-keyspace-events` and the two of the slow log, which are kept with the data. The limits of encodings are accepted without effect. The others are in the conf file."),
+            .differs("Changes `maxmemory`, `maxmemory-policy`, `notify-keyspace-events`, `busy-reply-threshold` (off by default), `latency-monitor-threshold`, `tracking-table-max-keys`, `acllog-max-len` and the two of the slow log, which are kept with the data. The limits of encodings are accepted without effect. The others are in the conf file."),
         local("config|resetstat", Local::Config(Config::ResetStat)).flags(MANAGES).doc("Resets the counts of INFO."),
         plain("config|rewrite", |_| Err("ERR settings are changed in the node's conf file".into())).flags(MANAGES)
             .doc("Refused: the node does not write its conf file."),
@@ -85,14 +91,14 @@ pub(super) fn rows() -> Vec<Spec> {
         local("slowlog|len", Local::Slowlog(Slowlog::Len)).flags(ADMIN | ALWAYS).doc("Counts the slow commands."),
         local("slowlog|reset", Local::Slowlog(Slowlog::Reset)).flags(ADMIN | ALWAYS).doc("Empties the slow log."),
 
-        container("latency").doc("Answers as a Redis whose latency monitor is off.").differs("`/metrics` has the latencies."),
-        plain("latency|doctor", |_| Ok(Reply::Verbatim { format: *b"txt", text: NO_EVENTS.into() })).flags(MANAGES)
-            .doc("Names the places that have latencies."),
-        plain("latency|graph event", graph).flags(MANAGES).doc("Fails: there are no samples."),
-        plain("latency|histogram [command...]", |_| Ok(Reply::Map(Vec::new()))).flags(MANAGES).doc("Returns no histograms."),
-        plain("latency|history event", empty).flags(MANAGES).doc("Returns no samples."),
-        plain("latency|latest", empty).flags(MANAGES).doc("Returns no events."),
-        plain("latency|reset [event...]", |_| Ok(Reply::Integer(0))).flags(MANAGES).doc("Returns 0."),
+        container("latency").doc("Shows how long the commands of this node's clients take.")
+            .differs("The time includes the log and its fsync. The only event is `command`."),
+        latency("latency|doctor", Latency::Doctor).doc("Sums up the events."),
+        latency("latency|graph event", Latency::Graph).doc("Draws the samples of an event."),
+        latency("latency|histogram [command...]", Latency::Histogram).doc("Returns the distribution of each command's latency."),
+        latency("latency|history event", Latency::History).doc("Returns the samples of an event."),
+        latency("latency|latest", Latency::Latest).doc("Returns the newest sample of each event."),
+        latency("latency|reset [event...]", Latency::Reset).doc("Removes the samples of events."),
 
         container("module").doc("Answers as a Redis without modules."),
         plain("module|list", empty).flags(ADMIN | NOSCRIPT).doc("Returns no modules."),
@@ -112,8 +118,10 @@ pub(super) fn rows() -> Vec<Spec> {
         subcommand("cluster|slots", Cluster::Slots).doc("Returns the slots with the members that are up."),
     ]);
     let routing = family("cluster", "connection", 2, [
-        plain("readonly", ok).flags(ALWAYS | FAST).doc("Accepted: every node answers reads, and all reads are linearizable."),
-        plain("readwrite", ok).flags(ALWAYS | FAST).doc("Accepted: every node takes writes."),
+        local("readonly [STALE milliseconds]", Local::ReadOnly).flags(ALWAYS | FAST)
+            .doc("With STALE, lets this node answer reads that may be so many milliseconds old. Without it, they are linearizable.")
+            .differs("`STALE` is not in Redis: see [Local reads](data-centres.md#local-reads)."),
+        local("readwrite", Local::ReadOnly).flags(ALWAYS | FAST).doc("Makes reads linearizable again. Every node takes writes."),
         plain("asking", ok).flags(FAST).doc("Accepted: no key is ever elsewhere."),
     ]);
     let wait = family("generic", "connection", 2, [
@@ -121,16 +129,25 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("Returns how many other nodes hold every acknowledged write at least.")
             .differs("Returns at once: an acknowledged write is on a majority. Members that are down do not count."),
     ]);
-    [server, cluster, routing, wait].concat()
+    let subcommand = |line, variant| local(line, Local::Sentinel(variant)).flags(OWN | DIAGNOSTIC);
+    let sentinel = family("cluster", "", 2, [
+        container("sentinel").doc("Names the leader as the master of a Sentinel.")
+            .differs("Every node answers on its Redis port: see [Sentinel clients](data-centres.md#sentinel-clients)."),
+        subcommand("sentinel|ckquorum name", Sentinel::CheckQuorum).doc("Reports whether a majority of the voters is up."),
+        subcommand("sentinel|get-master-addr-by-name name", Sentinel::Address).doc("Returns the address of the leader."),
+        subcommand("sentinel|master name", Sentinel::Master).doc("Describes the leader."),
+        subcommand("sentinel|masters", Sentinel::Masters).doc("Lists the one master."),
+        subcommand("sentinel|myid", Sentinel::MyId).doc("Returns the ID of this node."),
+        subcommand("sentinel|replicas name", Sentinel::Replicas).doc("Lists the members that do not lead."),
+        subcommand("sentinel|sentinels name", Sentinel::Sentinels).doc("Lists the other members."),
+        subcommand("sentinel|slaves name", Sentinel::Replicas).doc("The same as SENTINEL REPLICAS."),
+    ]);
+    [server, cluster, routing, wait, sentinel].concat()
 }
 
 fn bgsave(words: Words<'_>) -> Result {
     let is_known = words.len() == 1 || (words.len() == 2 && words.is(1, "schedule"));
     if is_known { Ok(Reply::Status("Background saving started".into())) } else { Err(SYNTAX) }
-}
-
-fn graph(words: Words<'_>) -> Result {
-    Err(format!("ERR No samples available for event '{}'", words.text(2)).into())
 }
 
 fn categories(words: Words<'_>) -> Result {

@@ -6,7 +6,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -58,6 +58,8 @@ pub(super) struct Access {
     pub(super) is_protected: bool,
     pub(super) users: Cache,
     pub(super) ahead: Ahead,
+    /// Rises after a change of `password` or `ahead`.
+    pub(super) changes: AtomicU64,
     /// This node has known all users since its start.
     pub(super) knew_users: AtomicBool,
     /// Held while the leader is asked whether it knows a password that is wrong here.
@@ -67,6 +69,10 @@ pub(super) struct Access {
 }
 
 impl Access {
+    pub(super) fn note_change(&self) {
+        self.changes.fetch_add(1, Ordering::SeqCst);
+    }
+
     /// Whether a client of this machine may connect.
     pub(super) fn welcomes(&self, ip: IpAddr, users: &Directory) -> bool {
         !self.is_protected || !users.default_user().is_open() || ip.to_canonical().is_loopback()
@@ -252,6 +258,15 @@ impl Door {
         if self.backend.knows_users() { self.access.ahead.or(applied, &conf) } else { applied }
     }
 
+    /// A number that rises when [`Door::users`] changes, and takes no lock. `None` if there is
+    /// none.
+    pub(super) fn user_changes(&self) -> Option<u64> {
+        Some(
+            self.link.as_ref()?.notices().user_changes.load(Ordering::SeqCst)
+                + self.access.changes.load(Ordering::SeqCst),
+        )
+    }
+
     fn conf_password(&self) -> Password {
         self.access.password.lock(|password| password.clone())
     }
@@ -272,6 +287,7 @@ impl Door {
         }
         let users = Arc::new(record::parse(record.as_ref(), &self.conf_password())?);
         self.access.ahead.note(&users);
+        self.access.note_change();
         Ok(users)
     }
 
@@ -281,15 +297,17 @@ impl Door {
         edit: impl Fn(&Directory) -> Result<(Option<Directory>, T), String>,
     ) -> Result<(Arc<Directory>, T), KvError> {
         self.backend.keeps_users()?;
-        let run = |program| self.run_for_users(program, self.config.request_timeout);
+        let run = |program| self.run_for_users(program, self.request_timeout());
         let (users, result) = record::change(run, &self.conf_password(), edit)?;
         self.access.ahead.note(&users);
+        self.access.note_change();
         Ok((users, result))
     }
 
     fn run_for_users(&self, program: Program, timeout: Duration) -> Result<Reply, KvError> {
+        let far = self.link.as_ref().map_or(Duration::ZERO, |link| link.round_trip() * 6);
         let answer =
-            self.backend.run(&[program], time::now() + timeout, usize::MAX, ReadMode::Configured).pop();
+            self.backend.run(&[program], time::now() + timeout + far, usize::MAX, ReadMode::Configured).pop();
         answer.expect("each program has an answer")
     }
 

@@ -167,7 +167,7 @@ impl<'a> Wait<'a> {
             {
                 return Err(end);
             }
-            let patience = time::now() + door.config.request_timeout;
+            let patience = time::now() + door.request_timeout();
             let deadline = if end.is_some() { *give_up.get_or_insert(patience) } else { patience };
             if time::now() >= deadline {
                 return Ok(Err(if self.held.lease.is_some() {

@@ -15,9 +15,7 @@ use smallvec::SmallVec;
 
 use super::encode::{Output, Version};
 use super::server::Door;
-
-/// Beyond so many keys, one is invalidated for each new one. It is Redis' default.
-const MAX_KEYS: usize = 1_000_000;
+use super::settings::Setting;
 
 /// The options of `CLIENT TRACKING ON`.
 #[derive(Clone, Debug, Default)]
@@ -40,6 +38,8 @@ struct Table {
     broadcasts: BTreeMap<u64, Arc<Tracking>>,
     /// The connections that have read each key. Some may have ended.
     keys: BTreeMap<Bytes, SmallVec<[u64; 2]>>,
+    /// How many connections that are, for all keys together.
+    items: usize,
 }
 
 impl Caches {
@@ -47,8 +47,30 @@ impl Caches {
         self.0.lock(|table| table.clients.len())
     }
 
-    pub(super) fn keys(&self) -> usize {
-        self.0.lock(|table| table.keys.len())
+    /// The tracked keys, their readers, and the prefixes of `BCAST`.
+    pub(super) fn counts(&self) -> [usize; 3] {
+        let (keys, items, broadcasts) =
+            self.0.lock(|table| (table.keys.len(), table.items, table.broadcasts.clone()));
+        let prefixes: BTreeSet<_> = broadcasts.values().flat_map(|it| it.prefixes.iter().flatten()).collect();
+        [keys, items, prefixes.len()]
+    }
+}
+
+impl Table {
+    fn take_keys(&mut self) -> impl Sized + use<> {
+        self.items = 0;
+        std::mem::take(&mut self.keys)
+    }
+
+    /// Removes the readers of a key and returns them. `author` stays: it may have read the key
+    /// again by now.
+    fn take_readers(&mut self, key: &Bytes, author: u64) -> SmallVec<[u64; 2]> {
+        let Some((key, mut readers)) = self.keys.remove_entry(key) else { return SmallVec::new() };
+        if let Ok(place) = readers.binary_search(&author) {
+            self.keys.insert(key, SmallVec::from_slice(&[readers.remove(place)]));
+        }
+        self.items -= readers.len();
+        readers
     }
 }
 
@@ -56,15 +78,15 @@ impl Door {
     /// Turns the tracking of a connection on or off.
     pub(super) fn track(&self, connection: u64, tracking: Option<&Arc<Tracking>>) {
         let Some(link) = &self.link else { return };
-        link.notices.want();
+        link.notices().want();
         let forgotten = self.caches.0.lock(|table| {
             table.clients.remove(&connection);
             table.broadcasts.remove(&connection);
             let own = tracking.map(|tracking| (connection, Arc::clone(tracking)));
             table.broadcasts.extend(own.clone().filter(|(_, tracking)| tracking.prefixes.is_some()));
             table.clients.extend(own);
-            link.notices.caches.store(table.clients.len(), Ordering::SeqCst);
-            table.clients.is_empty().then(|| std::mem::take(&mut table.keys))
+            link.notices().caches.store(table.clients.len(), Ordering::SeqCst);
+            table.clients.is_empty().then(|| table.take_keys())
         });
         drop(forgotten);
         self.need_lease();
@@ -75,39 +97,51 @@ impl Door {
     pub(super) fn await_invalidations(&self) {
         if let Some(link) = &self.link {
             // They are sent all the same, only later.
-            let _ = self.await_delivery(link.notices.published(), time::now() + self.config.request_timeout);
+            let _ = self.await_delivery(link.notices().published(), time::now() + self.request_timeout());
         }
     }
 
     /// Notes that a connection is about to read a key.
     pub(super) fn note_read(&self, connection: u64, key: &[u8]) {
         let key = Bytes::copy_from_slice(key);
-        let evicted = self.caches.0.lock(|table| {
-            let evicted = (table.keys.len() >= MAX_KEYS).then(|| table.keys.pop_first()).flatten();
+        self.caches.0.lock(|table| {
             let readers = table.keys.entry(key).or_default();
             if let Err(place) = readers.binary_search(&connection) {
                 readers.insert(place, connection);
+                table.items += 1;
             }
-            evicted
         });
-        for (key, readers) in evicted.iter() {
-            readers.iter().for_each(|reader| self.send_invalidation(*reader, Some(&[key])));
+        self.trim_caches();
+    }
+
+    /// Invalidates the keys beyond `tracking-table-max-keys`.
+    pub(super) fn trim_caches(&self) {
+        let most = self.settings.get(Setting::TrackedKeys) as usize;
+        let surplus = |table: &mut Table| {
+            let key = table.keys.keys().next().filter(|_| most > 0 && table.keys.len() > most)?.clone();
+            Some((table.take_readers(&key, 0), key))
+        };
+        while let Some((readers, key)) = self.caches.0.lock(surplus) {
+            readers.into_iter().for_each(|reader| self.send_invalidation(reader, Some(&[&key])));
         }
     }
 
-    /// Reports keys that have changed.
-    pub(super) fn invalidate(&self, keys: &BTreeSet<Bytes>) {
+    /// Reports keys that have changed, each to all but its author.
+    pub(super) fn invalidate(&self, keys: &BTreeMap<Bytes, u64>) {
         if keys.is_empty() {
             return;
         }
-        for key in keys {
-            let readers = self.caches.0.lock(|table| table.keys.remove(key));
-            readers.into_iter().flatten().for_each(|reader| self.send_invalidation(reader, Some(&[key])));
+        for (key, author) in keys {
+            let readers = self.caches.0.lock(|table| table.take_readers(key, *author));
+            // One that has changed to `BCAST` since its read hears of the key below, or not at all.
+            let reads = |reader: &u64| !self.caches.0.lock(|table| table.broadcasts.contains_key(reader));
+            readers.into_iter().filter(reads).for_each(|reader| self.send_invalidation(reader, Some(&[key])));
         }
         for (connection, tracking) in self.caches.0.lock(|table| table.broadcasts.clone()) {
             for prefix in tracking.prefixes.iter().flatten() {
+                let all = keys.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(prefix));
                 let own: Vec<&Bytes> =
-                    keys.range(prefix.clone()..).take_while(|key| key.starts_with(prefix)).collect();
+                    all.filter(|(_, author)| **author != connection).map(|(key, _)| key).collect();
                 if !own.is_empty() {
                     self.send_invalidation(connection, Some(&own));
                 }
@@ -117,8 +151,7 @@ impl Door {
 
     /// Has all clients empty their caches.
     pub(super) fn invalidate_all(&self) {
-        let (clients, keys) =
-            self.caches.0.lock(|table| (table.clients.clone(), std::mem::take(&mut table.keys)));
+        let (clients, keys) = self.caches.0.lock(|table| (table.clients.clone(), table.take_keys()));
         drop(keys);
         clients.into_keys().for_each(|connection| self.send_invalidation(connection, None));
     }

@@ -73,6 +73,7 @@ pub(super) fn serve(door: &Arc<Door>, stream: &Stream, connection: &Connection<C
         replies: Replies::Sent,
         session: Session::new(login),
         has_newest_users: false,
+        user_changes: None,
         backlog: None,
         feeding: None,
         is_monitoring: false,
@@ -102,6 +103,8 @@ struct Serving<'a> {
     replies: Replies,
     /// Set for the rest of a batch when the users are known that the cluster has.
     has_newest_users: bool,
+    /// [`Door::user_changes`] when the connection has last followed the newest users.
+    user_changes: Option<u64>,
     /// There while the client does not take its replies. The connection counts as busy then.
     backlog: Option<Backlog>,
     /// There since the client has first asked for more than replies.

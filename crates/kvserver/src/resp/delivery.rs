@@ -1,6 +1,6 @@
 //! The fiber that gives the notices of applied entries to the clients of this node, in their order.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fiber_runtime::time;
@@ -21,19 +21,19 @@ impl Door {
         let Some(link) = &self.link else { return };
         // Blocked clients need their replies until they have ended.
         while !self.front.is_stopping() || self.front.len() > 0 {
-            link.notices.deliver(|notices| {
-                notices.last().into_iter().for_each(|(index, _)| (link.announce)(*index));
+            link.notices().deliver(|notices| {
+                notices.last().into_iter().for_each(|(index, _)| link.announce(*index));
                 self.deliver(notices);
             });
             if self.front.is_stopping() {
                 time::sleep(STOP_PAUSE);
-                link.notices.wake();
+                link.notices().wake();
             }
         }
     }
 
     fn deliver(&self, notices: Vec<(u64, Notice)>) {
-        let (mut changed, mut events) = (BTreeSet::new(), None);
+        let (mut changed, mut events) = (BTreeMap::new(), None);
         for (count, (index, notice)) in notices.into_iter().enumerate() {
             if count % TURN_NOTICES == TURN_NOTICES - 1 {
                 fiber_runtime::yield_now();
@@ -56,7 +56,12 @@ impl Door {
                         .flat_map(|(_, class, event)| events.messages(class, event, database, &key));
                     messages.for_each(|message| self.subscriptions.deliver(index, &message));
                 }
-                Notice::Changed(key) => drop(changed.insert(key)),
+                Notice::Changed { key, author } => {
+                    changed
+                        .entry(key)
+                        .and_modify(|first| *first = if *first == author { author } else { 0 })
+                        .or_insert(author);
+                }
                 Notice::Flushed => self.invalidate_all(),
                 Notice::Gap => {
                     self.subscriptions

@@ -7,9 +7,6 @@ use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 
-/// How many are kept: the default of Redis.
-const ENTRIES: usize = 128;
-
 /// Equal ones within this time count as one.
 const TOGETHER: Duration = Duration::from_secs(60);
 
@@ -57,15 +54,16 @@ impl Entry {
 pub(super) struct Denials(Spin<VecDeque<Entry>>);
 
 impl Denials {
-    /// Adds one. The oldest goes if there are too many.
-    pub(super) fn note(&self, new: Entry) {
+    /// Adds one. The oldest go if there are more than `most`.
+    pub(super) fn note(&self, new: Entry, most: usize) {
         let oldest = self.0.lock(|entries| {
             if let Some(known) = entries.iter_mut().find(|known| known.is_like(&new)) {
                 let count = known.count + new.count;
                 return Some(std::mem::replace(known, Entry { count, ..new }));
             }
             entries.push_front(new);
-            if entries.len() > ENTRIES { entries.pop_back() } else { None }
+            entries.truncate(most);
+            None
         });
         drop(oldest);
     }

@@ -116,6 +116,10 @@ impl Output {
         std::mem::take(&mut self.errors)
     }
 
+    pub(super) fn error_count(&self) -> usize {
+        self.errors.len()
+    }
+
     /// `+OK`.
     pub fn ok(&mut self) {
         self.raw(b"+OK\r\n");

@@ -1,16 +1,15 @@
 //! `Lease`: the node's side of its presence at the leader, see `group/presence.rs`. Blocked clients
 //! and the counts of subscribers are registered under it. A fiber renews it while there are any.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::sync::{Notify, Semaphore, Spin};
 use fiber_runtime::time;
 
+use super::Link;
 use super::server::Door;
 use crate::command::{Call, KvError, Program, ReadMode, Refusal, Reply};
-use crate::keyspace::notices::Notices;
 use crate::redis::blocking::PRESENCE;
 
 /// Pause between two renewals. A failover is noticed by the next one.
@@ -18,19 +17,6 @@ const PERIOD: Duration = Duration::from_millis(200);
 
 /// Pause between two looks at the applied entries.
 const PAUSE: Duration = Duration::from_millis(1);
-
-/// What the listener needs of a replicated node beside its [`Backend`](crate::command::Backend).
-pub(crate) struct Link {
-    pub(crate) node: u64,
-    pub(crate) notices: Arc<Notices>,
-    /// Called before clients learn of the entries up to this one.
-    pub(crate) announce: Box<dyn Fn(u64) + Send + Sync>,
-    /// Whether all members have the commands that need this link.
-    pub(crate) has_types: Box<dyn Fn() -> bool + Send + Sync>,
-    pub(crate) evicted_keys: Box<dyn Fn() -> u64 + Send + Sync>,
-    /// What `HELLO` calls the server.
-    pub(crate) server_name: String,
-}
 
 pub(super) struct Lease {
     /// The lease that holds, and one that has ended here and maybe not at the leader. 0 is none.
@@ -62,9 +48,9 @@ fn late() -> KvError {
 }
 
 impl Door {
-    pub(super) fn link(&self) -> Result<&Link, KvError> {
+    pub(super) fn link(&self) -> Result<&dyn Link, KvError> {
         let message = "this server has no blocking commands, no pub/sub and no client-side caching";
-        self.link.as_ref().ok_or_else(|| KvError::Invalid { message: message.to_owned() })
+        self.link.as_deref().ok_or_else(|| KvError::Invalid { message: message.to_owned() })
     }
 
     /// Has the leader execute one command.
@@ -95,13 +81,13 @@ impl Door {
             return Ok(current);
         }
         let link = self.link()?;
-        link.notices.want();
+        link.notices().want();
         let _turn = self.lease.turn.acquire_until(deadline).ok_or_else(late)?;
         let former = match self.lease.numbers.lock(|numbers| *numbers) {
             (0, former) => former,
             (current, _) => return Ok(current),
         };
-        let reply = self.tell("open", [link.node, former], Vec::new(), deadline)?;
+        let reply = self.tell("open", [link.node(), former], Vec::new(), deadline)?;
         let Reply::Array(parts) = &reply else { return Err(unexpected(&reply)) };
         let [Reply::Integer(lease), Reply::Integer(index)] = parts[..] else {
             return Err(unexpected(&reply));
@@ -114,7 +100,7 @@ impl Door {
 
     /// Waits until the clients of this node were told of all entries up to `index`.
     pub(super) fn await_delivery(&self, index: u64, deadline: Instant) -> Result<(), KvError> {
-        while !self.link()?.notices.has_delivered(index) {
+        while !self.link()?.notices().has_delivered(index) {
             if time::now() >= deadline {
                 return Err(late());
             }
@@ -193,12 +179,10 @@ impl Door {
                 continue;
             }
             self.lease.ended.wait_until(time::now() + PERIOD);
-            let deadline = time::now() + self.config.request_timeout;
+            let deadline = time::now() + self.request_timeout();
             if self.renew(deadline).and_then(|_| self.report_subscribers(deadline)).is_ok() {
                 answered = Some(time::now());
-            } else if answered
-                .take_if(|answered| time::now() > *answered + self.config.request_timeout)
-                .is_some()
+            } else if answered.take_if(|answered| time::now() > *answered + self.request_timeout()).is_some()
             {
                 // Others may write without this node learning of it.
                 self.invalidate_all();

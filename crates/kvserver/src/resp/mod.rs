@@ -38,6 +38,8 @@ mod slow;
 
 mod feed;
 
+mod link;
+
 mod lease;
 
 mod delivery;
@@ -52,9 +54,13 @@ mod pause;
 
 mod totals;
 
+mod latency;
+
+mod settings;
+
 pub mod encode;
 
 pub use decode::{Limits, ProtocolError};
 pub use encode::Version;
-pub(crate) use lease::Link;
+pub(crate) use link::{Link, LocalReads};
 pub use server::{Config, Server, ServerHandle};

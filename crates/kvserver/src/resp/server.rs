@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use fiber_rpc::tls::ServerTls;
@@ -11,15 +12,18 @@ use fiber_runtime::net::TcpListener;
 use fiber_runtime::sync::Spin;
 use fiber_runtime::{FiberBuilder, time};
 
+use super::Link;
 use super::access::Access;
 use super::blocked::{Blocked, End};
 use super::caches::Caches;
 use super::connection;
 use super::decode::Limits;
 use super::feed::Feed;
-use super::lease::{Lease, Link};
+use super::latency::Latencies;
+use super::lease::Lease;
 use super::local::Client;
 use super::pause::Pause;
+use super::settings::Settings;
 use super::slow::SlowLog;
 use super::subscriptions::Subscriptions;
 use super::totals::{Errors, Totals};
@@ -99,6 +103,8 @@ pub(super) struct Door {
     pub(super) front: Arc<Front<Client>>,
     pub(super) metrics: Metrics,
     pub(super) slow: SlowLog,
+    pub(super) latencies: Latencies,
+    pub(super) settings: Settings,
     pub(super) monitors: Arc<Monitors>,
     pub(super) access: Access,
     /// For the rate that `INFO` tells.
@@ -109,7 +115,11 @@ pub(super) struct Door {
     /// There if commands are traced.
     pub(super) traces: Option<Traces>,
     /// There if the backend is a node.
-    pub(super) link: Option<Link>,
+    pub(super) link: Option<Arc<dyn Link>>,
+    /// A client has asked for the master.
+    pub(super) is_sentinel: AtomicBool,
+    /// The memory that the process had taken before it had data or clients.
+    pub(super) startup_bytes: u64,
     pub(super) lease: Lease,
     pub(super) blocked: Blocked,
     pub(super) subscriptions: Subscriptions,
@@ -131,6 +141,11 @@ impl Door {
     /// The most bytes that keys and values may take; 0 is no limit.
     pub(super) fn max_memory(&self) -> u64 {
         self.backend.max_memory().unwrap_or(self.config.max_memory as u64)
+    }
+
+    /// The time for a batch. On a far link, TCP needs many round trips for the first large value.
+    pub(super) fn request_timeout(&self) -> Duration {
+        self.config.request_timeout + self.link.as_ref().map_or(Duration::ZERO, |link| link.round_trip() * 24)
     }
 
     /// Commands per second of late.
@@ -286,6 +301,10 @@ impl Server {
             errors: Errors::default(),
             traces: None,
             link: None,
+            is_sentinel: AtomicBool::new(false),
+            startup_bytes: super::local::information::kernel_bytes("/proc/self/status", "RssAnon:"),
+            latencies: Latencies::default(),
+            settings: Settings::default(),
             lease: Lease::default(),
             blocked: Blocked::default(),
             subscriptions: Subscriptions::default(),
@@ -315,7 +334,7 @@ impl Server {
     }
 
     /// Serves blocking commands, pub/sub and client-side caching. Called before [`Server::handle`].
-    pub(crate) fn link(mut self, link: Link) -> Server {
+    pub(crate) fn link(mut self, link: Arc<dyn Link>) -> Server {
         Arc::get_mut(&mut self.door).expect("nothing shares the server yet").link = Some(link);
         self
     }
@@ -355,7 +374,8 @@ impl Server {
 
     /// Serves until [`ServerHandle::shutdown`]. Called in a fiber.
     pub fn serve(self) {
-        let fibers: [(_, fn(&Door)); 3] = [
+        let fibers: [(_, fn(&Door)); 4] = [
+            ("sentinel", Door::act_as_sentinel),
             ("follow-users", Door::follow_users),
             ("keep-lease", Door::keep_lease),
             ("deliver-notices", Door::deliver_notices),
@@ -382,6 +402,7 @@ impl ServerHandle {
     pub fn set_password(&self, password: Password) {
         let old = self.door.access.password.lock(|own| std::mem::replace(own, password));
         drop(old);
+        self.door.access.note_change();
     }
 
     /// Accepts no more clients, ends idle connections, lets busy ones finish their batch within
@@ -393,6 +414,6 @@ impl ServerHandle {
         door.blocked.unblock(None, End::Gone);
         door.front.stop(time::now() + grace);
         door.wake_lease();
-        door.link.iter().for_each(|link| link.notices.wake());
+        door.link.iter().for_each(|link| link.notices().wake());
     }
 }

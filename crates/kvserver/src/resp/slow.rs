@@ -5,23 +5,12 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 
 use super::decode::Arguments;
-
-/// Commands that take so many microseconds are kept, unless `CONFIG SET` says otherwise: the
-/// default of Redis.
-const THRESHOLD: i64 = 10_000;
-
-/// How many are kept, unless `CONFIG SET` says otherwise: the default of Redis.
-const ENTRIES: usize = 128;
-
-/// Most commands that can be kept.
-pub(super) const MAX_ENTRIES: usize = 10_000;
 
 /// How many words of each are kept, and how many bytes of a word. The defaults of Redis.
 const WORDS: usize = 32;
@@ -42,65 +31,38 @@ pub(super) struct Entry {
 }
 
 /// The newest slow commands.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct SlowLog {
     /// How many there were, and those that are kept.
     kept: Spin<(u64, VecDeque<Entry>)>,
-    threshold: AtomicI64,
-    most: AtomicUsize,
-}
-
-impl Default for SlowLog {
-    fn default() -> SlowLog {
-        let (threshold, most) = (AtomicI64::new(THRESHOLD), AtomicUsize::new(ENTRIES));
-        SlowLog { kept: Spin::default(), threshold, most }
-    }
 }
 
 impl SlowLog {
-    /// Microseconds from which on a command is slow; -1 if none is.
-    pub(super) fn threshold(&self) -> i64 {
-        // Relaxed here and below: no other data depends on it.
-        self.threshold.load(Ordering::Relaxed)
+    /// Removes the oldest commands beyond `most`.
+    pub(super) fn trim(&self, most: usize) {
+        drop(self.kept.lock(|(_, entries)| entries.split_off(most.min(entries.len()))));
     }
 
-    pub(super) fn set_threshold(&self, microseconds: i64) {
-        self.threshold.store(microseconds, Ordering::Relaxed);
-    }
-
-    /// How many commands are kept.
-    pub(super) fn most(&self) -> usize {
-        self.most.load(Ordering::Relaxed)
-    }
-
-    /// Changes how many commands are kept. The oldest ones go if there are more.
-    pub(super) fn set_most(&self, count: usize) {
-        self.most.store(count, Ordering::Relaxed);
-        let removed = self.kept.lock(|(_, entries)| entries.split_off(count.min(entries.len())));
-        drop(removed);
-    }
-
-    pub(super) fn is_slow(&self, took: Duration) -> bool {
-        let threshold = self.threshold();
-        threshold >= 0 && took.as_micros() >= threshold as u128
-    }
-
-    /// Keeps a command. The oldest one goes if there are too many.
-    pub(super) fn note(&self, words: Arguments<'_>, took: Duration, peer: SocketAddr, name: Bytes) {
+    /// Keeps a command. Its words from `secret` on are hidden.
+    pub(super) fn note(
+        &self,
+        (words, secret): (Arguments<'_>, usize),
+        took: Duration,
+        peer: SocketAddr,
+        name: Bytes,
+    ) {
         let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let shown = if words.len() > WORDS { WORDS - 1 } else { words.len() };
         let mut kept: Vec<Bytes> = words.tail(0).take(shown).map(cut).collect();
+        kept.iter_mut().skip(secret).for_each(|word| *word = "(redacted)".into());
         if shown < words.len() {
             kept.push(format!("... ({} more arguments)", words.len() - shown).into());
         }
         let entry = Entry { id: 0, time, took, words: kept, peer, name };
-        let most = self.most();
-        let oldest = self.kept.lock(|(next, entries)| {
+        self.kept.lock(|(next, entries)| {
             entries.push_front(Entry { id: *next, ..entry });
             *next += 1;
-            if entries.len() > most { entries.pop_back() } else { None }
         });
-        drop(oldest);
     }
 
     /// The newest ones, newest first.

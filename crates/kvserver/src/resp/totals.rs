@@ -21,6 +21,7 @@ pub(super) struct Totals {
     pub(super) hits: u64,
     pub(super) misses: u64,
     pub(super) ended_keys: u64,
+    pub(super) lazily_freed: u64,
 }
 
 impl Totals {
@@ -35,6 +36,7 @@ impl Totals {
             hits: metrics.hits.get(),
             misses: metrics.misses.get(),
             ended_keys: door.backend.ended_keys(),
+            lazily_freed: crate::value::lazily_freed().1,
         }
     }
 
@@ -55,6 +57,7 @@ impl Totals {
         subtract(&mut self.hits, earlier.hits);
         subtract(&mut self.misses, earlier.misses);
         subtract(&mut self.ended_keys, earlier.ended_keys);
+        subtract(&mut self.lazily_freed, earlier.lazily_freed);
         self
     }
 }
@@ -101,6 +104,7 @@ impl Door {
     /// From now on `INFO` counts from zero.
     pub(super) fn reset_totals(&self) {
         self.errors.reset();
+        self.latencies.reset();
         let totals = Arc::new(Totals::since_start(self));
         let old = self.reset_at.lock(|earlier| std::mem::replace(earlier, totals));
         drop(old);

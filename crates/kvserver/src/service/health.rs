@@ -4,7 +4,7 @@ use fiber_rpc::{CallContext, Code, Dispatch, Status};
 
 use super::KvService;
 use super::proto::{HealthEntry, HealthReport, HealthRequest, KvHealth};
-use crate::command::MemberHealth;
+use crate::command::{Health, MemberHealth};
 
 impl KvHealth for KvService {
     fn report(&self, _: &CallContext, _: HealthRequest) -> Result<HealthReport, Status> {
@@ -12,9 +12,12 @@ impl KvHealth for KvService {
         if self.node.group().replica.get().is_none_or(|replica| replica.standing().2.is_none()) {
             return Err(Status::new(Code::Unavailable, "no leader is known"));
         }
-        let entry =
-            |MemberHealth { id, votes, is_up, match_index }| HealthEntry { id, votes, is_up, match_index };
-        Ok(HealthReport { members: self.node.health().members.into_iter().map(entry).collect() })
+        let Health { members, mut zones, .. } = self.node.health();
+        let entry = |MemberHealth { id, votes, is_up, match_index, lag, round_trip_us }| {
+            let zone = zones.remove(&id).unwrap_or_default();
+            HealthEntry { id, votes, is_up, match_index, lag, round_trip_us, zone }
+        };
+        Ok(HealthReport { members: members.into_iter().map(entry).collect() })
     }
 
     fn dispatch(&self, _: &str) -> Dispatch {

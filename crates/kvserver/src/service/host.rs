@@ -8,7 +8,7 @@ use fiber_rpc::Status;
 
 use super::proto::{ChangeMemberRequest, MemberEntry, TransferRequest};
 use crate::acl::Directory;
-use crate::command::{Backend, KeyPage, KvError, Program, ReadMode, Request};
+use crate::command::{Backend, KeyPage, KvError, Origin, Program, ReadMode, Request};
 use crate::config::ClusterSecret;
 use crate::group::{Answer, Group, Terms};
 use crate::keyspace::Pin;
@@ -34,6 +34,9 @@ pub(crate) trait Host: Backend + fmt::Debug {
 
     /// Executes the first programs of a batch.
     fn execute_programs(&self, batch: &[Program], options: ExecuteOptions) -> Vec<Answer<Program>>;
+
+    /// An index that no answer of this node has gone beyond so far.
+    fn shown_index(&self) -> u64;
 
     /// See [`Backend::scan`].
     fn page(&self, from: u64, limit: u32, options: ExecuteOptions) -> Result<KeyPage, KvError>;
@@ -81,10 +84,25 @@ pub(crate) struct ExecuteOptions {
     pub(crate) reply_bytes: usize,
     pub(crate) read_mode: ReadMode,
     pub(crate) forwarding: Forwarding,
+    pub(crate) origin: Origin,
 }
 
 impl ExecuteOptions {
+    pub(crate) fn new(
+        deadline: Instant,
+        reply_bytes: usize,
+        read_mode: ReadMode,
+        forwarding: Forwarding,
+    ) -> ExecuteOptions {
+        ExecuteOptions { deadline, reply_bytes, read_mode, forwarding, origin: Origin::default() }
+    }
+
     pub(crate) fn terms(self) -> Terms {
-        Terms { deadline: self.deadline, reply_bytes: self.reply_bytes, read_mode: self.read_mode }
+        Terms {
+            deadline: self.deadline,
+            reply_bytes: self.reply_bytes,
+            read_mode: self.read_mode,
+            origin: self.origin,
+        }
     }
 }

@@ -7,7 +7,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::sync::Spin;
-use fiber_runtime::time;
 
 use super::Host;
 use super::proto::{KvLogin, KvLoginServer, LogInRequest, LogInResponse, Nonce, ProveRequest, ProveResponse};
@@ -126,7 +125,7 @@ impl KvLogin for LoginService {
         // The user may be new, and this node may be behind.
         let newer_users = match self.node.applied_users().log_in(&request.user, &request.password) {
             Some(_) => None,
-            None => self.node.newest_users(time::now() + LEADER_TIMEOUT).ok(),
+            None => self.node.newest_users(self.node.group().call_deadline(LEADER_TIMEOUT)).ok(),
         };
         let (name, password_hash) = (Bytes::copy_from_slice(&request.user), hash(&request.password));
         identify(cx, Identity::User(Claim { name, password_hash, newer_users }))?;

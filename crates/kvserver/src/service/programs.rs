@@ -3,13 +3,14 @@
 use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Status};
 
-use super::gate;
 use super::proto::{self, ExecuteRequest, ExecuteResponse};
 use super::server::{KvService, options};
+use super::{ExecuteOptions, gate};
+use crate::command::Origin;
 use crate::command::program::{decode_programs, encode_answers};
 use crate::command::reply::Types;
 use crate::redis;
-use crate::wire::programs::TYPED;
+use crate::wire::programs::{ORIGIN, TYPED};
 
 /// Bytes of replies in one message.
 const PART_BYTES: usize = 512 << 10;
@@ -28,7 +29,9 @@ impl proto::KvProgram for KvService {
             programs = limited.collect::<Result<_, _>>().map_err(gate::denied)?;
         }
         programs.iter().for_each(|program| gate::audit_users(cx, program.calls()));
-        let options = options(&*self.node, cx, &request);
+        let origin = cx.metadata().get(ORIGIN).and_then(|text| Origin::parse(str::from_utf8(text).ok()?));
+        let options =
+            ExecuteOptions { origin: origin.unwrap_or_default(), ..options(&*self.node, cx, &request) };
         let answers = self.traced(&request, programs.iter().map(redis::name_of_program), || {
             self.node.execute_programs(&programs, options)
         });
@@ -36,7 +39,8 @@ impl proto::KvProgram for KvService {
         let mut answers = encode_answers(&answers, types);
         while !answers.is_empty() {
             let part = answers.split_to(answers.len().min(PART_BYTES));
-            replies.send(&ExecuteResponse { answers: part, leader: String::new() })?;
+            let index = origin.filter(|_| answers.is_empty()).map(|_| self.node.shown_index().to_string());
+            replies.send(&ExecuteResponse { answers: part, leader: index.unwrap_or_default() })?;
         }
         Ok(())
     }

@@ -96,12 +96,12 @@ pub(super) fn options(node: &dyn Host, cx: &CallContext, request: &ExecuteReques
     if request.timeout_ms > 0 {
         deadline = deadline.min(time::now() + Duration::from_millis(request.timeout_ms));
     }
-    ExecuteOptions {
+    ExecuteOptions::new(
         deadline,
-        reply_bytes: usize::try_from(request.reply_bytes).unwrap_or(usize::MAX),
-        read_mode: read_mode(request.read_mode),
-        forwarding: forwarding(node, request.no_forward),
-    }
+        usize::try_from(request.reply_bytes).unwrap_or(usize::MAX),
+        read_mode(request.read_mode),
+        forwarding(node, request.no_forward),
+    )
 }
 
 /// The value of a field `read_mode`. One of a later release is taken for the strictest.
@@ -161,8 +161,7 @@ impl proto::KvScan for KvService {
     fn page(&self, cx: &CallContext, request: proto::PageRequest) -> Result<proto::PageResponse, Status> {
         let deadline = cx.deadline().unwrap_or_else(|| time::now() + DEFAULT_DEADLINE);
         let forwarding = forwarding(&*self.node, !request.forward);
-        let options =
-            ExecuteOptions { deadline, reply_bytes: 1, read_mode: read_mode(request.read_mode), forwarding };
+        let options = ExecuteOptions::new(deadline, 1, read_mode(request.read_mode), forwarding);
         match self.node.page(request.position, request.limit, options) {
             Ok(page) => Ok(proto::PageResponse { keys: page.keys, next: page.next.unwrap_or(0) }),
             Err(error) => Err(Status::new(Code::Unavailable, error.to_string())),

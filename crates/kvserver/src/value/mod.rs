@@ -31,6 +31,7 @@ use bytes::Bytes;
 pub(crate) use crate::command::edit::Kind;
 pub(crate) use collection::Collection;
 pub(crate) use editor::Editor;
+pub(crate) use tree::lazily_freed;
 
 /// The value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]

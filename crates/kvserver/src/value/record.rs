@@ -119,7 +119,11 @@ pub(super) fn trimmed(score: &[u8]) -> &[u8] {
 }
 
 /// The ordinal in the value of such a record.
+#[inline]
 pub(crate) fn ordinal_of(value: &[u8]) -> u64 {
+    if let Some(first) = value.first_chunk() {
+        return u64::from_be_bytes(*first);
+    }
     let mut bytes = [0; 8];
     bytes.iter_mut().zip(value).for_each(|(byte, own)| *byte = *own);
     u64::from_be_bytes(bytes)

@@ -1,7 +1,7 @@
 //! `Tree`: a persistent B+tree of records, which finds by rank and by field.
 //!
 //! ```text
-//!   Branch   [ count, head | count, head | ... ]      at most 32 children
+//!   Branch   [ count, head | count, head | ... ]      at most 16 children
 //!                  │             │
 //!   Leaf     [ records ]   [ records ]                at most 1 KiB, or one long record
 //! ```
@@ -10,6 +10,7 @@
 //! rank only: its user keeps the fields ascending if it wants to find them.
 
 use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, mpsc};
 use std::thread;
 
@@ -18,10 +19,10 @@ use smallvec::{SmallVec, smallvec};
 use super::record::{self, Record, Records};
 
 const LEAF_BYTES: usize = 1024;
-const FANOUT: usize = 32;
+const FANOUT: usize = 16;
 
-/// A branch that would free so many other branches is freed by a thread of its own.
-const MANY_BRANCHES: usize = 8;
+/// A branch that may free so many records is freed by a thread of its own.
+const MANY_RECORDS: usize = 32 << 10;
 
 /// # Invariants
 /// No child is empty, and all leaves have the same depth.
@@ -75,7 +76,8 @@ impl Tree {
                 }
             };
             for (other, value) in Records(leaf) {
-                if other >= field {
+                // The first bytes decide nearly always, without a call of `memcmp`.
+                if record::ordinal_of(other) >= wanted[0] && other >= field {
                     return (rank, (other == field).then_some(value));
                 }
                 rank += 1;
@@ -233,9 +235,24 @@ impl Child {
 /// Takes large subtrees and frees them. `None` if there is no thread for it.
 static FREEING: LazyLock<Option<mpsc::Sender<Vec<Child>>>> = LazyLock::new(|| {
     let (sender, subtrees) = mpsc::channel();
-    let free = move || subtrees.into_iter().for_each(free);
+    let free = move || {
+        for children in subtrees {
+            free(children);
+            FREED.fetch_add(1, Ordering::Relaxed);
+        }
+    };
     thread::Builder::new().name("free-values".to_owned()).spawn(free).ok().map(|_| sender)
 });
+
+/// Subtrees that the thread was given, and those that it has freed.
+static GIVEN: AtomicU64 = AtomicU64::new(0);
+static FREED: AtomicU64 = AtomicU64::new(0);
+
+/// Returns how many subtrees wait to be freed, and how many were freed since the start.
+pub(crate) fn lazily_freed() -> (u64, u64) {
+    let freed = FREED.load(Ordering::Relaxed);
+    (GIVEN.load(Ordering::Relaxed).saturating_sub(freed), freed)
+}
 
 fn free(children: Vec<Child>) {
     for child in children {
@@ -252,9 +269,13 @@ impl Drop for Branch {
     fn drop(&mut self) {
         let is_last =
             |child: &&Child| matches!(&child.node, Node::Branch(below) if Arc::strong_count(below) == 1);
-        if self.0.iter().filter(is_last).count() >= MANY_BRANCHES
+        // A change of one record has copied one branch on each level.
+        let last = self.0.iter().filter(is_last);
+        if self.0.iter().map(|child| child.count).sum::<usize>() >= MANY_RECORDS
+            && last.count() > (self.0.len() / 2).max(2)
             && let Some(freeing) = &*FREEING
         {
+            GIVEN.fetch_add(1, Ordering::Relaxed);
             // After an error they are freed here.
             let _ = freeing.send(std::mem::take(&mut self.0));
         }

@@ -34,9 +34,12 @@ pub(crate) fn is_refusal(status: &Status) -> bool {
 /// Asks a node which members are up.
 pub(crate) fn ask_health(caller: impl Caller, deadline: Instant) -> Result<Health, CallError> {
     let report = KvHealthClient::new(caller).report(&HealthRequest {}, deadline)?;
-    let member =
-        |HealthEntry { id, votes, is_up, match_index }| MemberHealth { id, votes, is_up, match_index };
-    Ok(Health { is_cut_off: false, members: report.members.into_iter().map(member).collect() })
+    let mut health = Health::default();
+    for HealthEntry { id, votes, is_up, match_index, lag, round_trip_us, zone } in report.members {
+        health.members.push(MemberHealth { id, votes, is_up, match_index, lag, round_trip_us });
+        health.zones.extend((!zone.is_empty()).then_some((id, zone)));
+    }
+    Ok(health)
 }
 
 /// The kind of [`Event::Changed`]. [`ChangeKind`] is public and exhaustive, so it cannot grow.

@@ -11,7 +11,7 @@ use super::proto::{self, ExecuteRequest, KvProgramClient};
 use super::requests::Options;
 use super::{TRANSFER, is_refusal};
 use crate::command::program::{decode_answers, encode_programs};
-use crate::command::{KvError, Program, ReadMode, Refusal, Reply};
+use crate::command::{KvError, Origin, Program, ReadMode, Refusal, Reply};
 
 /// The reply to one program.
 pub(crate) type ProgramAnswer = Result<Reply, KvError>;
@@ -20,12 +20,17 @@ pub(crate) type ProgramAnswer = Result<Reply, KvError>;
 /// get flat replies, and nodes before 0.3.0 ignore it.
 pub(crate) const TYPED: &str = "typed";
 
-#[derive(Clone)]
-struct AskForTypes;
+/// Name of the metadata with the [`Origin`] of a batch. The field `leader` of the last part of the
+/// answers then has an index that they do not go beyond.
+pub(crate) const ORIGIN: &str = "origin";
 
-impl ClientInterceptor for AskForTypes {
+#[derive(Clone)]
+struct AsNode(Origin);
+
+impl ClientInterceptor for AsNode {
     fn open(&self, mut request: Request, next: &dyn Caller) -> Result<ClientStream, CallError> {
         request.options.metadata.push(TYPED, "");
+        request.options.metadata.push(ORIGIN, self.0.to_string());
         next.open(request)
     }
 }
@@ -63,14 +68,22 @@ impl From<CallError> for Failure {
     }
 }
 
-/// As [`run`], for a node that forwards: it asks for the types of RESP3.
+/// As [`run`], for a node that forwards: it asks for the types of RESP3. Also returns an index
+/// that the answers do not go beyond; 0 from nodes before 0.3.0.
 pub(crate) fn forward<C: Caller + Clone>(
     caller: &C,
     programs: &[Program],
     Options { deadline, reply_bytes, read_mode, no_forward, .. }: Options,
-) -> Result<Vec<ProgramAnswer>, Failure> {
-    let caller = Intercepted::new(caller.clone(), AskForTypes);
-    run(&caller, programs, deadline, reply_bytes, read_mode, no_forward)
+    origin: Origin,
+) -> Result<(Vec<ProgramAnswer>, u64), Failure> {
+    call(
+        &Intercepted::new(caller.clone(), AsNode(origin)),
+        programs,
+        deadline,
+        reply_bytes,
+        read_mode,
+        no_forward,
+    )
 }
 
 /// Has a node execute the first of some programs. If it must not lead, it may send them on to the
@@ -83,6 +96,17 @@ pub(crate) fn run<C: Caller + Clone>(
     read_mode: ReadMode,
     must_lead: bool,
 ) -> Result<Vec<ProgramAnswer>, Failure> {
+    call(caller, programs, deadline, reply_bytes, read_mode, must_lead).map(|(answers, _)| answers)
+}
+
+fn call<C: Caller + Clone>(
+    caller: &C,
+    programs: &[Program],
+    deadline: Instant,
+    reply_bytes: usize,
+    read_mode: ReadMode,
+    must_lead: bool,
+) -> Result<(Vec<ProgramAnswer>, u64), Failure> {
     let request = ExecuteRequest {
         batch: encode_programs(programs),
         no_forward: must_lead,
@@ -91,12 +115,13 @@ pub(crate) fn run<C: Caller + Clone>(
         read_mode: proto::ReadMode::from(read_mode).into(),
     };
     let mut parts = KvProgramClient::new(caller.clone()).run(&request, deadline + TRANSFER)?;
-    let mut answers = Vec::new();
+    let (mut answers, mut index) = (Vec::new(), 0);
     while let Some(part) = parts.recv()? {
         answers.extend_from_slice(&part.answers);
+        index = part.leader.parse().unwrap_or(0);
     }
     match decode_answers(Bytes::from(answers)) {
-        Ok(answers) if (1..=programs.len()).contains(&answers.len()) => Ok(answers),
+        Ok(answers) if (1..=programs.len()).contains(&answers.len()) => Ok((answers, index)),
         Ok(answers) => Err(Failure::Unknown(format!("{} answers to {}", answers.len(), programs.len()))),
         Err(error) => Err(Failure::Unknown(format!("the answers cannot be decoded: {error}"))),
     }

@@ -443,7 +443,10 @@ fn odd_arguments_are_answered_as_by_redis() {
             ("WAIT 0 x", error("ERR timeout is not an integer or out of range")),
             ("WAIT x 0", error("ERR value is not an integer or out of range")),
             ("COMMAND LIST FILTERBY PATTERN s?t", names(&["set"])),
-            ("COMMAND LIST FILTERBY ACLCAT cluster", names(&["cluster", "readonly", "readwrite", "asking"])),
+            (
+                "COMMAND LIST FILTERBY ACLCAT cluster",
+                names(&["cluster", "readonly", "readwrite", "asking", "sentinel"]),
+            ),
             ("COMMAND LIST FILTERBY MODULE none", names(&[])),
             ("COMMAND LIST FILTERBY PATTERN", error("ERR syntax error")),
         ],

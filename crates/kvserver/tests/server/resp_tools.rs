@@ -291,7 +291,7 @@ fn redis_exporter_understands_every_answer() {
     assert_eq!(client.call("CONFIG GET commandlog-*"), Value::Array(vec![]));
 
     assert_eq!(client.call("LATENCY LATEST"), Value::Array(vec![]));
-    assert_eq!(client.call("LATENCY HISTOGRAM"), Value::Array(vec![]));
+    assert!(matches!(client.call("LATENCY HISTOGRAM get"), Value::Array(parts) if parts.len() == 2));
 
     assert!(matches!(client.call("SLOWLOG LEN"), Value::Integer(_)));
     for command in ["SLOWLOG GET 1", "SLOWLOG GET 10", "MODULE LIST"] {

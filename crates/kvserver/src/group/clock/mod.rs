@@ -22,6 +22,7 @@ use raft_core::core::{Member, Term};
 use super::Group;
 use crate::command::since::SET_BACK_SINCE;
 use crate::command::{KvError, ReadMode, Refusal, program};
+use crate::per_thread::PerThread;
 use rule::{Facts, Moment, Setting, TOLERANCE_MS};
 
 /// Pause between two looks at the date, and between two comparisons while it is in doubt.
@@ -43,7 +44,7 @@ const SET_BACKS: usize = 8;
 pub(crate) struct Clock {
     started: Instant,
     /// The setting of a term in which this node has led.
-    leading: Spin<Option<(Term, Setting)>>,
+    leading: PerThread<Option<(Term, Setting)>>,
     /// Held during a comparison.
     comparing: Mutex<()>,
     /// When a leader has told its clock, and how far that was ahead of this node's date.
@@ -57,7 +58,7 @@ impl Clock {
     pub(super) fn new() -> Clock {
         Clock {
             started: time::now(),
-            leading: Spin::default(),
+            leading: PerThread::default(),
             comparing: Mutex::new(()),
             told_offset: Spin::new(None),
             #[cfg(test)]
@@ -66,7 +67,7 @@ impl Clock {
     }
 
     fn setting(&self, term: Term) -> Option<Setting> {
-        self.leading.lock(|leading| *leading).filter(|(own, _)| *own == term).map(|(_, setting)| setting)
+        self.leading.get().filter(|(own, _)| *own == term).map(|(_, setting)| setting)
     }
 }
 
@@ -81,6 +82,11 @@ impl Group {
     /// Milliseconds since 1970. The time of the log may be a little later.
     fn time_in(&self, term: Term) -> Option<u64> {
         Some(self.clock.setting(term)?.time(self.moment()))
+    }
+
+    /// The clock without waiting for it: 0 unless this node leads and has set it.
+    pub(crate) fn stamp(&self) -> u64 {
+        self.leading_term().ok().and_then(|term| self.time_in(term)).unwrap_or(0)
     }
 
     /// Returns this node's date to a leader whose clock shows `clock_ms`, or 0.
@@ -133,14 +139,10 @@ impl Group {
     /// has a clock now. The caller holds [`Clock::comparing`].
     fn set_clock(&self, term: Term, deadline: Instant) -> Result<bool, KvError> {
         let before = self.clock.setting(term);
-        if before.is_none() {
-            // The rule needs the time that earlier leaders have given the log.
-            self.confirm(deadline, ReadMode::Configured)?;
-        }
-        let facts = self.gather_dates(before, deadline);
+        let facts = self.gather_dates(before, deadline)?;
         let Some(setting) = rule::decide(before, &facts) else { return Ok(false) };
         let (time, was) = (setting.time(facts.now), before.map(|before| before.time(facts.now)));
-        self.clock.leading.lock(|leading| *leading = Some((term, setting)));
+        self.clock.leading.set(&Some((term, setting)));
         if let Some(was) = was.filter(|was| was.abs_diff(time) > TOLERANCE_MS) {
             tracing::warn!(by_ms = time as i64 - was as i64, "the clock of the cluster jumps");
         }
@@ -150,14 +152,22 @@ impl Group {
         Ok(true)
     }
 
-    fn gather_dates(&self, setting: Option<Setting>, deadline: Instant) -> Facts {
+    fn gather_dates(&self, setting: Option<Setting>, until: Instant) -> Result<Facts, KvError> {
         let members = self.replica().members();
         let votes = |id| members.get(id).is_some_and(Member::votes);
         let is_upgraded = self.version_among(&members) >= SET_BACK_SINCE;
-        let patience = if is_upgraded { self.leader_patience() } else { self.config.election_timeout };
-        let (asked, deadline) = (self.moment(), deadline.min(time::now() + patience));
+        let patience = if is_upgraded {
+            self.leader_patience()
+        } else {
+            self.config.election_timeout + self.round_trip() * 2
+        };
+        let (asked, deadline) = (self.moment(), until.min(time::now() + patience));
         let mut answers =
             self.host.dates(&members, setting.map_or(0, |setting| setting.time(asked)), deadline);
+        if setting.is_none() {
+            // The rule needs the time that earlier leaders have given the log.
+            self.confirm(until, ReadMode::Configured)?;
+        }
         // The dates are those at the moment of the question.
         let mut facts = Facts {
             now: asked,
@@ -183,7 +193,7 @@ impl Group {
             // A voter that has not answered may be an older one, which never will.
             facts.voters = facts.voters.min((2 * facts.dates.len()).saturating_sub(1));
         }
-        facts
+        Ok(facts)
     }
 
     /// Sets the time of the log back if it is ahead of the clock. What is not done at `deadline`

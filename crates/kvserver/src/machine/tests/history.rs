@@ -160,7 +160,7 @@ fn every_revision_that_is_kept_agrees_with_a_model() {
             assert_eq!(summary.keys, model.keys.len() as u64, "{context}");
             let deadlines =
                 model.keys.values().map(|(_, deadline)| *deadline).filter(|deadline| *deadline > 0);
-            assert_eq!(summary.next_deadline, deadlines.min().unwrap_or(u64::MAX), "{context}");
+            assert!(summary.next_deadline <= deadlines.min().unwrap_or(u64::MAX), "{context}");
 
             if random.below(40) == 0 {
                 pins.push((driver.machine.store().view().pin(), model.clone(), step));

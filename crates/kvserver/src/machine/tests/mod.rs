@@ -12,6 +12,8 @@ mod commands;
 
 mod effects;
 
+mod upkeep;
+
 mod history;
 
 mod model;

@@ -120,7 +120,12 @@ fn a_restored_state_goes_on_like_its_original() {
     let mut restored = Driver::restored(&original.snapshot());
     let assert_equal = |original: &Driver, restored: &Driver| {
         // These count what a node has in memory and what it has done, not the state.
-        let state = |driver: &Driver| Summary { versions: 0, ended_keys: 0, ..driver.machine.summary() };
+        let state = |driver: &Driver| Summary {
+            versions: 0,
+            ended_keys: 0,
+            next_deadline: 0,
+            ..driver.machine.summary()
+        };
         assert_eq!(state(original), state(restored));
         assert_eq!(original.snapshot(), restored.snapshot());
         let [original, restored] = [original, restored].map(|driver| driver.machine.store().view());

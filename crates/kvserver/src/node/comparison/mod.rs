@@ -16,6 +16,7 @@ mod repair;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fiber_rpc::{CallContext, Code, Status};
@@ -49,7 +50,11 @@ const HAND_OVER: Duration = Duration::from_millis(500);
 
 /// What the comparisons have found.
 #[derive(Default)]
-pub(super) struct Findings(Spin<Found>);
+pub(super) struct Findings {
+    found: Spin<Found>,
+    /// Whether that has a difference, for the reads of a follower. Relaxed: nothing depends on it.
+    differs: AtomicBool,
+}
 
 #[derive(Clone, Default)]
 struct Found {
@@ -73,11 +78,11 @@ struct Comparison {
 impl Findings {
     /// Whether the node serves no more, because its state differs.
     pub(super) fn differs(&self) -> bool {
-        self.0.lock(|found| found.difference.is_some())
+        self.differs.load(Ordering::Relaxed)
     }
 
     fn note(&self) -> Option<String> {
-        let Found { difference, dispute, kept, .. } = self.0.lock(|found| found.clone());
+        let Found { difference, dispute, kept, .. } = self.found.lock(|found| found.clone());
         let kept: Vec<String> = kept.iter().map(|path| path.display().to_string()).collect();
         let repaired = (!kept.is_empty()).then(|| {
             format!(
@@ -99,7 +104,7 @@ impl Findings {
     }
 
     pub(super) fn write_metrics(&self, text: &mut Text<'_>) {
-        let Found { difference, dispute, kept, agreed_index } = self.0.lock(|found| found.clone());
+        let Found { difference, dispute, kept, agreed_index } = self.found.lock(|found| found.clone());
         let differs = u8::from(difference.is_some());
         text.gauge(
             "kv_state_differs",
@@ -144,7 +149,7 @@ pub(super) fn compare_states(node: &Node) -> Option<String> {
         match compare(node, replica, &hashes).map(|comparison| (comparison.verdict(), comparison)) {
             Some((Verdict::Agrees, comparison)) => {
                 disputes = 0;
-                let dispute = node.findings.0.lock(|found| {
+                let dispute = node.findings.found.lock(|found| {
                     found.agreed_index = comparison.index;
                     found.dispute.take()
                 });
@@ -165,11 +170,11 @@ pub(super) fn compare_states(node: &Node) -> Option<String> {
                 if disputes == DISPUTES {
                     tracing::error!("{dispute}. Nothing is changed");
                 }
-                node.findings.0.lock(|found| found.dispute = (disputes >= DISPUTES).then_some(dispute));
+                node.findings.found.lock(|found| found.dispute = (disputes >= DISPUTES).then_some(dispute));
             }
             _ => {}
         }
-        if node.findings.0.lock(|found| !found.kept.is_empty()) {
+        if node.findings.found.lock(|found| !found.kept.is_empty()) {
             note_kept(node);
         }
         node.group.stop.tick(PAUSE);
@@ -214,10 +219,11 @@ fn compare(node: &Node, replica: &Replica<KvMachine>, hashes: &[(u64, u64)]) -> 
 /// the node may be repaired.
 fn leave_service(node: &Node, replica: &Replica<KvMachine>, report: &str) {
     tracing::error!("this node stops serving: {report}");
-    node.findings.0.lock(|found| found.difference = Some(report.to_owned()));
+    node.findings.found.lock(|found| found.difference = Some(report.to_owned()));
+    node.findings.differs.store(true, Ordering::Relaxed);
     node.begin_stop();
     hand_over(node, replica, None);
-    let deadline = time::now() + HAND_OVER;
+    let deadline = node.group.call_deadline(HAND_OVER);
     while replica.standing().0 == Role::Leader && time::now() < deadline {
         time::sleep(HAND_OVER / 100);
     }
@@ -225,7 +231,7 @@ fn leave_service(node: &Node, replica: &Replica<KvMachine>, report: &str) {
     if note_kept(node) >= MAX_KEPT {
         let advice = format!("it was repaired {MAX_KEPT} times, and waits until a kept directory is removed");
         tracing::error!("this node stays out of service: {advice}");
-        node.findings.0.lock(|found| found.difference = Some(format!("{report}; {advice}")));
+        node.findings.found.lock(|found| found.difference = Some(format!("{report}; {advice}")));
         while note_kept(node) >= MAX_KEPT {
             time::sleep(PAUSE);
         }
@@ -236,7 +242,7 @@ fn leave_service(node: &Node, replica: &Replica<KvMachine>, report: &str) {
 fn note_kept(node: &Node) -> usize {
     let kept = repair::kept(node);
     let count = kept.len();
-    node.findings.0.lock(|found| found.kept = kept);
+    node.findings.found.lock(|found| found.kept = kept);
     count
 }
 

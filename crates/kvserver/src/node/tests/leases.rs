@@ -63,6 +63,9 @@ fn every_request_can_choose_between_a_lease_and_a_majority() {
                 for (mode, expected) in
                     [(ReadMode::Quorum, asks), (ReadMode::Configured, configured), (ReadMode::Lease, lease)]
                 {
+                    // A follower counts the majority for its plain reads itself.
+                    let is_own = |kind| node != cluster.leader() && [1, 3].contains(&kind);
+                    let expected: [bool; 5] = std::array::from_fn(|kind| expected[kind] && !is_own(kind));
                     // On a busy machine a lease may end before it is extended.
                     wait(&format!("reads of {mode:?} at node {node} with read_mode={setting}"), || {
                         let asked = asks_majority(&cluster, node, mode);

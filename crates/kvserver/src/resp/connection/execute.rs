@@ -3,7 +3,7 @@
 //! The requests become steps in their order: replies that are there already, and requests that the
 //! node executes together.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
 
@@ -11,7 +11,6 @@ use super::permit::find;
 use super::{Gone, Serving};
 use crate::command::events::Topic;
 use crate::command::{KvError, Program, ReadMode, Reply};
-use crate::front::Connection;
 use crate::legacy;
 use crate::redis::monitor::Line;
 use crate::redis::spec::{BLOCKING, LOOKUP, NOT_QUEUED};
@@ -78,7 +77,7 @@ enum Next {
     /// What is planned is executed: later requests depend on the reply.
     Reply,
     /// What is planned is executed, then this request.
-    Block(Duration),
+    Block(&'static Spec, Duration),
     Subscribe(&'static Spec, Topic),
     Unsubscribe(&'static Spec, Topic),
 }
@@ -119,6 +118,9 @@ impl Serving<'_> {
                 self.execute_planned(batch, std::mem::take(&mut planned), read_mode)?;
                 self.wait_for_pause(writes)?;
             }
+            if !planned.programs.is_empty() && self.changes_execution(batch.request(request)) {
+                self.execute_planned(batch, std::mem::take(&mut planned), read_mode)?;
+            }
             let had_tracking = self.session.tracking.is_some();
             let next = self.plan(batch, request, &mut planned);
             if self.session.tracking.is_some() && !had_tracking {
@@ -132,10 +134,13 @@ impl Serving<'_> {
             if changes_state || !matches!(next, Next::Request) {
                 self.execute_planned(batch, std::mem::take(&mut planned), read_mode)?;
             }
+            if !matches!(next, Next::Request | Next::Reply) {
+                self.session.note_leaders_reply();
+            }
             match next {
                 Next::Request | Next::Reply => {}
                 Next::Watch => self.watch(batch.request(request))?,
-                Next::Block(patience) => self.block(batch.request(request), patience)?,
+                Next::Block(spec, patience) => self.block(spec, batch.request(request), patience)?,
                 Next::Subscribe(spec, topic) => self.subscribe(spec, topic, batch.request(request))?,
                 Next::Unsubscribe(spec, topic) => self.unsubscribe(spec, topic, batch.request(request))?,
             }
@@ -153,18 +158,36 @@ impl Serving<'_> {
         Ok(())
     }
 
+    /// Whether a request may change how those before it are executed, if they are not by then.
+    fn changes_execution(&self, words: Arguments<'_>) -> bool {
+        let is = |name: &[u8]| words.len() > 0 && words.get(0).eq_ignore_ascii_case(name);
+        is(b"readonly") || (self.session.tracking.is_some() && is(b"client"))
+    }
+
+    /// Has the node execute the first of some programs.
+    fn run_some(&mut self, programs: &[Program], deadline: Instant, mode: ReadMode) -> Vec<Answer> {
+        let (backend, link) = (&*self.door.backend, self.door.link.as_deref());
+        if let Some((link, local)) = link.zip(self.session.local_reads.as_mut())
+            && let Some(answers) = link.read_local(programs, local, deadline, REPLY_BYTES)
+        {
+            return answers;
+        }
+        self.session.note_leaders_reply();
+        match link.filter(|_| self.session.tracking.as_ref().is_some_and(|it| it.no_loop)) {
+            _ if !backend.takes_programs() => legacy::run(backend, programs, deadline, REPLY_BYTES, mode),
+            Some(link) => link.run_as(self.connection.id, programs, deadline, REPLY_BYTES, mode),
+            None => backend.run(programs, deadline, REPLY_BYTES, mode),
+        }
+    }
+
     /// Has the node execute requests, and encodes their replies and those in between.
     fn execute_planned(&mut self, batch: &Batch, planned: Planned, mode: ReadMode) -> Result<(), Gone> {
         let Planned { steps, programs } = planned;
         let (mut steps, mut left) = (steps.into_iter().peekable(), &programs[..]);
         while !left.is_empty() {
             self.wait_for_turn()?;
-            let (backend, start) = (&*self.door.backend, time::now());
-            let deadline = start + self.door.config.request_timeout;
-            let mut answers = match backend.takes_programs() {
-                true => backend.run(left, deadline, REPLY_BYTES, mode),
-                false => legacy::run(backend, left, deadline, REPLY_BYTES, mode),
-            };
+            let start = time::now();
+            let mut answers = self.run_some(left, start + self.door.request_timeout(), mode);
             let took = time::now().saturating_duration_since(start);
             self.door.metrics.duration.observe_many(took, answers.len() as u64);
             assert!(
@@ -185,7 +208,7 @@ impl Serving<'_> {
     /// Has the node execute one program.
     fn run_one(&self, program: Program) -> Result<Reply, KvError> {
         let start = time::now();
-        let deadline = start + self.door.config.request_timeout;
+        let deadline = start + self.door.request_timeout();
         let answer = self.door.backend.run(&[program], deadline, REPLY_BYTES, self.session.read_mode).pop();
         self.door.metrics.duration.observe_many(time::now().saturating_duration_since(start), 1);
         let answer = answer.expect("each program has an answer");
@@ -263,6 +286,7 @@ impl Serving<'_> {
 
     /// Answers a request that is not executed.
     fn refuse(&mut self, words: Arguments<'_>, mut error: String, planned: &mut Planned) {
+        redis::find(&words).into_iter().for_each(|spec| self.door.latencies.count_rejected(spec));
         let is_exec = words.len() > 0 && words.get(0).eq_ignore_ascii_case(b"exec");
         if is_exec {
             let reason = error.trim_start_matches("ERR ");
@@ -316,7 +340,7 @@ impl Serving<'_> {
                 if let Some(patience) =
                     spec.has(BLOCKING).then(|| blocking::patience(spec, &call.words)).flatten()
                 {
-                    return Next::Block(patience);
+                    return Next::Block(spec, patience);
                 }
                 planned.programs.push(self.session.login.limit(Program::Single(call)));
                 planned.steps.push(step(None));
@@ -326,9 +350,17 @@ impl Serving<'_> {
             Run::Local(Local::Unsubscribe(topic)) => return Next::Unsubscribe(spec, topic),
             Run::Local(_) | Run::Plain(_) => {
                 let (door, connection, session) = (self.door, self.connection, &mut self.session);
+                let start = time::now();
                 planned.reply(&mut self.output, |out| {
+                    let errors = out.error_count();
                     local::execute(&mut Context { door, connection, session, out }, spec, words);
+                    if out.error_count() > errors {
+                        door.latencies.count_failed(spec);
+                    }
                 });
+                let took = time::now().saturating_duration_since(start);
+                door.latencies.count(spec, took, 1);
+                door.note_if_slow(connection, spec, words, took);
                 return Next::Request;
             }
             Run::Nothing => unreachable!("{} was refused", spec.name),
@@ -378,17 +410,29 @@ impl Serving<'_> {
         answers: Vec<Answer>,
         took: Duration,
     ) -> Result<(), Gone> {
-        let mut is_slow = self.door.slow.is_slow(took);
+        let door = self.door;
+        let count = |(spec, requests): (&Spec, u64)| {
+            door.metrics.times[spec.command_id].add(took.as_nanos() as u64 * requests);
+            door.latencies.count(spec, took, requests);
+        };
+        // All workers share the counters, and a pipeline mostly repeats one command.
+        let mut repeated: Option<(&Spec, u64)> = None;
         let mut answers = answers.into_iter();
         while let Some(step) = steps.next_if(|step| matches!(step, Step::Local(_)) || answers.len() > 0) {
             match step {
                 Step::Local(reply) => self.output.append(reply),
                 Step::Node { transaction, version, request, spec } => {
                     let answer = answers.next().expect("the step was taken because there is an answer");
-                    self.door.metrics.times[spec.command_id].add(took.as_nanos() as u64);
-                    if std::mem::take(&mut is_slow) {
-                        let Connection { peer, data, .. } = self.connection;
-                        self.door.slow.note(batch.request(request), took, *peer, data.name());
+                    match &mut repeated {
+                        Some((last, requests)) if last.id == spec.id => *requests += 1,
+                        Some(other) => count(std::mem::replace(other, (spec, 1))),
+                        None => {
+                            door.note_if_slow(self.connection, spec, batch.request(request), took);
+                            repeated = Some((spec, 1));
+                        }
+                    }
+                    if matches!(answer, Ok(Reply::Error(_)) | Err(_)) {
+                        door.latencies.count_failed(spec);
                     }
                     if spec.has(LOOKUP) {
                         let (found, asked) = reply::lookups(&answer);
@@ -415,6 +459,7 @@ impl Serving<'_> {
                 self.send()?;
             }
         }
+        repeated.into_iter().for_each(count);
         Ok(())
     }
 }

@@ -1,16 +1,23 @@
 //! Whether a client may make a request: the command, its words, and the rights of the user.
 
+use std::time::Duration;
+
 use super::{Gone, Serving};
-use crate::redis::spec::{DIAGNOSTIC, INTERNAL, NO_AUTH, READONLY, SKIP_MONITOR, WRITE};
+use crate::redis::spec::{ALLOW_BUSY, DIAGNOSTIC, INTERNAL, NO_AUTH, READONLY, SKIP_MONITOR, WRITE};
 use crate::redis::{self, Local, Run, Spec};
 use crate::resp::decode::Arguments;
 use crate::resp::server::Door;
+use crate::resp::settings::Setting;
 use crate::resp::{access, local, reply};
 
 impl Serving<'_> {
     /// Takes over what has changed about the users.
     pub(super) fn follow_users(&mut self) -> Result<(), Gone> {
         self.has_newest_users = self.door.backend.knows_users();
+        let changes = self.door.user_changes().filter(|_| self.has_newest_users);
+        if std::mem::replace(&mut self.user_changes, changes) == changes && changes.is_some() {
+            return Ok(());
+        }
         let is_there = self.session.login.follow(&self.door.users(), self.has_newest_users);
         // Redis ends the connections of a user that is deleted, too.
         if is_there { Ok(()) } else { Err(Gone) }
@@ -37,7 +44,7 @@ impl Serving<'_> {
         }
         if !self.has_newest_users && self.needs_newest_users(spec) {
             // This node does not have all changes of the users yet.
-            match self.door.newest_users(self.door.config.request_timeout) {
+            match self.door.newest_users(self.door.request_timeout()) {
                 Ok(users) if self.session.login.follow(&users, true) && !self.is_stranger() => {
                     self.has_newest_users = true;
                 }
@@ -47,6 +54,7 @@ impl Serving<'_> {
                 }
             }
         }
+        self.check_busy(spec)?;
         spec.check_reserved(self.session.database, &words)?;
         self.session.login.check(&words).map_err(|denied| {
             let context = if self.session.is_in_transaction() { "multi" } else { "toplevel" };
@@ -62,6 +70,22 @@ impl Serving<'_> {
             return Err("ERR Replica can't interact with the keyspace".to_owned());
         }
         Ok(())
+    }
+
+    /// Refuses a request while a script runs beyond `busy-reply-threshold`.
+    fn check_busy(&self, spec: &Spec) -> Result<(), String> {
+        let threshold = self.door.settings.get(Setting::BusyThreshold) as u64;
+        let link = self.door.link.as_ref().filter(|_| threshold > 0);
+        let Some(is_function) = link.and_then(|link| link.slow_script(Duration::from_millis(threshold)))
+        else {
+            return Ok(());
+        };
+        let (kill, other) =
+            if is_function { ("FUNCTION", "script|kill") } else { ("SCRIPT", "function|kill") };
+        if spec.has(ALLOW_BUSY) && spec.name != other {
+            return Ok(());
+        }
+        Err(format!("BUSY Redis is busy running a script. You can only call {kill} KILL."))
     }
 
     /// Whether a request must be judged by the users of the cluster, and not by those of a node

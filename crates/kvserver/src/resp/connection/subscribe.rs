@@ -19,7 +19,7 @@ impl Serving<'_> {
             self.output.error("ERR a channel or a pattern has at most 64 KiB");
             return Ok(());
         }
-        let (door, deadline) = (self.door, time::now() + self.door.config.request_timeout);
+        let (door, deadline) = (self.door, time::now() + self.door.request_timeout());
         let after = match door.renew(deadline) {
             Ok(index) => index,
             Err(error) => {
@@ -49,7 +49,7 @@ impl Serving<'_> {
         topic: Topic,
         words: Arguments<'_>,
     ) -> Result<(), Gone> {
-        let (door, deadline) = (self.door, time::now() + self.door.config.request_timeout);
+        let (door, deadline) = (self.door, time::now() + self.door.request_timeout());
         let was_subscribed = self.session.is_subscribed;
         if was_subscribed {
             // Messages that were published before come first, unless there is no leader to say

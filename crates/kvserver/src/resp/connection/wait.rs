@@ -65,7 +65,12 @@ impl Drop for Paused<'_> {
 
 impl Serving<'_> {
     /// Executes a blocking command. The replies before it are sent first.
-    pub(super) fn block(&mut self, words: Arguments<'_>, patience: Duration) -> Result<(), Gone> {
+    pub(super) fn block(
+        &mut self,
+        spec: &Spec,
+        words: Arguments<'_>,
+        patience: Duration,
+    ) -> Result<(), Gone> {
         self.send()?;
         self.end_backlog()?;
         self.hold_pushes(false);
@@ -86,6 +91,9 @@ impl Serving<'_> {
             Err(End::Error) => Ok(Reply::Error("UNBLOCKED client unblocked via CLIENT UNBLOCK".into())),
             Err(End::Gone) => return Err(Gone),
         };
+        if matches!(answer, Ok(Reply::Error(_)) | Err(_)) {
+            self.door.latencies.count_failed(spec);
+        }
         let error = answer.as_ref().err().inspect(|error| self.door.metrics.note_error(error));
         match error.and_then(|error| self.moved(words, error)) {
             Some(moved) => self.output.error(&moved),

@@ -15,6 +15,7 @@ use crate::resp::denials::Entry;
 use crate::resp::encode::Output;
 use crate::resp::reply::error_text;
 use crate::resp::server::Door;
+use crate::resp::settings::Setting;
 
 /// Most bits of a password that `ACL GENPASS` makes.
 const MAX_BITS: i64 = 4096;
@@ -226,7 +227,10 @@ impl Context<'_> {
     pub(in crate::resp) fn note_denial(&self, reason: &'static str, object: &[u8], user: &[u8]) {
         let context = if self.session.is_in_transaction() { "multi" } else { "toplevel" };
         let client = describe(self.connection).trim_end().to_owned();
-        self.door.access.denials.note(Entry::new(reason, context, object, user, client));
+        self.door.access.denials.note(
+            Entry::new(reason, context, object, user, client),
+            self.door.settings.get(Setting::Denials) as usize,
+        );
     }
 }
 
@@ -244,5 +248,8 @@ pub(in crate::resp) fn note_refusal(
         Denied::Key(key) => ("key", &key[..]),
     };
     let client = describe(connection).trim_end().to_owned();
-    door.access.denials.note(Entry::new(reason, context, object, &login.name, client));
+    door.access.denials.note(
+        Entry::new(reason, context, object, &login.name, client),
+        door.settings.get(Setting::Denials) as usize,
+    );
 }

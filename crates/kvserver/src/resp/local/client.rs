@@ -14,6 +14,7 @@ use crate::command::program::DATABASES;
 use crate::command::since::COMPATIBLE_REDIS;
 use crate::front::Connection;
 use crate::redis::Client as Subcommand;
+use crate::resp::LocalReads;
 use crate::resp::access::Login;
 use crate::resp::blocked::End;
 use crate::resp::decode::Arguments;
@@ -88,6 +89,21 @@ pub(super) fn monitor(context: &mut Context<'_>) {
     }
 }
 
+/// `READONLY STALE milliseconds` begins local reads. `READONLY` alone and `READWRITE` end them.
+pub(super) fn read_only(context: &mut Context<'_>, words: Arguments<'_>) {
+    const MAX_MILLISECONDS: i64 = 86_400_000;
+    let staleness = match (words.len() == 3 && lower(words, 1) == "stale")
+        .then(|| super::integer(words.get(2)))
+    {
+        None if words.len() == 1 => None,
+        None => return context.out.error("ERR syntax error"),
+        Some(Ok(bound @ 1..=MAX_MILLISECONDS)) => Some(Duration::from_millis(bound as u64)),
+        Some(_) => return context.out.error("ERR the bound on staleness must be 1 to 86400000 milliseconds"),
+    };
+    context.session.local_reads = staleness.map(|staleness| LocalReads { staleness, seen: None });
+    context.out.ok();
+}
+
 pub(super) fn select(context: &mut Context<'_>, words: Arguments<'_>) {
     let databases = if context.door.backend.takes_programs() { DATABASES } else { 1 };
     match super::integer(words.get(1)).map(u8::try_from) {
@@ -139,7 +155,7 @@ pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
     context.connection.data.shown.lock(|shown| shown.resp3 = version == Version::Three);
     let out = &mut *context.out;
     out.map(7, version);
-    let name = context.door.link.as_ref().map_or("moon", |link| &link.server_name);
+    let name = context.door.link.as_ref().map_or("moon", |link| link.server_name());
     for (key, value) in [("server", name), ("version", COMPATIBLE_REDIS)] {
         out.bulk(key.as_bytes());
         out.bulk(value.as_bytes());

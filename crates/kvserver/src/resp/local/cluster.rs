@@ -204,18 +204,18 @@ pub(in crate::resp) fn moved(
 
 /// Where clients reach a node.
 #[derive(Debug)]
-struct Endpoint {
-    id: u64,
+pub(super) struct Endpoint {
+    pub(super) id: u64,
     /// An IP address or a name.
-    host: String,
-    port: u16,
+    pub(super) host: String,
+    pub(super) port: u16,
 }
 
 impl Endpoint {
     /// The nodes that serve Redis clients, the master first. The master is the leader; while no
     /// leader is known it is this node, which answers with an error that clients repeat the command
     /// on.
-    fn list(connection: &Connection<Client>, status: &NodeStatus) -> Vec<Endpoint> {
+    pub(super) fn list(connection: &Connection<Client>, status: &NodeStatus) -> Vec<Endpoint> {
         let mut nodes: Vec<Endpoint> = status
             .members
             .iter()
@@ -259,7 +259,7 @@ fn told_host(listens_on: IpAddr, member: &Member, is_this_node: bool, reached: I
 }
 
 /// A node's id in the 40 digits of a Redis Cluster node.
-fn node_name(id: u64) -> String {
+pub(super) fn node_name(id: u64) -> String {
     format!("{id:040x}")
 }
 

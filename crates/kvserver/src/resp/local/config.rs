@@ -14,11 +14,9 @@ use crate::group::{POLICIES, POLICY_SETTING};
 use crate::redis::{Config, wrong_arguments};
 use crate::resp::decode::Arguments;
 use crate::resp::server::Door;
-use crate::resp::{reply, slow};
+use crate::resp::{reply, settings};
 
 const MEMORY: &str = "maxmemory";
-const SLOW_THRESHOLD: &str = "slowlog-log-slower-than";
-const SLOW_ENTRIES: &str = "slowlog-max-len";
 
 /// The limits of Redis' encodings, with those that hold here. Programs may set them, without
 /// effect.
@@ -35,22 +33,6 @@ impl Door {
     /// The name of the policy of eviction.
     pub(super) fn policy(&self) -> &'static str {
         POLICIES.get(self.backend.setting(POLICY_SETTING).unwrap_or(0) as usize).unwrap_or(&POLICIES[0]).0
-    }
-
-    /// Takes over the settings of the slow log that `CONFIG SET` has changed at any node.
-    pub(in crate::resp) fn follow_settings(&self) {
-        for name in [SLOW_THRESHOLD, SLOW_ENTRIES] {
-            self.backend.setting(name).into_iter().for_each(|value| self.change_own(name, value));
-        }
-    }
-
-    fn change_own(&self, name: &str, value: i64) {
-        match name {
-            MEMORY => self.backend.set_max_memory(value.cast_unsigned()),
-            SLOW_THRESHOLD => self.slow.set_threshold(value),
-            SLOW_ENTRIES => self.slow.set_most(value.cast_unsigned() as usize),
-            _ => {}
-        }
     }
 }
 
@@ -70,9 +52,9 @@ pub(super) fn config(context: &mut Context<'_>, subcommand: Config, words: Argum
 }
 
 /// All settings with their values.
-fn settings(context: &Context<'_>) -> Vec<(&'static str, String)> {
+fn all(context: &Context<'_>) -> Vec<(&'static str, String)> {
     context.door.follow_settings();
-    let Door { config, slow, .. } = &**context.door;
+    let Door { config, settings, .. } = &**context.door;
     let own = vec![
         ("save", String::new()),
         ("appendonly", "yes".into()),
@@ -90,20 +72,19 @@ fn settings(context: &Context<'_>) -> Vec<(&'static str, String)> {
         ("proto-max-bulk-len", config.limits.bulk_bytes.to_string()),
         ("cluster-enabled", "no".into()),
         ("daemonize", "no".into()),
-        (SLOW_THRESHOLD, slow.threshold().to_string()),
-        (SLOW_ENTRIES, slow.most().to_string()),
         ("bind", context.connection.local.ip().to_string()),
         ("port", context.connection.local.port().to_string()),
         // To its clients, every node is a master.
         ("replicaof", String::new()),
         ("slaveof", String::new()),
     ];
-    own.into_iter().chain(ENCODINGS.iter().map(|(name, value)| (*name, value.to_string()))).collect()
+    let numbers = settings.all().chain(ENCODINGS.iter().copied());
+    own.into_iter().chain(numbers.map(|(name, value)| (name, value.to_string()))).collect()
 }
 
 fn get(context: &mut Context<'_>, words: Arguments<'_>) {
     let patterns: Vec<Vec<u8>> = words.tail(2).map(<[u8]>::to_ascii_lowercase).collect();
-    let mut chosen = settings(context);
+    let mut chosen = all(context);
     chosen.retain(|(name, _)| patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes())));
     context.out.map(chosen.len(), context.session.version);
     for (name, value) in chosen {
@@ -114,27 +95,32 @@ fn get(context: &mut Context<'_>, words: Arguments<'_>) {
 
 /// Changes all settings of a command, or none.
 fn set(context: &Context<'_>, words: Arguments<'_>) -> Result<(), String> {
-    let settings = settings(context);
+    let known = all(context);
     let mut names: Vec<&str> = Vec::new();
     let mut changes = Vec::new();
     for place in (2..words.len()).step_by(2) {
         let name = lower(words, place);
         // The value may be a password: errors do not repeat it.
-        let Some((name, present)) = settings.iter().find(|(known, _)| *known == name) else {
+        let Some((name, present)) = known.iter().find(|(own, _)| *own == name) else {
             let shown: String = name.chars().take(128).collect();
             return Err(format!("ERR Unknown option or number of arguments for CONFIG SET - '{shown}'"));
         };
-        let failed =
-            |reason| format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}");
-        if names.contains(name) {
+        let failed = |reason: &str| {
+            format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}")
+        };
+        let (row, value) = (settings::find(name).map(|(_, row)| row), words.get(place + 1));
+        let kept_as = row.map_or(*name, |row| row.names[0]);
+        if names.contains(&kept_as) {
             return Err(failed("duplicate parameter"));
         }
-        names.push(name);
-        changes.extend(
-            read(context.door, name, present, words.get(place + 1))
-                .map_err(failed)?
-                .map(|value| (*name, value)),
-        );
+        names.push(kept_as);
+        let value = match row.map(|row| &row.range) {
+            None => read(context.door, name, present, value).map_err(failed)?,
+            Some(range) => Some(integer(value).ok().filter(|it| range.contains(it)).ok_or_else(|| {
+                failed(&format!("argument must be between {} and {} inclusive", range.start(), range.end()))
+            })?),
+        };
+        changes.extend(value.map(|value| (kept_as, value)));
     }
     let door = context.door;
     if changes.is_empty() {
@@ -142,12 +128,18 @@ fn set(context: &Context<'_>, words: Arguments<'_>) -> Result<(), String> {
     }
     let is_kept = door
         .backend
-        .keep_settings(&changes, time::now() + door.config.request_timeout)
+        .keep_settings(&changes, time::now() + door.request_timeout())
         .map_err(|error| reply::error_text(&error))?;
     if is_kept {
         door.follow_settings();
     } else {
-        changes.into_iter().for_each(|(name, value)| door.change_own(name, value));
+        for (name, value) in changes {
+            match settings::find(name) {
+                Some((place, _)) => door.change_setting(place, value),
+                None if name == MEMORY => door.backend.set_max_memory(value.cast_unsigned()),
+                None => {}
+            }
+        }
     }
     Ok(())
 }
@@ -158,20 +150,12 @@ fn read(door: &Door, name: &str, present: &str, value: &[u8]) -> Result<Option<i
         MEMORY if door.backend.max_memory().is_some() => {
             memory(value).map(|bytes| Some(bytes.cast_signed())).ok_or("argument must be a memory value")
         }
-        SLOW_THRESHOLD => match integer(value) {
-            Ok(microseconds @ -1..) => Ok(Some(microseconds)),
-            _ => Err("argument must be between -1 and 9223372036854775807 inclusive"),
-        },
-        SLOW_ENTRIES => match integer(value) {
-            Ok(count) if (0..=slow::MAX_ENTRIES as i64).contains(&count) => Ok(Some(count)),
-            _ => Err("argument must be between 0 and 10000 inclusive"),
-        },
         _ if value.eq_ignore_ascii_case(present.as_bytes())
             && (name != EVENTS_SETTING || value.is_empty()) =>
         {
             Ok(None)
         }
-        POLICY_SETTING | EVENTS_SETTING if !door.link.as_ref().is_some_and(|link| (link.has_types)()) => {
+        POLICY_SETTING | EVENTS_SETTING if !door.link.as_ref().is_some_and(|link| link.has_types()) => {
             Err("it needs a newer release on all nodes")
         }
         POLICY_SETTING => {

@@ -107,8 +107,11 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
     let total = kernel_bytes("/proc/meminfo", "MemTotal:");
     let databases = source.door.backend.databases();
     let dataset: u64 = databases.iter().map(|counts| counts.bytes).sum();
-    // What is compared with the limit.
-    let used: u64 = databases.iter().map(DatabaseCounts::memory_bytes).sum();
+    let limited: u64 = databases.iter().map(DatabaseCounts::memory_bytes).sum();
+    let history = source.door.link.as_ref().map_or(0, |link| link.history_bytes());
+    let clients = source.door.metrics.backlog_bytes.get().max(0) as u64;
+    let unlimited = source.door.startup_bytes + history + clients;
+    let used = limited + unlimited;
     for (name, bytes) in [
         ("used_memory", used),
         ("used_memory_rss", resident),
@@ -123,7 +126,13 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
     put("number_of_cached_scripts", &source.door.backend.remembered_scripts());
     put("used_memory_overhead", &used.saturating_sub(dataset));
     put("maxmemory_policy", &source.door.policy());
-    put("mem_fragmentation_ratio", &"1.00");
+    put("used_memory_startup", &source.door.startup_bytes);
+    put("mem_not_counted_for_evict", &unlimited);
+    put("mem_replication_backlog", &history);
+    put("mem_clients_normal", &clients);
+    put("mem_fragmentation_ratio", &format_args!("{:.2}", resident as f64 / used.max(1) as f64));
+    put("lazyfree_pending_objects", &crate::value::lazily_freed().0);
+    put("lazyfreed_objects", &source.door.totals().lazily_freed);
 }
 
 /// A size in the words of Redis.
@@ -136,7 +145,7 @@ fn human(bytes: u64) -> String {
 }
 
 /// A figure of the kernel that it gives in KiB; 0 if it is not there.
-fn kernel_bytes(file: &str, name: &str) -> u64 {
+pub(in crate::resp) fn kernel_bytes(file: &str, name: &str) -> u64 {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     let number = line.and_then(|line| line.split_whitespace().next()).and_then(|number| number.parse().ok());
@@ -168,13 +177,18 @@ fn stats_section(source: &Source<'_>, put: Put<'_>) {
     put("keyspace_misses", &totals.misses);
     put("expired_keys", &totals.ended_keys);
     put("total_error_replies", &source.door.errors.all().values().sum::<u64>());
-    put("evicted_keys", &source.door.link.as_ref().map_or(0, |link| (link.evicted_keys)()));
+    put("evicted_keys", &source.door.link.as_ref().map_or(0, |link| link.evicted_keys()));
     for (name, topic) in
         ["pubsub_channels", "pubsub_patterns", "pubsubshard_channels"].into_iter().zip(Topic::ALL)
     {
         put(name, &source.door.subscriptions.len(topic));
     }
-    put("tracking_total_keys", &source.door.caches.keys());
+    for (name, count) in ["tracking_total_keys", "tracking_total_items", "tracking_total_prefixes"]
+        .into_iter()
+        .zip(source.door.caches.counts())
+    {
+        put(name, &count);
+    }
     put("latest_fork_usec", &0);
 }
 
@@ -218,10 +232,12 @@ fn commands_section(source: &Source<'_>, put: Put<'_>) {
     let totals = source.door.totals();
     for ((spec, calls), nanoseconds) in redis::commands().zip(totals.calls).zip(totals.nanoseconds) {
         let microseconds = nanoseconds / 1000;
-        if calls > 0 {
-            let each = microseconds as f64 / calls as f64;
+        let row = &source.door.latencies.rows[spec.id];
+        let [rejected, failed] = [&row.rejected, &row.failed].map(|count| count.load(Ordering::Relaxed));
+        if calls + rejected > 0 {
+            let each = microseconds as f64 / calls.max(1) as f64;
             let figures = format_args!(
-                "calls={calls},usec={microseconds},usec_per_call={each:.2},rejected_calls=0,failed_calls=0"
+                "calls={calls},usec={microseconds},usec_per_call={each:.2},rejected_calls={rejected},failed_calls={failed}"
             );
             put(&format!("cmdstat_{}", spec.name), &figures);
         }

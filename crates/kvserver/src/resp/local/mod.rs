@@ -13,6 +13,10 @@ mod client;
 
 pub(super) mod information;
 
+mod latency;
+
+mod sentinel;
+
 mod tools;
 
 mod tracking;
@@ -26,6 +30,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 
+use super::LocalReads;
 use super::access::Login;
 use super::caches::Tracking;
 use super::decode::Arguments;
@@ -168,6 +173,7 @@ pub(super) struct Session {
     pub(super) replies: Replies,
     /// What `CLIENT READ-MODE` has chosen.
     pub(super) read_mode: ReadMode,
+    pub(super) local_reads: Option<LocalReads>,
     /// The client is shown the commands of others.
     pub(super) is_monitor: bool,
     /// It has at least one subscription.
@@ -191,6 +197,7 @@ impl Session {
             database: 0,
             replies: Replies::Sent,
             read_mode: ReadMode::Configured,
+            local_reads: None,
             is_monitor: false,
             is_subscribed: false,
             tracking: None,
@@ -198,6 +205,11 @@ impl Session {
             transaction: None,
             watched: transaction::Watching::default(),
         }
+    }
+
+    /// Notes that the client may have learnt of entries that this node has not applied.
+    pub(super) fn note_leaders_reply(&mut self) {
+        self.local_reads.iter_mut().for_each(|local| local.seen = None);
     }
 
     /// Whether replies and messages look alike, so that only a few commands are allowed.
@@ -271,6 +283,9 @@ pub(super) fn execute(context: &mut Context<'_>, spec: &Spec, words: Arguments<'
         Local::Acl(subcommand) => acl::acl(context, subcommand, words),
         Local::Cluster(subcommand) => cluster::cluster(context, subcommand, words),
         Local::Config(subcommand) => config::config(context, subcommand, words),
+        Local::ReadOnly => client::read_only(context, words),
+        Local::Latency(subcommand) => latency::latency(context, subcommand, words),
+        Local::Sentinel(subcommand) => sentinel::sentinel(context, subcommand, words),
         Local::Slowlog(subcommand) => tools::slowlog(context, subcommand, words),
     }
 }

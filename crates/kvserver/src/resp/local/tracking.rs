@@ -36,7 +36,7 @@ impl Session {
 pub(super) fn tracking(context: &mut Context<'_>, words: Arguments<'_>) {
     match read(context, words) {
         Ok(tracking) => {
-            context.session.tracking = tracking.map(Arc::new);
+            (context.session.tracking, context.session.has_opted) = (tracking.map(Arc::new), false);
             context.door.track(context.connection.id, context.session.tracking.as_ref());
             context.out.ok();
         }

@@ -1,0 +1,28 @@
+//! `Origin`: what the entries of a batch tell the node that it came from.
+
+use std::fmt;
+
+/// A number is 0 where nothing is to be told.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Origin {
+    /// See [`Effect::Receipt`](super::effect::Effect::Receipt).
+    pub(crate) ticket: u64,
+    /// With a ticket: the batch is executed in no later term.
+    pub(crate) term: u64,
+    /// See [`Effect::Author`](super::effect::Effect::Author).
+    pub(crate) author: u64,
+}
+
+impl Origin {
+    /// Reads what `Display` has written.
+    pub(crate) fn parse(text: &str) -> Option<Origin> {
+        let mut numbers = text.split(' ').map(|number| u64::from_str_radix(number, 16).ok());
+        Some(Origin { ticket: numbers.next()??, term: numbers.next()??, author: numbers.next()?? })
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:x} {:x} {:x}", self.ticket, self.term, self.author)
+    }
+}

@@ -1,0 +1,88 @@
+//! `Sorter` puts the keys of a snapshot in ascending order.
+//!
+//! It sorts runs that fit into the CPU's cache, keeps them compressed, and merges them at the end.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::collections::binary_heap::PeekMut;
+use std::ops::Range;
+
+use super::{Block, Keys, entry};
+
+/// A run ends with so many bytes of keys and their places.
+const RUN_BYTES: usize = if cfg!(test) { 4 << 10 } else { 2 << 20 };
+
+/// Other fibers of the worker get their turn after so many keys.
+const TURN_KEYS: usize = 4096;
+
+/// Takes different keys in any order.
+#[derive(Default)]
+pub(crate) struct Sorter {
+    bytes: Vec<u8>,
+    spans: Vec<Range<u32>>,
+    runs: Vec<Run>,
+}
+
+/// Ascending keys. Runs compare by their present key.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Run {
+    key: Vec<u8>,
+    /// The last one is being read, at `at`.
+    blocks: Vec<Block>,
+    at: usize,
+}
+
+impl Run {
+    /// Goes on to the next key. False at the end.
+    fn advance(&mut self) -> bool {
+        while let Some(block) = self.blocks.last() {
+            if let Some(next) = entry(block, self.at.max(1)) {
+                self.key.truncate(next.shared);
+                self.key.extend_from_slice(next.rest);
+                self.at = next.end;
+                return true;
+            }
+            self.blocks.pop();
+            self.at = 0;
+        }
+        false
+    }
+}
+
+impl Sorter {
+    pub(crate) fn push(&mut self, key: &[u8]) {
+        let start = self.bytes.len() as u32;
+        self.bytes.extend_from_slice(key);
+        self.spans.push(start..self.bytes.len() as u32);
+        if self.bytes.len() + size_of_val(&self.spans[..]) >= RUN_BYTES {
+            self.end_run();
+        }
+    }
+
+    fn end_run(&mut self) {
+        let key = |span: &Range<u32>| &self.bytes[span.start as usize..span.end as usize];
+        self.spans.sort_unstable_by_key(key);
+        let mut keys = Keys::default();
+        self.spans.drain(..).for_each(|span| keys.push(key(&span)));
+        self.bytes.clear();
+        self.runs.push(Run { blocks: keys.finish().into_values().rev().collect(), ..Run::default() });
+    }
+
+    pub(in crate::keyspace) fn finish(mut self) -> Keys {
+        self.end_run();
+        let mut runs: BinaryHeap<_> =
+            self.runs.into_iter().filter_map(|mut run| run.advance().then_some(Reverse(run))).collect();
+        let (mut keys, mut count) = (Keys::default(), 0_usize);
+        while let Some(mut first) = runs.peek_mut() {
+            keys.push(&first.0.key);
+            if !first.0.advance() {
+                PeekMut::pop(first);
+            }
+            count += 1;
+            if count.is_multiple_of(TURN_KEYS) {
+                fiber_runtime::yield_now();
+            }
+        }
+        keys
+    }
+}

@@ -1,0 +1,108 @@
+//! Reads from this node's own state, while another node leads.
+//!
+//! ```text
+//!   linearizable   ask the leader for its commit index and its clock, apply that far, read
+//!   local          read at once, if such an answer is recent and the client has seen nothing newer
+//! ```
+//!
+//! Whatever cannot be answered in this way goes to the leader: scripts, keys that have expired by
+//! the leader's clock and not yet in the log, and all reads while this node lags.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use fiber_runtime::time;
+use raft_core::core::Role;
+use raft_core::replica::{ReadPoint, Replica};
+
+use super::Node;
+use super::routes::Routed;
+use crate::command::{APPLICATION_VERSION, Program};
+use crate::group::{Answer, Operation, Terms};
+use crate::machine::KvMachine;
+use crate::resp::LocalReads;
+use crate::service::{ExecuteOptions, Forwarding};
+
+/// After a read point has come too late, reads go to the leader for so long.
+const REST: Duration = Duration::from_secs(1);
+
+fn is_plain_read<T: Operation>(operation: &T) -> bool {
+    let needs = operation.needs();
+    !needs.writes && !needs.lua
+}
+
+impl Node {
+    /// Answers the first operations of a batch linearizably. `None` if the leader must.
+    pub(super) fn read_as_follower<T: Routed>(
+        &self,
+        batch: &[T],
+        options: ExecuteOptions,
+    ) -> Option<Vec<Answer<T>>> {
+        let replica = self.readable()?;
+        let may_read = options.forwarding != Forwarding::Off
+            && matches!(replica.standing(), (Role::Follower, _, Some(_)))
+            && batch.iter().all(is_plain_read)
+            && !self.group.counts_reads();
+        let uptime = || time::now().saturating_duration_since(self.started);
+        // Relaxed: no other data depends on it.
+        if !may_read || (uptime().as_millis() as u64) < self.rests_until_ms.load(Ordering::Relaxed) {
+            return None;
+        }
+        let deadline = self.read_deadline(options.deadline);
+        let ask = if self.group.may_use_lease(options.read_mode) {
+            Replica::read_point_by_lease
+        } else {
+            Replica::read_point
+        };
+        let Ok(point) = ask(replica, deadline) else {
+            if time::now() >= deadline {
+                self.rests_until_ms.store((uptime() + REST).as_millis() as u64, Ordering::Relaxed);
+            }
+            return None;
+        };
+        self.read_at(point, &batch[..T::together(batch)], options.terms())
+            .inspect(|_| self.follower_reads.increment())
+    }
+
+    /// Answers the first programs of a batch with a bound on staleness. `None` if they must be
+    /// linearizable.
+    pub(super) fn read_locally(
+        &self,
+        batch: &[Program],
+        local: &mut LocalReads,
+        terms: Terms,
+    ) -> Option<Vec<Answer<Program>>> {
+        let limits = self.config.settings.limits();
+        let reads = batch.iter().take_while(|it| is_plain_read(*it) && it.check(&limits).is_ok()).count();
+        let replica = self.readable().filter(|_| reads > 0)?;
+        let seen = *local.seen.get_or_insert_with(|| self.newest_shown());
+        let point =
+            replica.read_point_within(local.staleness, seen, self.read_deadline(terms.deadline)).ok()?;
+        self.read_at(point, &batch[..reads], terms).inspect(|_| self.local_reads.increment())
+    }
+
+    /// An index that no answer of this node has gone beyond so far.
+    pub(super) fn newest_shown(&self) -> u64 {
+        self.shown_by_leader.load(Ordering::Relaxed).max(self.group.store.view().published())
+    }
+
+    /// The replica, if clients may see its state.
+    fn readable(&self) -> Option<&Replica<KvMachine>> {
+        let is_sound = !self.is_stopping() && !self.findings.differs();
+        self.group
+            .replica
+            .get()
+            .filter(|it| is_sound && it.caught_up() && self.group.understands(APPLICATION_VERSION))
+    }
+
+    /// Leaves time to ask the leader for the values before `deadline`.
+    fn read_deadline(&self, deadline: Instant) -> Instant {
+        let now = time::now();
+        now + self.group.leader_patience().min(deadline.saturating_duration_since(now) / 2)
+    }
+
+    fn read_at<T: Operation>(&self, point: ReadPoint, batch: &[T], terms: Terms) -> Option<Vec<Answer<T>>> {
+        // A new leader has no clock yet.
+        (point.stamp > 0).then(|| T::read_applied(&self.group, batch, point.stamp, terms))?
+    }
+}

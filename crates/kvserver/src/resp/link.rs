@@ -1,0 +1,70 @@
+//! `Link`: what the listener needs of a replicated node beside its
+//! [`Backend`](crate::command::Backend).
+
+use std::time::{Duration, Instant};
+
+use super::reply::Answer;
+use crate::command::{Program, ReadMode};
+use crate::keyspace::notices::Notices;
+
+/// No method waits unless it says so or has a deadline.
+pub(crate) trait Link: Send + Sync {
+    fn node(&self) -> u64;
+
+    fn leader(&self) -> Option<u64>;
+
+    /// What `SENTINEL` calls the master.
+    fn cluster_name(&self) -> &str;
+
+    /// What `HELLO` calls the server.
+    fn server_name(&self) -> &str;
+
+    fn notices(&self) -> &Notices;
+
+    /// Waits until clients may learn of the entries up to this one.
+    fn announce(&self, index: u64);
+
+    /// Whether all members have the commands that need this link.
+    fn has_types(&self) -> bool;
+
+    fn evicted_keys(&self) -> u64;
+
+    /// The memory of the end of the log, and of the changes that are kept for watches.
+    fn history_bytes(&self) -> u64;
+
+    /// The longest round trip to a member.
+    fn round_trip(&self) -> Duration;
+
+    /// If a script has run here for `least` or longer: whether it is a function.
+    fn slow_script(&self, least: Duration) -> Option<bool>;
+
+    /// As [`Backend::run`](crate::command::Backend::run). The notices of its changes name the
+    /// connection.
+    fn run_as(
+        &self,
+        connection: u64,
+        programs: &[Program],
+        deadline: Instant,
+        reply_bytes: usize,
+        mode: ReadMode,
+    ) -> Vec<Answer>;
+
+    /// Answers the first programs from this node's state, if they only read and it is recent
+    /// enough.
+    fn read_local(
+        &self,
+        programs: &[Program],
+        local: &mut LocalReads,
+        deadline: Instant,
+        reply_bytes: usize,
+    ) -> Option<Vec<Answer>>;
+}
+
+/// What `READONLY STALE` has asked for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LocalReads {
+    /// A read sees all that was acknowledged so long before it.
+    pub(crate) staleness: Duration,
+    /// An index that no reply to the connection has gone beyond. `None` after one of the leader.
+    pub(crate) seen: Option<u64>,
+}

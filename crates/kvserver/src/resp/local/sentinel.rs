@@ -1,0 +1,184 @@
+//! `SENTINEL`: every node is a Sentinel of one master, which has the name of the cluster and the
+//! address of the leader. An old answer is harmless, because every node forwards.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use fiber_runtime::time;
+
+use super::Context;
+use super::cluster::{Endpoint, node_name};
+use crate::command::events::Message;
+use crate::command::{Health, NodeStatus, Reply};
+use crate::redis::Sentinel;
+use crate::resp::decode::Arguments;
+use crate::resp::encode::{Output, Version};
+use crate::resp::reply::error_text;
+use crate::resp::server::Door;
+
+/// The setting which records that a client has asked any node for the master.
+const IN_USE: &str = "sentinel";
+
+/// Pause between two looks at the leader, with clients and without.
+const PERIOD: Duration = Duration::from_millis(100);
+const IDLE_PERIOD: Duration = Duration::from_secs(1);
+
+/// A node without a leader keeps its connections for so long: it may be a slow election.
+const GRACE: Duration = Duration::from_secs(3);
+
+/// What a node knows about its master.
+struct Master<'a> {
+    name: &'a str,
+    status: NodeStatus,
+    health: Health,
+    /// The master comes first.
+    nodes: Vec<Endpoint>,
+}
+
+type Fields = Vec<(&'static str, String)>;
+
+pub(super) fn sentinel(context: &mut Context<'_>, subcommand: Sentinel, words: Arguments<'_>) {
+    let (door, version, out) = (context.door, context.session.version, &mut *context.out);
+    let name = match door.link() {
+        Ok(link) => link.cluster_name(),
+        Err(error) => return out.error(&error_text(&error)),
+    };
+    let (status, health) = (door.backend.status(), door.backend.health());
+    let master = Master { name, nodes: Endpoint::list(context.connection, &status), status, health };
+    let is_known = !master.nodes.is_empty() && (words.len() == 2 || words.get(2) == name.as_bytes());
+    // Relaxed: no other data depends on it.
+    door.is_sentinel.fetch_or(is_known && subcommand != Sentinel::MyId, Ordering::Relaxed);
+    match subcommand {
+        Sentinel::MyId => out.bulk(node_name(master.status.id).as_bytes()),
+        Sentinel::Address if !is_known || master.health.is_cut_off => out.reply(&Reply::NullArray, version),
+        Sentinel::Masters if !is_known => out.array(0),
+        _ if !is_known => out.error("ERR No such master with that name"),
+        Sentinel::Address => {
+            out.array(2);
+            out.bulk(master.nodes[0].host.as_bytes());
+            out.bulk(master.nodes[0].port.to_string().as_bytes());
+        }
+        Sentinel::Master => write(out, version, &master.fields()),
+        Sentinel::Masters => write_all(out, version, vec![master.fields()]),
+        Sentinel::Replicas => {
+            write_all(out, version, master.nodes[1..].iter().map(|it| master.replica(it)).collect())
+        }
+        Sentinel::Sentinels => {
+            let others = master.nodes.iter().filter(|node| node.id != master.status.id);
+            write_all(out, version, others.map(|it| master.node(it, node_name(it.id), "sentinel")).collect());
+        }
+        Sentinel::CheckQuorum => {
+            let up = master.health.members.iter().filter(|it| it.votes && it.is_up).count();
+            match up >= master.quorum() {
+                true => out.simple(&format!(
+                    "OK {up} usable Sentinels. Quorum and failover authorization can be reached"
+                )),
+                false => {
+                    out.error(&format!("NOQUORUM {up} usable Sentinels. A leader needs {}", master.quorum()))
+                }
+            }
+        }
+    }
+}
+
+impl Master<'_> {
+    fn quorum(&self) -> usize {
+        self.health.members.iter().filter(|member| member.votes).count() / 2 + 1
+    }
+
+    /// The fields that every kind of node has.
+    fn node(&self, node: &Endpoint, name: String, role: &str) -> Fields {
+        let is_down = self.health.is_down(node.id) || (role == "master" && self.status.leader_id.is_none());
+        vec![
+            ("name", name),
+            ("ip", node.host.clone()),
+            ("port", node.port.to_string()),
+            ("runid", node_name(node.id)),
+            ("flags", if is_down { format!("s_down,{role},disconnected") } else { role.to_owned() }),
+        ]
+    }
+
+    fn fields(&self) -> Fields {
+        let mut fields = self.node(&self.nodes[0], self.name.to_owned(), "master");
+        fields.extend([
+            ("role-reported", "master".to_owned()),
+            ("config-epoch", self.status.term.to_string()),
+            ("num-slaves", (self.nodes.len() - 1).to_string()),
+            ("num-other-sentinels", (self.nodes.len() - 1).to_string()),
+            ("quorum", self.quorum().to_string()),
+        ]);
+        fields
+    }
+
+    fn replica(&self, node: &Endpoint) -> Fields {
+        let mut fields = self.node(node, format!("{}:{}", node.host, node.port), "slave");
+        fields.extend([
+            ("role-reported", "slave".to_owned()),
+            ("master-link-status", if self.health.is_down(node.id) { "err" } else { "ok" }.to_owned()),
+            ("master-host", self.nodes[0].host.clone()),
+            ("master-port", self.nodes[0].port.to_string()),
+            ("slave-repl-offset", self.health.get(node.id).map_or(0, |it| it.match_index).to_string()),
+        ]);
+        fields
+    }
+}
+
+fn write(out: &mut Output, version: Version, fields: &Fields) {
+    out.map(fields.len(), version);
+    fields.iter().flat_map(|(name, value)| [*name, value]).for_each(|text| out.bulk(text.as_bytes()));
+}
+
+fn write_all(out: &mut Output, version: Version, all: Vec<Fields>) {
+    out.array(all.len());
+    all.iter().for_each(|fields| write(out, version, fields));
+}
+
+impl Door {
+    /// Announces each new leader to this node's subscribers. If the cluster has Sentinel clients, a
+    /// node that is cut off closes its connections once, because only that makes them ask again.
+    /// Returns when the server stops.
+    pub(in crate::resp) fn act_as_sentinel(&self) {
+        let Some(link) = &self.link else { return };
+        let (mut master, mut has_closed, mut led_at) = (None, false, time::now());
+        while !self.front.is_stopping() {
+            let is_in_use = || self.backend.setting(IN_USE).is_some();
+            if let Some(leader) = link.leader() {
+                if let Some(former) = master.replace(leader).filter(|former| *former != leader) {
+                    self.announce_master(link.cluster_name(), [former, leader]);
+                }
+                if self.is_sentinel.load(Ordering::Relaxed) && link.has_types() && !is_in_use() {
+                    // After an error the next round tries again.
+                    let _ = self.backend.keep_settings(&[(IN_USE, 1)], time::now() + self.request_timeout());
+                }
+                (has_closed, led_at) = (false, time::now());
+            } else if !has_closed
+                && time::now() >= led_at + GRACE + link.round_trip() * 12
+                && is_in_use()
+                && self.backend.health().is_cut_off
+            {
+                tracing::warn!(
+                    "this node is cut off, and closes its connections so that Sentinel clients ask again"
+                );
+                self.front.list().iter().for_each(|connection| connection.kill());
+                has_closed = true;
+            }
+            self.front.pause(if self.front.len() == 0 { IDLE_PERIOD } else { PERIOD });
+        }
+    }
+
+    fn announce_master(&self, name: &str, old_and_new: [u64; 2]) {
+        let subscribes = |names: &mut super::Names| names.iter().any(|names| !names.is_empty());
+        let Some(subscriber) =
+            self.front.list().into_iter().find(|it| it.data.change_subscriptions(subscribes))
+        else {
+            return;
+        };
+        let nodes = Endpoint::list(&subscriber, &self.backend.status());
+        let place = |id| nodes.iter().find(|node| node.id == id).map(|it| format!("{} {}", it.host, it.port));
+        let [old, Some(new)] = old_and_new.map(place) else { return };
+        // The former leader may have been removed.
+        let payload = format!("{name} {} {new}", old.as_ref().unwrap_or(&new)).into();
+        self.subscriptions
+            .deliver(u64::MAX, &Message { is_sharded: false, channel: "+switch-master".into(), payload });
+    }
+}
