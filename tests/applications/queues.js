@@ -26,8 +26,8 @@ async function BullMQ() {
   const events = new QueueEvents(queueName, { connection }).on("error", remember);
   const worker = new Worker(queueName, sum, { connection }).on("error", remember);
   const client = new Redis(url).on("error", remember);
-  // `waitUntilFinished` does not catch an error reply to its own question, which would end the process. Its wait times out.
-  process.on("unhandledRejection", (error) => assert.match(error.message, /^(UNKNOWN|CLUSTERDOWN|TRYAGAIN) /));
+  // On a busy machine an election may take so long that commands are refused, which `waitUntilFinished` does not catch.
+  process.on("unhandledRejection", (error) => assert.match(error.message, /^(CLUSTERDOWN|TRYAGAIN) /));
   // The expected results of the acknowledged jobs, by job ID.
   const pending = new Map();
   let stalled = 0;
@@ -61,7 +61,7 @@ async function BullMQ() {
         assert.ok(Date.now() < end, `jobs ${[...pending.keys()]} are not completed; last error: ${lastError}`);
         // A job has one attempt by default. It fails if the worker gets an error reply, and is kept for a retry.
         for (const job of await queue.getFailed()) {
-          assert.match(job.failedReason, /^(UNKNOWN|CLUSTERDOWN|TRYAGAIN) /);
+          assert.match(job.failedReason, /^(CLUSTERDOWN|TRYAGAIN) /);
           await job.retry();
           retried += 1;
         }

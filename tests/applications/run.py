@@ -4,7 +4,7 @@
     run.py KVSERVER COMMAND...
 
 Each COMMAND runs some applications, see `steps.py`. It gets two environment variables: REDIS_URL is the address of
-a load balancer before the nodes, NODES are the addresses of the nodes for cluster clients.
+a load balancer before the nodes, NODES are the addresses of the nodes for cluster and Sentinel clients.
 
 The commands print `NAME STEPS` whenever an application has done a step. A leader is killed when all applications are at
 work, and the next one when all have gone on. Then the commands are told to compare what is stored with what was
