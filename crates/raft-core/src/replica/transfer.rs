@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use fiber_runtime::sync::channel;
 use fiber_runtime::{FiberBuilder, offload, time};
@@ -42,7 +43,25 @@ const FIRST_CHUNKS: u64 = 4;
 /// How many chunks may be in flight.
 struct Window {
     chunks: u64,
+    /// The most that the receiver takes.
     limit: u64,
+    /// The shortest time that an answer took. What the transport knows may be from before the peer
+    /// went away.
+    round_trip: Duration,
+}
+
+impl Window {
+    fn new(chunk_bytes: usize) -> Window {
+        let limit = (WINDOW_BYTES / chunk_bytes as u64).clamp(1, MAX_CHUNKS);
+        Window { chunks: limit.min(FIRST_CHUNKS), limit, round_trip: Duration::MAX }
+    }
+
+    /// Allows at most one chunk on a near link, and one more for each millisecond of a round trip.
+    fn answered(&mut self, took: Duration, timeout: Duration) {
+        self.round_trip = self.round_trip.min(took);
+        let chunks = if took < timeout / 4 { self.chunks + 1 } else { self.chunks - 1 };
+        self.chunks = chunks.clamp(1, self.limit.min(1 + self.round_trip.as_millis() as u64));
+    }
 }
 
 /// Why a transfer has failed.
@@ -115,7 +134,7 @@ impl<D: Disk> Transfer<D> {
         // Sends the checksum first: a receiver that has a part of this very file needs only the
         // rest.
         let (mut offset, mut stalled) = (file.bytes() - CHECKSUM_BYTES, 0);
-        let (mut window, mut heard) = (self.window(), time::now());
+        let (mut window, mut heard) = (Window::new(self.config.chunk_bytes), time::now());
         loop {
             let ack = match self.burst(&file, offset, &mut window)? {
                 Ok(ack) => ack,
@@ -156,14 +175,6 @@ impl<D: Disk> Transfer<D> {
         }
     }
 
-    /// One chunk on a near link, and one more for each millisecond of a round trip.
-    fn window(&self) -> Window {
-        let round_trip = self.transport.round_trip(self.to).unwrap_or_default();
-        let most = (WINDOW_BYTES / self.config.chunk_bytes as u64).clamp(1, MAX_CHUNKS);
-        let limit = most.min(1 + round_trip.as_millis() as u64);
-        Window { chunks: limit.min(FIRST_CHUNKS), limit }
-    }
-
     /// Sends chunks from `start` on, until the file ends or the receiver does not follow. Returns
     /// the answer that says most, or the error of a lost chunk if nothing was gained.
     fn burst(
@@ -189,7 +200,7 @@ impl<D: Disk> Transfer<D> {
                     let sent = time::now();
                     let result = transport.snapshot_chunk(chunk, sent + timeout);
                     // The burst may have ended.
-                    let _ = answer.send((result, time::now() < sent + timeout / 4));
+                    let _ = answer.send((result, time::now().saturating_duration_since(sent)));
                 }));
                 (next, in_flight) = (file.bytes().min(next + length), in_flight + 1);
             }
@@ -200,10 +211,9 @@ impl<D: Disk> Transfer<D> {
             // The wait ends even if the fiber of the chunk has panicked.
             let ended = answers.recv_until(time::now() + self.config.chunk_timeout * PATIENCE);
             match ended.map_err(|_| "the transport does not keep its deadline")? {
-                (Ok(SnapshotAck::Wanted { offset }), is_timely) => {
+                (Ok(SnapshotAck::Wanted { offset }), took) => {
                     wanted = wanted.max(Some(offset));
-                    window.chunks = if is_timely { window.chunks + 1 } else { window.chunks - 1 };
-                    window.chunks = window.chunks.clamp(1, window.limit);
+                    window.answered(took, self.config.chunk_timeout);
                 }
                 (Ok(ack), _) => return Ok(Ok(ack)),
                 (Err(error), _) => (lost, window.chunks) = (Some(error), 1),

@@ -61,8 +61,9 @@ fn a_far_learner_is_promoted_and_gets_the_leadership_by_its_priority() {
     });
 }
 
-/// Sends a snapshot of 240 chunks. Returns the round trips and the chunks that it took.
-fn send_snapshot(to_old_program: bool) -> (u128, u64) {
+/// Sends a snapshot of 240 chunks to a node that starts after `prepare`. Returns the round trips
+/// and the chunks that it took.
+fn send_snapshot(prepare: fn(&Cluster, NodeId)) -> (u128, u64) {
     Sim::new(2).run(move || {
         let mut cluster = far_cluster(2, 3, 3, Duration::from_millis(50));
         let leader = cluster.leader();
@@ -75,7 +76,7 @@ fn send_snapshot(to_old_program: bool) -> (u128, u64) {
         cluster.wait("a snapshot", |cluster| {
             (cluster.replica(leader).status().snapshot_index > 0).then_some(())
         });
-        cluster.net.old_programs.lock(|old| old.extend(to_old_program.then_some(NodeId(away as u64))));
+        prepare(&cluster, NodeId(away as u64));
         let began = time::now();
         cluster.start(away);
         cluster.wait_equal(Some(&lines));
@@ -87,12 +88,20 @@ fn send_snapshot(to_old_program: bool) -> (u128, u64) {
 
 #[test]
 fn a_snapshot_has_many_chunks_in_flight_and_each_is_sent_once() {
-    let (round_trips, chunks) = send_snapshot(false);
+    let (round_trips, chunks) = send_snapshot(|_, _| ());
     assert!(round_trips < 20 && (240..245).contains(&chunks), "{round_trips} round trips, {chunks} chunks");
 }
 
 #[test]
+fn a_snapshot_fills_a_link_that_was_near_when_it_was_last_measured() {
+    let (round_trips, _) =
+        send_snapshot(|cluster, _| cluster.net.stale_round_trip.lock(|stale| *stale = Some(Duration::ZERO)));
+    assert!(round_trips < 20, "{round_trips} round trips");
+}
+
+#[test]
 fn a_receiver_that_drops_early_chunks_gets_them_one_at_a_time() {
-    let (round_trips, chunks) = send_snapshot(true);
+    let (round_trips, chunks) =
+        send_snapshot(|cluster, to| cluster.net.old_programs.lock(|old| old.extend([to])));
     assert!(round_trips < 270 && (245..330).contains(&chunks), "{round_trips} round trips, {chunks} chunks");
 }

@@ -123,6 +123,8 @@ struct Net {
     answer_time: Spin<Duration>,
     /// How long a message takes in addition, one way.
     distance: Spin<Duration>,
+    /// The round trip that the transports report, if it is not the true one.
+    stale_round_trip: Spin<Option<Duration>>,
     /// The sender and receiver of each message for a read point.
     read_messages: Spin<Vec<(NodeId, NodeId)>>,
     /// A node that receives no entries and no heartbeats.
@@ -187,7 +189,8 @@ impl Transport for End {
     }
 
     fn round_trip(&self, _: NodeId) -> Option<Duration> {
-        Some(self.0.distance.lock(|distance| *distance) * 2)
+        let stale = self.0.stale_round_trip.lock(|stale| *stale);
+        stale.or(Some(self.0.distance.lock(|distance| *distance) * 2))
     }
 
     fn snapshot_chunk(&self, chunk: SnapshotChunk, _: Instant) -> Result<SnapshotAck, TransportError> {
