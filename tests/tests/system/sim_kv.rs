@@ -32,7 +32,8 @@ use raft_core::sim::machine::SimMachine;
 use raft_core::sim::rng::Rng;
 use raft_core::sim::seeds::for_each_seed;
 
-const CLIENTS: u64 = 4;
+/// With six, the runs have about half as many operations again as `swarm` asks for.
+const CLIENTS: u64 = 6;
 const CHAOS: Duration = Duration::from_secs(4);
 const RECOVERY: Duration = Duration::from_secs(15);
 
