@@ -7,9 +7,11 @@
 //!
 //! A terminal that is not read or a full disk must not hold up a worker and the thousands of fibers
 //! on it, so a line that finds the queue full is dropped. The writer says how many were lost as
-//! soon as it gets on.
+//! soon as it can. It also escapes control characters, so one event is always one line.
 
 pub mod writer;
+
+mod escape;
 
 mod file;
 
@@ -29,6 +31,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tracing_subscriber::fmt::time::SystemTime;
 use tracing_subscriber::{EnvFilter, reload};
 
+pub(crate) use escape::{escaped, is_control};
 use file::LogFile;
 pub(crate) use filter::filter;
 pub(crate) use throttle::Throttle;

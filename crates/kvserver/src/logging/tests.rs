@@ -144,3 +144,13 @@ fn what_is_neither_a_level_nor_a_filter_is_refused() {
         assert!(filter(written).is_err(), "{written:?} is {:?}", filter(written));
     }
 }
+
+#[test]
+fn control_characters_are_escaped_and_an_event_stays_one_line() {
+    let to = Destination::default();
+    let (queue, guard) = LineQueue::start(Box::new(to.clone())).unwrap();
+    let subscriber = tracing_subscriber::fmt().with_writer(queue).with_ansi(false).finish();
+    tracing::subscriber::with_default(subscriber, || tracing::info!(user = %"é\x1b[2J\r\n\u{9b}\u{202e}"));
+    drop(guard);
+    assert!(to.text().ends_with("user=é\\u001b[2J\\u000d\\n\\u009b\\u202e\n"), "{:?}", to.text());
+}

@@ -10,6 +10,8 @@ use fiber_runtime::sync::{channel, oneshot};
 use fiber_runtime::time;
 use tracing_subscriber::fmt::MakeWriter;
 
+use super::escaped;
+
 /// Lines that may wait for the writer.
 const QUEUED_LINES: usize = 8192;
 
@@ -124,7 +126,11 @@ fn write_lines(receiver: &channel::Receiver<Message>, mut to: Box<dyn Write + Se
         bytes.clear();
         for message in messages.drain(..) {
             match message {
-                Message::Line(line) => bytes.extend_from_slice(&line),
+                Message::Line(line) => {
+                    let (text, end) = line.split_at(line.len() - usize::from(line.ends_with(b"\n")));
+                    bytes.extend_from_slice(escaped(text, &[]).as_bytes());
+                    bytes.extend_from_slice(end);
+                }
                 Message::Flush(done) => flushed.push(done),
             }
         }
