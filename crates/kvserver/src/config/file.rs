@@ -8,26 +8,35 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::written::{is_blank, is_invisible};
-use super::{Assignments, ConfigError, Origin, SECRETS, nodes, read_value};
+use super::{Assignments, ConfigError, Origin, is_key, mistakes, nodes, read_value};
 
-/// The text of a file as editors of all systems save it: UTF-8 or UTF-16, with or without a
-/// byte-order mark. Other bytes become replacement characters, which are refused in keys and
-/// values.
+/// Decodes a file as editors of all systems save it: UTF-8 or UTF-16, with or without a byte-order
+/// mark. Other bytes become replacement characters, which the readers refuse outside of comments.
 pub(super) fn decode(bytes: &[u8]) -> Cow<'_, str> {
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
-        // Without a mark: conf files begin with an ASCII character.
-        [first, 0, ..] if *first != 0 => decode_utf16(bytes, u16::from_le_bytes),
-        [0, second, ..] if *second != 0 => decode_utf16(bytes, u16::from_be_bytes),
-        _ => String::from_utf8_lossy(bytes),
-    }
+    from_utf16(bytes).map_or_else(|| String::from_utf8_lossy(bytes), Cow::Owned)
 }
 
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Cow<'_, str> {
+/// Decodes a file if it is UTF-16.
+pub(crate) fn from_utf16(bytes: &[u8]) -> Option<String> {
+    Some(match bytes {
+        [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
+        // Without a mark: the files begin with an ASCII character.
+        [first, 0, ..] if *first != 0 => decode_utf16(bytes, u16::from_le_bytes),
+        [0, second, ..] if *second != 0 => decode_utf16(bytes, u16::from_be_bytes),
+        _ => return None,
+    })
+}
+
+/// Splits a text at LF, CRLF and CR. A byte-order mark may begin any line of concatenated files.
+pub(super) fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().flat_map(|line| line.split('\r')).map(|line| line.trim_start_matches('\u{feff}'))
+}
+
+fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
     let units: Vec<u16> =
         bytes.chunks(2).map(|pair| unit([pair[0], pair.get(1).copied().unwrap_or(0)])).collect();
-    String::from_utf16_lossy(&units).into()
+    String::from_utf16_lossy(&units)
 }
 
 /// The assignments of a file, and remarks on it.
@@ -39,18 +48,19 @@ fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Cow<'_, str> {
 pub(super) fn parse(path: &Path, text: &str) -> Result<(Assignments, Vec<String>), ConfigError> {
     let mut assignments: Assignments = BTreeMap::new();
     let mut repeated = Vec::new();
-    let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    for (number, line) in text.lines().enumerate() {
+    let mut lines = lines(text).map(|line| line.trim_matches(is_blank)).enumerate();
+    while let Some((number, line)) = lines.next() {
         let origin = Origin::File { path: path.to_owned(), line: number + 1 };
-        let line = line.trim_matches(is_blank);
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
         let key_and_value = line.split_once('=').map(|(key, value)| (canonical(key), value));
-        let Some((key, written)) = key_and_value.filter(|(key, _)| !key.is_empty()) else {
-            let is_secret = SECRETS.iter().any(|key| line.to_lowercase().replace('-', "_").contains(key));
-            let text = if is_secret { "a line with a password" } else { line };
-            return Err(ConfigError::Syntax { origin, text: text.to_owned() });
+        let is_word = |key: &str| !key.is_empty() && !key.contains([' ', '\t', ':']);
+        let rest = lines.by_ref().map(|(_, line)| line);
+        let (key, written) = match key_and_value {
+            Some((key, written)) if is_key(&key) => (key, written),
+            Some((key, _)) if is_word(&key) => return Err(mistakes::unknown_key(&key, origin, rest)),
+            _ => return Err(mistakes::bad_line(line, origin, rest)),
         };
         if let Some((_, first)) = assignments.get(&key).filter(|(value, _)| !value.is_empty()) {
             repeated.push(ConfigError::Duplicate { origin, key, first: first.clone() });

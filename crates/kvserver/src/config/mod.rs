@@ -8,17 +8,24 @@
 
 pub(crate) mod endpoint;
 
-mod file;
+pub(crate) mod file;
+
+mod mistakes;
 
 mod nodes;
 
 mod password;
+
+#[doc(hidden)]
+pub mod redis;
 
 pub(crate) mod secret;
 
 pub mod settings;
 
 pub(crate) mod share;
+
+mod shown;
 
 mod tls;
 
@@ -43,14 +50,23 @@ pub use nodes::{Advertised, MAX_NODE_ID, NodeAddresses, look_up};
 pub use password::Password;
 pub use secret::ClusterSecret;
 pub use settings::{
-    LaterSettings, LeaseUse, LogFormat, Settings, SyncMode, node_lines, reference, reference_for,
+    LaterSettings, LeaseUse, LogFormat, Settings, SyncMode, local_cluster, node_lines, reference,
+    reference_for,
 };
 pub use tls::{NodeTls, TlsClients};
 pub(crate) use written::is_quote;
 pub use written::quote;
 
-/// The keys whose values no message shows.
-const SECRETS: [&str; 2] = ["password", "cluster_secret"];
+/// Returns whether no output may show the value of `key`, which may be in any letter case.
+pub fn is_secret(key: &str) -> bool {
+    matches!(&*file::canonical(key), "password" | "cluster_secret")
+}
+
+/// Returns whether conf files have `key`, which may be in any letter case.
+pub fn is_key(key: &str) -> bool {
+    let key = file::canonical(key);
+    settings::is_key(&key) || nodes::is_key(&key)
+}
 
 /// Prefix of environment variables that set keys.
 pub const ENVIRONMENT_PREFIX: &str = "KVSERVER_";
@@ -100,7 +116,7 @@ pub enum ConfigError {
     Syntax {
         /// Where.
         origin: Origin,
-        /// The line.
+        /// The part of the line that cannot be a password.
         text: String,
     },
     /// No such key.
@@ -173,8 +189,24 @@ impl Config {
         environment: impl IntoIterator<Item = (String, String)>,
         flags: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(Config, Vec<String>), ConfigError> {
-        let (config, ignored, mut remarks) = Config::assemble(file, &read_file(file)?, environment, flags)?;
-        let remark = |name: String| format!("environment variable {name} names no key and is ignored");
+        Config::parse_with_remarks(file, &read_file(file)?, environment, flags)
+    }
+
+    /// As [`Config::load_with_remarks`], with the text of the file.
+    ///
+    /// # Errors
+    /// The first thing that is wrong.
+    pub fn parse_with_remarks(
+        file: &Path,
+        text: &str,
+        environment: impl IntoIterator<Item = (String, String)>,
+        flags: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<(Config, Vec<String>), ConfigError> {
+        let (config, ignored, mut remarks) = Config::assemble(file, text, environment, flags)?;
+        let remark = |name: String| {
+            let advice = redis::advice(&name[ENVIRONMENT_PREFIX.len()..]).map(|advice| format!(". {advice}"));
+            format!("environment variable {name} names no key and is ignored{}", advice.unwrap_or_default())
+        };
         remarks.extend(ignored.into_iter().map(remark));
         Ok((config, remarks))
     }
@@ -223,7 +255,12 @@ impl Config {
         }
         let mut given: Assignments = BTreeMap::new();
         for (key, value) in flags {
-            let shown = if SECRETS.contains(&&*file::canonical(&key)) { "..." } else { &value };
+            if !is_key(&key) {
+                let origin = Origin::Flag("--set".to_owned());
+                return Err(mistakes::unknown_key(&file::canonical(&key), origin, [].into_iter()));
+            }
+            // A URL may have a password before its `@`.
+            let shown = if is_secret(&key) || value.contains('@') { "..." } else { &value };
             let origin = Origin::Flag(format!("--set {key}={shown}"));
             let key = file::canonical(&key);
             if let Some((_, first)) = given.get(&key) {
@@ -242,12 +279,8 @@ impl Config {
                 node_keys.push((key.as_str(), value.as_str(), origin));
                 continue;
             }
-            match settings.set(key, value) {
-                None => return Err(unknown(key, origin)),
-                Some(Ok(())) => {}
-                Some(Err(problem)) => {
-                    return Err(ConfigError::Value { origin: origin.clone(), key: key.clone(), problem });
-                }
+            if let Err(problem) = settings.set(key, value).expect("unknown keys were refused") {
+                return Err(ConfigError::Value { origin: origin.clone(), key: key.clone(), problem });
             }
         }
         if let Err((key, problem)) = settings.check() {
@@ -289,7 +322,7 @@ impl Config {
         {
             let origin = assignments.get(&key).map(|(_, origin)| origin.clone());
             let (reason, remedy) = match settings.has_tls() {
-                false => ("nodes talk without encryption", "tls_cert"),
+                false => ("the peer port has no TLS", "tls_cert"),
                 true => ("tls_clients=none lets any client read and write", "tls_clients=nodes"),
             };
             let problem = format!(
@@ -320,7 +353,7 @@ fn read_value(key: &str, value: &str, origin: &Origin) -> Result<String, ConfigE
         let hidden = || {
             format!("put single quotes around it, and write a single quote in it twice; or use {key}_file")
         };
-        let problem = if SECRETS.contains(&key) { hidden() } else { problem };
+        let problem = if is_secret(key) { hidden() } else { problem };
         ConfigError::Value { origin: origin.clone(), key: key.to_owned(), problem }
     })
 }
@@ -328,33 +361,7 @@ fn read_value(key: &str, value: &str, origin: &Origin) -> Result<String, ConfigE
 /// A remark if a password has lost characters. Programs put secrets into variables and flags as
 /// they are, and no output shows what the node has made of them.
 fn altered_secret(key: &str, given: &str, read: &str, origin: &Origin) -> Option<String> {
-    (SECRETS.contains(&key) && given != read).then(|| {
+    (is_secret(key) && given != read).then(|| {
         format!("{origin}: quotes, a comment or blanks are no part of the {key}; {key}_file keeps them")
     })
-}
-
-fn unknown(key: &str, origin: &Origin) -> ConfigError {
-    let known = settings::KEYS.iter().map(|known| known.name);
-    let suggestion = known
-        .map(|known| (distance(key, known), known))
-        .filter(|(distance, _)| *distance <= 3)
-        .min()
-        .map(|(_, known)| known.to_owned());
-    ConfigError::UnknownKey { origin: origin.clone(), key: key.to_owned(), suggestion }
-}
-
-/// How many single-character changes turn `a` into `b` (Levenshtein).
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in b.iter().enumerate() {
-            let change = diagonal + usize::from(from != *to);
-            diagonal = row[j + 1];
-            row[j + 1] = change.min(row[j] + 1).min(row[j + 1] + 1);
-        }
-    }
-    row[b.len()]
 }

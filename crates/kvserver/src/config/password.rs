@@ -69,7 +69,7 @@ impl Settings {
         let failed = |reason: &dyn fmt::Display| format!("{}: {reason}", path.display());
         let bytes = std::fs::read(path).map_err(|error| io::Error::new(error.kind(), failed(&error)))?;
         let text = file::decode(&bytes);
-        match text.trim_start_matches('\u{feff}').lines().next() {
+        match file::lines(&text).next() {
             Some(line) if line.contains(char::REPLACEMENT_CHARACTER) => {
                 Err(io::Error::new(io::ErrorKind::InvalidData, failed(&"its first line is not UTF-8 text")))
             }

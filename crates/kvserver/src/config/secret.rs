@@ -41,7 +41,7 @@ impl ClusterSecret {
             |kind, reason: &dyn fmt::Display| io::Error::new(kind, format!("{}: {reason}", path.display()));
         let bytes = std::fs::read(path).map_err(|error| failed(error.kind(), &error))?;
         let text = file::decode(&bytes);
-        let lines = text.trim_start_matches('\u{feff}').lines().filter(|line| !line.trim().starts_with('#'));
+        let lines = file::lines(&text).filter(|line| !line.trim().starts_with('#'));
         let secret = match ClusterSecret::from_parts(lines) {
             _ if text.contains(char::REPLACEMENT_CHARACTER) => Err("it is not UTF-8 text".to_owned()),
             // An empty file must not open the port.

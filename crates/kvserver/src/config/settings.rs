@@ -12,8 +12,9 @@ use super::nodes::Advertised;
 use super::password::Password;
 use super::secret::{self, ClusterSecret};
 use super::share::Share;
+use super::shown::Shown as _;
 use super::tls::TlsClients;
-use super::values::{bytes, count, milliseconds, one_of, switch};
+use super::values::{bytes, choice, count, milliseconds, switch};
 use crate::command::Limits;
 use crate::command::program::MAX_COMMAND_KEYS;
 use crate::command::write::MAX_KEY_BYTES;
@@ -114,6 +115,12 @@ macro_rules! settings {
         }
 
         impl Settings {
+            /// Returns a line `key=value` for each key. A password or a secret is `(hidden)`.
+            pub fn lines(&self) -> String {
+                let values = [$( self.$field.shown($unit), $( self.later().$later.shown($later_unit), )* )*];
+                KEYS.iter().zip(values).map(|(key, value)| format!("{}={value}\n", key.name)).collect()
+            }
+
             /// Sets one key; nothing if there is no such key.
             pub(super) fn set(&mut self, key: &str, value: &str) -> Option<Result<(), String>> {
                 let mut later = self.later().clone();
@@ -134,70 +141,70 @@ settings! {
         "Where nodes keep their logs and snapshots, each in a directory node-ID of its own, which is created if it is missing. Relative to the working directory. The flag --data sets it as well.";
     cluster: String = "moon", "text", text,
         "Name of the cluster, equal on all its nodes: messages of nodes with another name are refused. Give each cluster its own if their addresses may ever get mixed up.";
-    sync: SyncMode = "full", "full or none", one_of(&[("full", SyncMode::Full), ("none", SyncMode::None)]),
-        "Whether writes are synced to disk before they count as durable. With none a power failure loses acknowledged writes: for experiments only, and refused unless unsafe_no_sync is on.";
+    sync: SyncMode = "full", "full or none", choice,
+        "Whether writes are fsynced before they are acknowledged. With none a power failure loses acknowledged writes: for experiments only, and refused unless unsafe_no_sync is on.";
     unsafe_no_sync: bool = "off", "on or off", switch,
         "Confirms that sync=none is meant.";
-    rpc_plaintext: Plaintext = "loopback", "loopback or anywhere", one_of(&[("loopback", Plaintext::Loopback), ("anywhere", Plaintext::Anywhere)]),
-        "Where nodes without TLS listen for their peers and for clerks. On other addresses than loopback ones only if this says anywhere: without cluster_secret, any machine that reaches such a network can read and write all data.";
+    rpc_plaintext: Plaintext = "loopback", "loopback or anywhere", choice,
+        "Where the peer port may listen without TLS. An address other than loopback needs anywhere. Without cluster_secret, any machine that reaches the port then can read and write all data.";
     tls_cert: Option<PathBuf> = "", "file, none without TLS", file,
-        "The certificate chain of this node, in PEM form. Relative to the working directory, as all files. With it all listeners of the node speak TLS and nothing else. Needs tls_key and tls_ca. Nodes use it as a server and as a client certificate. The nodes of a cluster change to TLS together. Renewed files are used within a minute, without a restart.";
+        "The certificate chain of this node, in PEM form. Relative to the working directory, as all files. With it all listeners of the node accept TLS only. Needs tls_key and tls_ca. Nodes use it as a server and as a client certificate. The nodes of a cluster change to TLS together. Renewed files are used within a minute, without a restart.";
     tls_key: Option<PathBuf> = "", "file", file,
         "The private key of tls_cert, in PEM form.";
     tls_ca: Option<PathBuf> = "", "file", file,
-        "Certificates of the authorities that nodes and their clients trust, in PEM form.";
+        "The CA certificates that nodes and their clients trust, in PEM form.";
     tls_client_ca: Option<PathBuf> = "", "file", file,
-        "Certificates of the authorities of Redis and HTTP clients, if they have others than tls_ca. A certificate of tls_ca also opens the port for nodes.";
+        "The CA certificates for Redis and HTTP clients, if they differ from tls_ca. Use it to keep clients off the peer port, which accepts any certificate of tls_ca.";
     tls_name: Option<String> = "", "host name", optional,
         "The name that the certificates of all nodes contain. Without it, the certificate of each node must contain the IP address at which others reach it.";
-    tls_clients: TlsClients = "nodes", "nodes, all or none", one_of(&[("nodes", TlsClients::Nodes), ("all", TlsClients::All), ("none", TlsClients::None)]),
-        "Who must show a certificate of tls_ca. With nodes these are the other nodes and kvctl, with all also Redis and HTTP clients. With none, any machine that reaches the ports can read and write all data.";
+    tls_clients: TlsClients = "nodes", "nodes, all or none", choice,
+        "Who must present a client certificate (mutual TLS). With nodes these are the other nodes and kvctl, with all also Redis and HTTP clients. With none, any machine that reaches the ports can read and write all data.";
     password: Password = "", "text", Password::read,
         "Redis clients must give this password, with AUTH or in their URL. It belongs to the user default. Equal on all nodes. Other users of the machine may see the environment and the flags of a program, so password_file is the better place.";
     password_file: Option<PathBuf> = "", "file", file,
-        "A file whose first line is the password, as it stands: quotes, # and $ belong to it. It is read when the node starts, and when it reads its settings again.";
+        "A file whose first line is the password, as it stands: quotes, # and $ belong to it. It is read when the node starts, and when SIGHUP reloads its settings.";
     + cluster_secret: ClusterSecret = "", "text, or up to four separated by commas", ClusterSecret::read,
-        "Locks the peer port. Nodes prove it to each other without sending it, kvctl with this file is an administrator, and other clerks log in as users. Equal on all nodes, and at least 16 random characters. To turn it on node by node, restart each with NEW,none and then with NEW. To rotate it, restart each with OLD,NEW and then with NEW.";
+        "Requires authentication on the peer port. Nodes prove the secret to each other without sending it, kvctl with this file is an administrator, and other clients log in as users. Equal on all nodes, and at least 16 random characters. To turn it on node by node, restart each with NEW,none and then with NEW. To rotate it, restart each with OLD,NEW and then with NEW.";
     + cluster_secret_file: Option<PathBuf> = "", "file", file,
         "A file with the cluster secret; one a line if there are several. It is read when the node starts.";
     protected_mode: bool = "off", "on or off", switch,
-        "Whether a node without a password refuses Redis clients of other machines. Conf files of 0.1.0, which do not have this key, go on working as with off.";
+        "Whether a node without a password refuses Redis clients of other machines. Conf files of 0.1.0, which do not have this key, keep working as with off.";
     + hello_server: String = "moon", "text", text,
-        "What HELLO returns as the name of the server. Set it to redis for clients that check it, as redis-py does before it caches on the client's side.";
+        "What HELLO returns as the name of the server. Set it to redis for clients that check it, as redis-py does before it enables client-side caching.";
     + preferred_zone: Option<String> = "", "the nodeNzone of some node, none for no preference", zone,
         "The zone whose voters lead whenever one of them is up and keeps up. Choose the one with the clients that write most. Equal on all nodes.";
     tick_ms: Duration = "10", "milliseconds, 1 to 1000", milliseconds(1, 1_000),
-        "The clock of the Raft core: heartbeats and election timeouts are multiples of it. Smaller costs processor time while idle, larger makes timeouts coarser.";
+        "The clock of the Raft core: heartbeats and election timeouts are multiples of it. Smaller costs CPU time while idle, larger makes timeouts coarser.";
     heartbeat_ms: Duration = "50", "milliseconds, 1 to 10000", milliseconds(1, 10_000),
-        "How often a leader tells its followers that it is alive. The distance between the nodes needs no other value.";
+        "The heartbeat interval of the leader. High latency between the nodes needs no other value.";
     election_ms: Duration = "300", "milliseconds, 10 to 60000", milliseconds(10, 60_000),
-        "Shortest time without a leader after which a follower campaigns; each timeout is drawn between this and twice this. Smaller means faster failover, larger means fewer needless elections when disks or networks stall. At least three heartbeats. On far links an election gets more time, by the measured round trips.";
-    read_mode: LeaseUse = "quorum", "quorum, on_request or lease", one_of(&[("quorum", LeaseUse::Never), ("on_request", LeaseUse::OnRequest), ("lease", LeaseUse::Always)]),
-        "How the leader makes sure that it answers reads with the newest data. With quorum it asks a majority, whatever their clocks do. With lease a majority promises to elect no other leader for four fifths of election_ms, and reads cost no messages. That is safe if no clock runs over 10 % faster or slower than real time, and if the clock of a virtual machine goes on while the machine is paused. With on_request it asks a majority, except for clients that want the lease. Equal on all nodes. Before you lower election_ms or downgrade to 0.1.0, go back to quorum on all nodes.";
+        "The election timeout: a follower without a leader starts an election after a random time between this and twice this. Smaller means faster failover, larger means fewer needless elections when disks or networks stall. At least three heartbeats. On high-latency links the timeout grows with the measured RTT.";
+    read_mode: LeaseUse = "quorum", "quorum, on_request or lease", choice,
+        "How the leader keeps reads linearizable. With quorum it asks a majority (ReadIndex), and does not depend on clocks. With lease a majority promises to elect no other leader for four fifths of election_ms, and reads cost no messages. That is safe if no clock runs over 10 % faster or slower than real time, and if the clock of a virtual machine keeps running while the machine is paused. With on_request it asks a majority, except for clients that want the lease. Equal on all nodes. Before you lower election_ms or downgrade to 0.1.0, go back to quorum on all nodes.";
     forward: bool = "on", "on or off", switch,
         "Whether followers forward requests to the leader. Off: they refuse them and name the leader, which only cluster-aware clients follow.";
     request_timeout_ms: Duration = "5000", "milliseconds, 10 to 600000", milliseconds(10, 600_000),
-        "How long a request of a Redis or HTTP client may take before it is answered with an error. A Redis client gets 24 round trips to the farthest member on top.";
+        "The timeout of a request of a Redis or HTTP client. A Redis client gets 24 round trips to the farthest member on top.";
     idle_timeout_ms: Duration = "0", "milliseconds, 0 for never", milliseconds(0, 86_400_000),
-        "Client connections without a request for this long are closed. Connections to machines that have vanished end without it: see keepalive_ms.";
+        "Client connections that are idle for this long are closed. Connections to dead machines are closed without it: see keepalive_ms.";
     keepalive_ms: Duration = "300000", "milliseconds, 0 for never", milliseconds(0, 32_767_000),
-        "Time without a byte from a Redis client after which the kernel probes whether the client's machine is still there (TCP keep-alive). The connection to a machine that has vanished is closed after about twice this time.";
+        "Idle time of a Redis connection after which the kernel sends TCP keepalive probes. The connection to a dead machine is closed after about twice this time.";
     stop_timeout_ms: Duration = "5000", "milliseconds, 0 to 600000", milliseconds(0, 600_000),
-        "How long SIGTERM, SIGINT and SIGHUP let running requests finish before the process ends without them.";
+        "How long a graceful shutdown (SIGTERM or SIGINT) waits for requests in flight.";
     snapshot_log_bytes: usize = "64MiB", "bytes, 64KiB to 64GiB", bytes(64 << 10, 64 << 30),
         "A snapshot is taken, and the log before it removed, when so many bytes of commands were written, but not before the log is as large as the last snapshot. While the data is small, that happens earlier: when they are eight times as many as the data has, but at least 8 MiB. Smaller saves disk space and makes restarts faster, larger writes fewer snapshots. A node needs a disk of about four times its data, four times this value, and 64 MiB. When less is free than the next snapshot needs, it refuses writes that add data.";
     trailing_entries: usize = "10000", "entries, 0 to 10000000", count(0, 10_000_000),
-        "Entries kept behind a snapshot, so that a follower that is a little behind gets entries and not a whole snapshot.";
+        "Log entries that are kept after a snapshot covers them, so that a follower with a small lag gets entries and not a whole snapshot.";
     trailing_bytes: usize = "16MiB", "bytes, 0 to 16GiB", bytes(0, 16 << 30),
-        "Bytes kept behind a snapshot at most; the smaller of both bounds holds. More is kept for a node that is sent a snapshot, up to max_inflight_bytes.";
+        "Most bytes of such entries; the smaller of both limits applies. More is kept for a node that is sent a snapshot, up to max_inflight_bytes.";
     watch_history_bytes: usize = "32MiB", "bytes, 0 to 16GiB", bytes(0, 16 << 30),
-        "Bytes of the latest changes that each node keeps in memory, so that clients that watch keys can continue after a lost connection. A client that needs older changes gets an error. Raise it if clients must continue after a longer time, or under many writes.";
+        "Bytes of the latest changes that each node keeps in memory, so that clients that watch keys can resume after a lost connection. A client that needs older changes gets an error. Raise it if clients must resume after a longer time, or under many writes.";
     backup_dir: Option<PathBuf> = "", "directory, none for no backups", file,
-        "One node of the cluster writes all keys there again and again, in files that kvctl restore reads: the follower with the lowest number, or the leader if no follower can. Each node has a directory of its own, or all share one. A node removes only backups of its own cluster.";
+        "The directory for scheduled backups, which kvctl restore reads. One node writes them: the follower with the lowest id, or the leader if no follower can. Each node has a directory of its own, or all share one. A node removes only backups of its own cluster.";
     backup_interval_ms: Duration = "24h", "milliseconds, 1s to 31 days", milliseconds(1_000, 2_678_400_000),
-        "Time between two backups.";
+        "The interval of scheduled backups.";
     backup_keep: usize = "7", "files, 1 to 10000", count(1, 10_000),
-        "Backups that stay in the directory. Older ones are removed when a new one is complete.";
+        "Retention: how many backups stay in the directory. Older ones are removed when a new one is complete.";
     workers: usize = "0", "threads, 0 for one per core", count(0, 1_024),
         "Threads that run fibers. Lower it to leave cores to other programs. With 0, the nodes of `kvserver cluster` share the cores.";
     stack_bytes: usize = "256KiB", "bytes, 64KiB to 8MiB", bytes(64 << 10, 8 << 20),
@@ -211,31 +218,31 @@ settings! {
     max_backlog_bytes: usize = "1GiB", "bytes, 1MiB to 1TiB", bytes(1 << 20, 1 << 40),
         "The same for all Redis clients of a node together.";
     max_memory: usize = "0", "bytes, 0 for no limit", bytes(0, 1 << 46),
-        "Most memory for keys and values. At the limit the leader refuses commands that may need more, and takes those that remove keys. Nothing is evicted unless CONFIG SET maxmemory-policy asks for it. A node needs more memory than this: for its log, its clients, and replaced values while a snapshot is written. Equal on all nodes, because the value of the leader counts.";
+        "Most memory for keys and values. At the limit the leader refuses commands that may need more, and accepts those that remove keys. Nothing is evicted unless CONFIG SET maxmemory-policy asks for it. A node needs more memory than this: for its log, its clients, and replaced values while a snapshot is written. Equal on all nodes, because the value of the leader counts.";
     max_inflight_bytes: usize = "256MiB", "bytes, 1MiB to 16GiB", bytes(1 << 20, 16 << 30),
         "Bytes of writes appended by a leader and not yet committed; beyond it writes are refused as overloaded.";
     max_frame_bytes: usize = "64MiB", "bytes, 1MiB to 1GiB", bytes(1 << 20, 1 << 30),
-        "Largest frame between nodes and from clerks. Equal on all nodes, and larger than max_command_bytes.";
+        "Largest frame on the peer port. Equal on all nodes, and larger than max_command_bytes.";
     max_key_bytes: usize = "64KiB", "bytes, 1 to 64KiB", bytes(1, MAX_KEY_BYTES),
         "Longest key that is accepted.";
     max_value_bytes: usize = "8MiB", "bytes, 1 to 48MiB", bytes(1, 48 << 20),
-        "Longest value that is accepted. Large values delay the small ones behind them.";
+        "Longest value that is accepted. Large values delay the requests after them.";
     max_command_keys: usize = "500000", "keys, 1 to 500000", count(1, MAX_COMMAND_KEYS),
         "Most keys in one command, such as MSET and DEL.";
     max_command_bytes: usize = "16MiB", "bytes, 1KiB to 48MiB", bytes(1 << 10, 48 << 20),
         "Largest sum of keys and values in one command. A command is one log entry and one message.";
     log_level: String = "info", "off, error, warn, info, debug, trace, or a filter with =", logging::filter,
-        "What is logged. A filter such as info,raft_core=debug looks closer at one part.";
+        "The log level. A filter such as info,raft_core=debug sets it for single modules.";
     log_file: Option<PathBuf> = "", "file, none for standard error", log_file,
-        "Where log lines are written. SIGHUP makes the node open the file again, for programs that replace log files.";
-    log_format: LogFormat = "text", "text or json", one_of(&[("text", LogFormat::Text), ("json", LogFormat::Json)]),
-        "How log lines are written. JSON for machines that collect them.";
+        "Where log lines are written. SIGHUP makes the node reopen the file, for log rotation.";
+    log_format: LogFormat = "text", "text or json", choice,
+        "The format of log lines. Use json for log collectors.";
     traces_endpoint: Option<Endpoint> = "", "URL, none for no traces", parsed,
-        "The collector that gets traces of commands: OpenTelemetry's OTLP over HTTP, such as `http://collector.example:4318`. Traces show the way of a command through the nodes, with its name and times, and without keys and values. Without this key, OTEL_EXPORTER_OTLP_ENDPOINT of the environment counts.";
+        "The collector that gets traces of commands: OpenTelemetry's OTLP over HTTP, such as `http://collector.example:4318`. Traces show the path of a command through the nodes, with its name and times, and without keys and values. Without this key, OTEL_EXPORTER_OTLP_ENDPOINT of the environment counts.";
     traces_share: Option<Share> = "", "0 to 1 or percent, empty for 1", share,
-        "The share of commands that are traced. Set it to 1% or less on a busy cluster, because each traced command costs some processor time. Without this key, OTEL_TRACES_SAMPLER_ARG of the environment counts.";
+        "The sampling ratio: the share of commands that are traced. Set it to 1% or less on a busy cluster, because each traced command costs CPU time. Without this key, OTEL_TRACES_SAMPLER_ARG of the environment counts.";
     traces_ca: Option<PathBuf> = "", "file, none for those of the system", file,
-        "Certificates of the authorities that the collector is trusted by, in PEM form, if traces_endpoint begins with https.";
+        "The CA certificates for the collector, in PEM form, if traces_endpoint begins with https.";
 }
 
 impl Settings {
@@ -397,17 +404,26 @@ pub fn reference() -> String {
 /// As [`reference()`], for a cluster of so many nodes on this machine. Several nodes get a new
 /// `cluster_secret`.
 pub fn reference_for(nodes: usize) -> String {
+    conf_file(nodes, nodes > 1)
+}
+
+/// As [`reference_for`], without a cluster secret: the nodes listen on loopback addresses only.
+pub fn local_cluster(nodes: usize) -> String {
+    conf_file(nodes, false)
+}
+
+fn conf_file(nodes: usize, has_secret: bool) -> String {
     let mut out = String::from(
         "# Every key of a conf file, with its default. A file needs only the nodes. To change a key, remove its #, or add a line.\n\
-         # Made by `kvserver reference`. Lines are key=value; # begins a comment, alone or after a blank.\n\
+         # `kvserver reference` prints it. Lines are key=value; # begins a comment, alone or after a blank.\n\
          # Quotes keep what is between them: data=\"disk # 1\". Sizes: 4096, 64KiB, 8MiB, 1GiB. Times: 500, 500ms, 5s.\n\
          # A value comes from the highest of: a flag (--data, --set key=value), the environment (KVSERVER_TICK_MS=20),\n\
          # the file, the default.\n\
          \n\
          # The nodes: ids are 0 to 63. The same file serves all of them; `kvserver reference -n 3` has three.\n\
-         # nodeNip and nodeNport: where node N listens for its peers and for clerks. An IP address or a name, which is\n\
+         # nodeNip and nodeNport: the peer port of node N, for the other nodes and kvctl. An IP address or a name, which is\n\
          # looked up again while the node does not answer.\n\
-         # nodeNresp: for Redis clients; nodeNhttp: for status, health and metrics. A port on the same address or\n\
+         # nodeNresp: for Redis clients; nodeNhttp: for the dashboard, health checks and metrics. A port on the same address or\n\
          # ip:port. Omit the key to disable the listener.\n\
          # nodeNlisten: an IP address on which node N listens instead, such as 0.0.0.0, if others reach it at nodeNip.\n\
          # nodeNzone: the data centre or availability zone of node N, such as eu-west-1a. Each node's own file counts.\n",
@@ -431,7 +447,7 @@ pub fn reference_for(nodes: usize) -> String {
         let (mark, value) = match key.name {
             "protected_mode" => ("", "on".to_owned()),
             "hello_server" => ("", "redis".to_owned()),
-            "cluster_secret" if nodes > 1 => ("", secret::generate()),
+            "cluster_secret" if has_secret => ("", secret::generate()),
             _ => ("#", key.default.to_owned()),
         };
         out.push_str(&format!("{line}\n# Value: {}.\n{mark}{}={value}\n", key.unit, key.name));

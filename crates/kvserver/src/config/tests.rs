@@ -127,7 +127,7 @@ fn errors_in_flags_and_environment_say_so() {
     let message = load(pairs(&[("KVSERVER_TICK_MS", "x")]), vec![]);
     assert_eq!(message, "environment variable KVSERVER_TICK_MS: tick_ms: \"x\" is not a whole number");
     let message = load(vec![], pairs(&[("tick", "1")]));
-    assert_eq!(message, "--set tick=1: unknown key tick; did you mean tick_ms?");
+    assert_eq!(message, "--set: unknown key tick; did you mean tick_ms?");
     let message = load(vec![], pairs(&[("tick_ms", "1"), ("tick_ms", "2")]));
     assert_eq!(message, "--set tick_ms=2: tick_ms was already given at --set tick_ms=1");
 }
@@ -135,7 +135,7 @@ fn errors_in_flags_and_environment_say_so() {
 #[test]
 fn mistakes_are_named_with_file_line_and_key() {
     assert_error("# a\n\nnode0ip", "t.conf:3: expected key=value, found \"node0ip\"");
-    assert_error("=5", "t.conf:1: expected key=value, found \"=5\"");
+    assert_error("tick_ms: 5", "t.conf:1: expected key=value, found \"tick_ms ...\"");
     assert_error(
         "node0ip=127.0.0.1\nheartbeat=5\n",
         "t.conf:2: unknown key heartbeat; did you mean heartbeat_ms?",
@@ -148,7 +148,7 @@ fn mistakes_are_named_with_file_line_and_key() {
     assert_error("tick_ms=-1", "t.conf:1: tick_ms: \"-1\" is not a whole number");
     assert_error(
         "max_value_bytes=8M",
-        "t.conf:1: max_value_bytes: \"8M\" is not a size such as 4096, 64KiB or 8MiB",
+        "t.conf:1: max_value_bytes: \"8M\" is ambiguous: write 8MiB, or 8000000 as Redis reads it",
     );
     assert_error(
         "max_value_bytes=1GiB",
@@ -207,7 +207,7 @@ fn nodes_on_a_network_need_a_word_that_it_is_trusted() {
     let nodes = "node0ip=127.0.0.1\nnode0port=7000\nnode1ip=10.0.0.1\nnode1port=7000\n";
     assert_error(
         nodes,
-        "t.conf:3: node1ip: 10.0.0.1 is not a loopback address, and nodes talk without encryption; set \
+        "t.conf:3: node1ip: 10.0.0.1 is not a loopback address, and the peer port has no TLS; set \
          tls_cert, or rpc_plaintext=anywhere if the network is trusted",
     );
     let config = parse(&format!("{nodes}rpc_plaintext=anywhere")).unwrap();
@@ -507,4 +507,57 @@ fn settings_have_the_fields_of_their_release_and_a_new_password_keeps_the_later_
     settings.set_password(&Password::new("new"));
     assert_eq!(settings.client_password().unwrap(), Password::new("new"));
     assert_eq!(settings.read_cluster_secret().unwrap().reveal(), ["secret"]);
+}
+
+#[test]
+fn the_lines_of_settings_are_read_as_the_same_settings() {
+    let changed = "data='disk # 1'\nread_mode=on_request\nmax_memory=1536MB\nmax_key_bytes=1000\nmax_pipeline=2048\n\
+        backup_dir=./none\nbackup_interval_ms=2h\ntraces_endpoint=collector\ntraces_share=1%\nlog_level=warning\nforward=no\n";
+    for lines in ["", changed] {
+        let settings = parse(&format!("{NODES}{lines}")).unwrap().settings;
+        assert_eq!(parse(&format!("{NODES}{}", settings.lines())).unwrap().settings, settings);
+    }
+    let lines = parse(&format!("{NODES}{changed}password=a\ncluster_secret=b")).unwrap().settings.lines();
+    for line in
+        ["max_memory=1536MiB", "max_pipeline=2048", "password=(hidden)", "cluster_secret=(hidden)", "tls_ca="]
+    {
+        assert!(lines.lines().any(|found| found == line), "{line}: {lines}");
+    }
+}
+
+#[test]
+fn a_file_of_redis_gets_the_keys_for_all_its_settings() {
+    assert_error(
+        "# Redis\nmaxmemory 1gb\ndir /a\n#port 1\nprotected_mode=on\nslaveof a 1\nREPLICAOF a 1\n",
+        "t.conf:2: maxmemory: is a setting of Redis. Use `max_memory=SIZE`, such as 2GiB.\n\
+         The file has more settings of Redis:\n  dir: Use `data=DIRECTORY`.\n  slaveof, REPLICAOF: List all nodes in the \
+         conf file: `kvserver reference -n 3` prints one. The nodes elect their leader.",
+    );
+    for (line, key) in [("bind=::1", "node0ip="), ("port=1", "node0resp="), ("tls-key-file=k", "tls_key=")] {
+        assert!(parse(line).unwrap_err().to_string().contains(key), "{line}");
+    }
+    assert_error("size=1", "t.conf:1: unknown key size");
+}
+
+#[test]
+fn no_error_shows_a_password() {
+    for line in [
+        "requirepass hunter2",
+        "requirepass hunter2=",
+        "requirepass=hunter2\"",
+        "masterauth \"hunter2\"",
+        "bind ::1\nuser default on >hunter2",
+        "password:hunter2==",
+        "pasword=$hunter2",
+        "secret hunter2",
+        "=hunter2",
+        "hunter2",
+    ] {
+        let error = parse(line).unwrap_err();
+        assert!(!format!("{error} {error:?}").contains("hunter2"), "{error}");
+    }
+    for flag in [("requirepass", "hunter2"), ("pasword", "hunter2"), ("traces_endpoint", "me:hunter2@host")] {
+        let error = Config::parse(Path::new("t.conf"), NODES, [], pairs(&[flag])).unwrap_err();
+        assert!(!format!("{error} {error:?}").contains("hunter2"), "{error}");
+    }
 }

@@ -1,4 +1,4 @@
-//! The keys `tls_*`: the certificate of a node, and the authorities that it trusts.
+//! The keys `tls_*`: the certificate of a node, and the CA certificates that it trusts.
 
 use std::path::PathBuf;
 

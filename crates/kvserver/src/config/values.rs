@@ -45,7 +45,13 @@ pub(super) fn bytes(least: usize, most: usize) -> impl Fn(&str) -> Result<usize,
             ("MB", 1 << 20),
             ("GB", 1 << 30),
         ];
-        let not_a_size = || format!("{text:?} is not a size such as 4096, 64KiB or 8MiB");
+        let not_a_size = || match split_unit(text, &[("K", 3), ("M", 6), ("G", 9)]) {
+            (digits, zeros @ 3..) if digits.parse::<u64>().is_ok() => {
+                let (unit, zeros) = (text[text.len() - 1..].to_uppercase(), "0".repeat(zeros as usize));
+                format!("{text:?} is ambiguous: write {digits}{unit}iB, or {digits}{zeros} as Redis reads it")
+            }
+            _ => format!("{text:?} is not a size such as 4096, 64KiB or 8MiB"),
+        };
         let (digits, unit) = split_unit(text, &units);
         let value: u64 = digits.parse().map_err(|_| not_a_size())?;
         let value = value.checked_mul(unit).and_then(|value| usize::try_from(value).ok());
@@ -70,12 +76,23 @@ pub(super) fn switch(text: &str) -> Result<bool, String> {
     match text.to_lowercase().as_str() {
         "true" | "yes" | "1" | "enabled" => Ok(true),
         "false" | "no" | "0" | "disabled" => Ok(false),
-        _ => one_of(&[("on", true), ("off", false)])(text),
+        _ => choice(text),
     }
 }
 
+/// A type whose values are words.
+pub(super) trait Choice: Copy + PartialEq + 'static {
+    /// The words that conf files may use.
+    const WORDS: &'static [(&'static str, Self)];
+}
+
+/// One of the words of a type.
+pub(super) fn choice<T: Choice>(text: &str) -> Result<T, String> {
+    one_of(T::WORDS)(text)
+}
+
 /// One of the named values.
-pub(super) fn one_of<T: Copy>(choices: &[(&'static str, T)]) -> impl Fn(&str) -> Result<T, String> {
+fn one_of<T: Copy>(choices: &[(&'static str, T)]) -> impl Fn(&str) -> Result<T, String> {
     move |text| {
         let found = choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(text));
         found.map(|(_, value)| *value).ok_or_else(|| {

@@ -1,13 +1,15 @@
 //! The arguments of `kvctl`.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{Args, Parser, Subcommand};
 
 use super::Failure;
 use super::credentials::LoginArguments;
-use super::endpoints::{Place, address, place};
+use super::endpoints::{self, Place, address, place};
 use super::operations::{self, duration};
 use super::pages::Pages;
 use super::tls::TlsArguments;
@@ -19,45 +21,46 @@ use crate::config::Config;
     name = "kvctl",
     version,
     about = "Reads and writes keys of a cluster and shows the state of its nodes",
-    after_help = "Exit status: 0 done; 1 error, missing key, or comparison that did not hold: nothing was changed, but by the \
-        `else` of a transaction; \
-        2 wrong usage; 3 outcome unknown: the write may have taken effect.\n\n\
+    after_help = "Exit status: 0 success; 1 error, missing key or failed comparison: nothing was changed, except by the \
+        `else` branch of a transaction; 2 usage error; 3 outcome unknown: the write may have taken effect.\n\n\
         Examples:\n  \
-        kvctl -f conf/test.conf put greeting hello\n  \
-        kvctl -f conf/test.conf --json get greeting\n  \
+        kvctl put greeting hello\n  \
+        kvctl get greeting --json -f conf/test.conf\n  \
         kvctl --endpoints 127.0.1.1:21920,127.0.1.1:21921 status"
 )]
 pub(super) struct Arguments {
+    /// Print one JSON object instead of text; values that are not UTF-8 are given as "value_hex"
+    #[arg(long, global = true)]
+    pub(super) json: bool,
+    /// Timeout of the whole operation, in milliseconds
+    #[arg(long, value_name = "MS", default_value_t = 5000, global = true,
+          value_parser = clap::value_parser!(u64).range(1..=600_000))]
+    pub(super) timeout_ms: u64,
+    #[command(subcommand)]
+    pub(super) command: Command,
     #[command(flatten)]
     pub(super) cluster: Cluster,
     #[command(flatten)]
     pub(super) tls: TlsArguments,
     #[command(flatten)]
     pub(super) login: LoginArguments,
-    /// Print one JSON object instead of text; values that are not UTF-8 are given as "value_hex"
-    #[arg(long, global = true)]
-    pub(super) json: bool,
-    /// Time for the whole operation, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 5000, global = true,
-          value_parser = clap::value_parser!(u64).range(1..=600_000))]
-    pub(super) timeout_ms: u64,
-    #[command(subcommand)]
-    pub(super) command: Command,
 }
 
 /// Environment variable with addresses of nodes. Both flags win over it.
 const ENDPOINTS_VARIABLE: &str = "KVCTL_ENDPOINTS";
 
+// The names of the fields are the ids of global flags, which no argument of a subcommand may have.
 #[derive(Args)]
-#[group(multiple = false)]
+#[command(next_help_heading = "Cluster")]
 pub(super) struct Cluster {
     /// Conf file of the cluster
-    #[arg(short = 'f', long = "file", value_name = "CONF")]
-    file: Option<PathBuf>,
-    /// Addresses of nodes (the rpc ports), separated by commas [env: KVCTL_ENDPOINTS, if -f is not
-    /// given either]
-    #[arg(short = 'e', long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = place)]
-    endpoints: Option<Vec<Place>>,
+    #[arg(short = 'f', long = "file", value_name = "CONF", global = true)]
+    cluster_file: Option<PathBuf>,
+    /// Peer ports of nodes, separated by commas. Without this flag and -f: KVCTL_ENDPOINTS, or else
+    /// the local nodes that `kvserver` starts by default, from 127.0.0.1:21920 on
+    #[arg(short = 'e', long = "endpoints", value_name = "HOST:PORT,...", value_delimiter = ',',
+          value_parser = place, global = true)]
+    cluster_endpoints: Option<Vec<Place>>,
 }
 
 #[derive(Subcommand)]
@@ -66,7 +69,7 @@ pub(super) enum Command {
     Get {
         /// The key
         key: String,
-        /// How the leader makes sure that the value is the newest: with `quorum` it asks a
+        /// How the leader keeps the read linearizable: with `quorum` it asks a
         /// majority, with `lease` a lease is enough if it has one [default: as the cluster is set]
         #[arg(long, value_name = "MODE", value_parser = read_mode)]
         read_mode: Option<ReadMode>,
@@ -82,11 +85,11 @@ pub(super) enum Command {
         /// Take the value from a file, or with - from standard input
         #[arg(long, value_name = "FILE", conflicts_with = "value")]
         from: Option<PathBuf>,
-        /// End the key after this time, such as 500ms, 10s, 5min, 2h or 1d
+        /// Let the key expire after this time, such as 500ms, 10s, 5min, 2h or 1d
         #[arg(long, value_name = "TIME", value_parser = duration)]
         ttl: Option<Duration>,
     },
-    /// End a key after a time
+    /// Set the TTL of a key
     Expire {
         /// The key
         key: String,
@@ -94,17 +97,19 @@ pub(super) enum Command {
         #[arg(value_parser = duration)]
         time: Duration,
     },
-    /// Make a key last that would end
+    /// Remove the TTL of a key
     Persist {
         /// The key
         key: String,
     },
-    /// Print how long a key lasts: milliseconds such as 9500ms, or `endless`
+    /// Print the TTL of a key, such as 9500ms
+    ///
+    /// For a key without a TTL a terminal shows `no expiry`, and a pipe gets `endless`.
     Ttl {
         /// The key
         key: String,
     },
-    /// Add to the end of a key's value
+    /// Append to the value of a key
     Append {
         /// The key
         key: String,
@@ -132,7 +137,7 @@ pub(super) enum Command {
         #[arg(long, value_name = "VALUE", conflicts_with_all = ["expected", "value"])]
         absent: Option<String>,
     },
-    /// Add to an integer and print the sum
+    /// Increment an integer and print the result
     Incr {
         /// The key
         key: String,
@@ -145,20 +150,20 @@ pub(super) enum Command {
         /// The prefix; all keys without it
         #[arg(default_value = "")]
         prefix: String,
-        /// Most keys
+        /// Maximum number of keys
         #[arg(long, default_value_t = 1000)]
         limit: u32,
         /// Leave the values out
         #[arg(long)]
         keys_only: bool,
     },
-    /// Execute several operations as one: either all have an effect or none
+    /// Execute several operations atomically
     #[command(after_help = operations::OPERATIONS)]
     Batch {
         /// A file with the operations; without it, standard input
         file: Option<PathBuf>,
     },
-    /// Execute operations that depend on conditions, as one
+    /// Execute a transaction with conditions, atomically
     #[command(after_help = [operations::CONDITIONS, operations::OPERATIONS].join("\n"))]
     Txn {
         /// A file with the transaction; without it, standard input
@@ -167,7 +172,7 @@ pub(super) enum Command {
     /// Print each change of a key, or of all keys with a prefix, until you stop it
     ///
     /// A line has the revision, `set` or `removed`, the key and the value, separated by tabs. A key
-    /// that ends is removed. The first line on standard error names the revision with which the
+    /// that expires is removed. The first line on standard error names the revision with which the
     /// watch begins. A revision is the index of an entry in the log, so it is the same on all
     /// nodes. Each node keeps the latest changes only: watch_history_bytes in the conf file.
     Watch {
@@ -183,27 +188,26 @@ pub(super) enum Command {
     },
     /// Show role, term, leader and indices of each member; fails unless all are up
     Status,
-    /// Show again and again what each node does: requests, latency, writes, clients, processor and
-    /// memory
+    /// Show live statistics of each node: throughput, latency, clients, CPU and memory; q quits
     Top {
-        /// Time between two tables
+        /// Refresh interval
         #[arg(long, value_name = "TIME", value_parser = duration, default_value = "1s")]
         interval: Duration,
-        /// End after so many tables
+        /// Exit after so many refreshes
         #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
         count: Option<u64>,
     },
     /// Read commands from a prompt with a history, or one a line from standard input
     ///
     /// The commands are those of kvctl, with quotes as in a shell. Lines that begin with a blank do
-    /// not get into the history, which is in ~/.kvctl_history. `quit` and Ctrl-D end the prompt.
+    /// not get into the history, which is in ~/.kvctl_history. `quit` and Ctrl-D exit the prompt.
     Prompt,
     /// Show or change the members of the cluster
     Member {
         #[command(subcommand)]
         action: MemberCommand,
     },
-    /// Make another node the leader
+    /// Transfer the leadership to another node
     Transfer {
         /// The node that should lead
         #[arg(required_unless_present = "away")]
@@ -212,31 +216,30 @@ pub(super) enum Command {
         #[arg(long, conflicts_with = "node")]
         away: bool,
     },
-    /// Write all keys to a new file, as they are at one moment, while the cluster goes on
+    /// Write a consistent backup of the running cluster to a new file
     Backup {
         /// The file, or - for standard output. It contains Redis commands,
         /// which `redis-cli --pipe` takes as well
         file: PathBuf,
     },
-    /// Write all keys of a backup into a cluster without keys
+    /// Restore a backup into an empty cluster
     Restore {
         /// A file of `kvctl backup`, or - for standard input
         file: PathBuf,
         /// Also into a cluster that has keys. Those of the same name are replaced
         #[arg(long)]
         force: bool,
-        /// Also the users of Redis clients, in place of all that the cluster has
+        /// Restore the ACL users as well, in place of those of the cluster
         #[arg(long)]
         users: bool,
         /// Leave out the keys that exceed the limits of the cluster, and restore the others
         #[arg(long)]
         skip_others: bool,
     },
-    /// Write the strings of a Redis or Valkey server into a cluster without keys, with their TTLs,
-    /// and its functions
+    /// Import the keys, TTLs and functions of Redis or Valkey into an empty cluster
     ///
-    /// The cluster has no lists, sets, hashes or streams. If there are such keys, nothing is
-    /// imported, and the message counts them. Nothing is written either if the file is damaged.
+    /// The source is checked first. If it is damaged, or has keys that the cluster cannot hold,
+    /// such as those of modules, nothing is written.
     Import {
         /// An RDB file such as dump.rdb, - for standard input, or a running server:
         /// redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], rediss:// for TLS. A URL without a
@@ -251,14 +254,12 @@ pub(super) enum Command {
         #[command(flatten)]
         redis_tls: super::redis::TlsFiles,
     },
-    /// Write all keys to a new RDB file, which Redis 5 and later and Valkey load, as they are at
-    /// one moment
+    /// Write a consistent copy of all keys to a new RDB file, for Redis or Valkey
     Export {
         /// The file, or - for standard output. It has the functions as well, and no users
         file: PathBuf,
     },
-    /// Let Redis clients in as the user `default` again: with all rights, and the password of the
-    /// conf file
+    /// Reset the ACL user `default`: all permissions, and the password of the conf file
     Unlock {
         /// If the users cannot be read: delete all of them but `default`
         #[arg(long)]
@@ -277,25 +278,24 @@ pub(super) enum MemberCommand {
     Add {
         /// The node's id in its conf file
         node: u64,
-        /// Where it listens for the other nodes
+        /// Its peer port
         #[arg(value_name = "HOST:PORT", value_parser = address)]
         rpc: String,
-        /// Where it listens for Redis clients
+        /// Its Redis port
         #[arg(long, value_name = "HOST:PORT", value_parser = address)]
         resp: Option<String>,
-        /// Where it listens for status and metrics
+        /// Its HTTP port, for the dashboard and metrics
         #[arg(long, value_name = "HOST:PORT", value_parser = address)]
         http: Option<String>,
         /// It receives the data and never votes
         #[arg(long)]
         learner: bool,
     },
-    /// Remove a node; a leader hands over first
+    /// Remove a node; a leader transfers its leadership first
     Remove {
         /// The node
         node: u64,
-        /// Also if nothing can be written after it, because most of the voters that are left do not
-        /// answer
+        /// Also if the cluster loses its quorum, because most of the remaining voters are down
         #[arg(long)]
         force: bool,
     },
@@ -306,13 +306,13 @@ pub(super) enum MemberCommand {
         old: u64,
         /// The new node's id in its conf file
         node: u64,
-        /// Where it listens for the other nodes
+        /// Its peer port
         #[arg(value_name = "HOST:PORT", value_parser = address)]
         rpc: String,
-        /// Where it listens for Redis clients
+        /// Its Redis port
         #[arg(long, value_name = "HOST:PORT", value_parser = address)]
         resp: Option<String>,
-        /// Where it listens for status and metrics
+        /// Its HTTP port, for the dashboard and metrics
         #[arg(long, value_name = "HOST:PORT", value_parser = address)]
         http: Option<String>,
     },
@@ -334,8 +334,7 @@ pub(super) enum MemberCommand {
     Demote {
         /// The node
         node: u64,
-        /// Also if nothing can be written after it, because most of the voters that are left do not
-        /// answer
+        /// Also if the cluster loses its quorum, because most of the remaining voters are down
         #[arg(long)]
         force: bool,
     },
@@ -354,30 +353,43 @@ impl Cluster {
     pub(super) fn config(&self) -> Result<Option<Config>, Failure> {
         // The environment is for the nodes.
         let load = |file: &PathBuf| Config::load(file, [], []).map(|(config, _)| config);
-        self.file.as_ref().map(load).transpose().map_err(|error| Failure::Usage(error.to_string()))
+        self.cluster_file.as_ref().map(load).transpose().map_err(|error| Failure::Usage(error.to_string()))
     }
 
-    pub(super) fn endpoints(&self, config: Option<&Config>) -> Result<Vec<Place>, Failure> {
-        match (config, &self.endpoints) {
-            (Some(config), _) => {
-                let place = |id: &_| Some(Place { text: config.member(*id)?.rpc, wants_tls: false });
-                Ok(config.nodes.keys().filter_map(place).collect())
-            }
-            (None, Some(endpoints)) => Ok(endpoints.clone()),
+    /// Returns the nodes that the conf file, the flag or the environment names, if one of them does.
+    pub(super) fn endpoints(&self, config: Option<&Config>) -> Result<Option<Vec<Place>>, Failure> {
+        match (config, &self.cluster_endpoints) {
+            // clap does not compare a flag before the subcommand with one after it.
+            (Some(_), Some(_)) => Err(Failure::Usage("--file cannot be used with --endpoints".to_owned())),
+            (Some(config), None) => Ok(Some(endpoints::of_config(config))),
+            (None, Some(endpoints)) => Ok(Some(endpoints.clone())),
             (None, None) => endpoints_of_environment(),
         }
     }
 }
 
-fn endpoints_of_environment() -> Result<Vec<Place>, Failure> {
-    let text = std::env::var(ENDPOINTS_VARIABLE).unwrap_or_default();
-    if text.trim().is_empty() {
-        let message =
-            format!("which cluster? Give --file <CONF>, --endpoints <IP:PORT,...> or {ENDPOINTS_VARIABLE}");
-        return Err(Failure::Usage(message));
-    }
+fn endpoints_of_environment() -> Result<Option<Vec<Place>>, Failure> {
+    let text = std::env::var_os(ENDPOINTS_VARIABLE).unwrap_or_default();
     let endpoint = |part: &str| {
         place(part).map_err(|problem| Failure::Usage(format!("{ENDPOINTS_VARIABLE}: {problem}")))
     };
-    text.split(',').map(endpoint).collect()
+    let text = text.to_string_lossy();
+    (!text.trim().is_empty()).then(|| text.split(',').map(endpoint).collect()).transpose()
+}
+
+/// Parses arguments. Commands may be in capitals, as users of Redis write them.
+pub(super) fn parse<T: Parser>(mut words: Vec<OsString>) -> Result<T, clap::Error> {
+    loop {
+        let error = match T::try_parse_from(&words) {
+            Ok(parsed) => return Ok(parsed),
+            Err(error) => error,
+        };
+        let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand) else {
+            return Err(error);
+        };
+        match words.iter_mut().find(|word| *word == name.as_str()) {
+            Some(word) if *word != word.to_ascii_lowercase() => word.make_ascii_lowercase(),
+            _ => return Err(error),
+        }
+    }
 }

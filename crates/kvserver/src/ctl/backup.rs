@@ -75,7 +75,7 @@ pub(super) fn restore(
     let unreadable = |error: io::Error| format!("cannot read {name}: {error}");
     let file = files::open(path).map_err(unreadable)?;
     if Totals::of_file(&file).map_err(unreadable)?.is_none() {
-        let advice = "it is cut, damaged or another file. `kvctl import` reads RDB files";
+        let advice = "it is truncated, damaged or another file. `kvctl import` reads RDB files";
         return Err(format!("{name} is no complete backup: {advice}"));
     }
     clerk.run(move |clerk| {

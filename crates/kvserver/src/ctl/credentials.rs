@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
 
+use super::terminal::CTRL_C;
 use crate::clerk::Credentials;
 use crate::config::{ClusterSecret, Config, Password, Settings};
 
@@ -13,19 +14,17 @@ const USER_VARIABLE: &str = "KVCTL_USER";
 const PASSWORD_VARIABLE: &str = "KVCTL_PASSWORD";
 const SECRET_FILE_VARIABLE: &str = "KVCTL_SECRET_FILE";
 
-const CTRL_C: u8 = 3;
-
 #[derive(Args)]
 #[command(next_help_heading = "Login, if the nodes have a cluster secret that is not in the conf file")]
 pub(super) struct LoginArguments {
-    /// Log in as this user of ACL SETUSER, with its rights. The password comes from
+    /// Log in as this user of ACL SETUSER, with its permissions. The password comes from
     /// --password-file, KVCTL_PASSWORD, or the terminal [env: KVCTL_USER]
     #[arg(long, value_name = "NAME", global = true)]
     user: Option<String>,
     /// A file whose first line is the password; without a user, that of `default`
     #[arg(long, value_name = "FILE", global = true)]
     password_file: Option<PathBuf>,
-    /// A file with the cluster secret, which gives all rights [env: KVCTL_SECRET_FILE]
+    /// A file with the cluster secret, which gives all permissions [env: KVCTL_SECRET_FILE]
     #[arg(long, value_name = "FILE", global = true, conflicts_with_all = ["user", "password_file"])]
     secret_file: Option<PathBuf>,
 }
@@ -66,6 +65,8 @@ impl LoginArguments {
             let settings = Settings { password_file: self.password_file.clone(), ..Settings::default() };
             return settings.client_password().map_err(|error| format!("cannot read the password: {error}"));
         }
+        // etcdctl takes NAME:PASSWORD.
+        let user = &user.split_once(':').map_or(user.to_owned(), |(name, _)| format!("{name}:..."));
         let password = variable(PASSWORD_VARIABLE).map_or_else(|| ask(user), Ok).map_err(|error| {
             format!(
                 "cannot ask for the password of {user}: {error}. Give --password-file or {PASSWORD_VARIABLE}"

@@ -33,8 +33,9 @@ impl Editor {
         let history = MemHistory::with_config(&config);
         let mut lines = rustyline::Editor::with_history(config, history)?;
         lines.set_helper(Some(Names(names)));
-        let text = file.as_ref().and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
-        for line in text.lines() {
+        let bytes = file.as_ref().and_then(|file| std::fs::read(file).ok()).unwrap_or_default();
+        // A line that is not UTF-8 could not be executed.
+        for line in bytes.split(|byte| *byte == b'\n').filter_map(|line| std::str::from_utf8(line).ok()) {
             lines.add_history_entry(line)?;
         }
         Ok(Editor { lines, file })
@@ -50,7 +51,7 @@ impl Editor {
             Err(ReadlineError::Eof) => return Ok(None),
             Err(ReadlineError::Interrupted) => String::new(),
             Err(ReadlineError::Io(error)) if error.kind() == std::io::ErrorKind::InvalidData => {
-                eprintln!("\nkvctl: the input is not UTF-8");
+                say!("\nkvctl: the input is not UTF-8");
                 String::new()
             }
             line => line?,

@@ -6,10 +6,23 @@ use std::time::Duration;
 
 use crate::clerk::BlockingClerk;
 use crate::command::{Health, NodeStatus};
-use crate::config::{is_place, look_up};
+use crate::config::{Config, is_place, look_up, node_lines};
 
 /// How long a port may take to show what it is for.
 const PATIENCE: Duration = Duration::from_millis(300);
+
+/// Returns the peer ports of the nodes that `kvserver` and `kvserver cluster` start without a conf
+/// file.
+pub(super) fn local() -> Vec<Place> {
+    let (config, _) = Config::parse("".as_ref(), &node_lines(3), [], []).expect("these lines are valid");
+    of_config(&config)
+}
+
+/// Returns the peer ports of the nodes of a conf file.
+pub(super) fn of_config(config: &Config) -> Vec<Place> {
+    let place = |id: &_| Some(Place { text: config.member(*id)?.rpc, wants_tls: false });
+    config.nodes.keys().filter_map(place).collect()
+}
 
 /// A node as the user wrote it, and the addresses that this stands for.
 pub(super) struct Endpoint {
@@ -44,9 +57,7 @@ pub(super) fn place(text: &str) -> Result<Place, String> {
         "" | "http" | "tcp" => false,
         "https" | "tls" => true,
         "redis" | "rediss" => {
-            return Err(format!(
-                "{text:?} is for Redis clients; kvctl needs HOST:PORT of the port for other nodes"
-            ));
+            return Err(format!("{text:?} is for Redis clients; kvctl needs HOST:PORT of the peer port"));
         }
         _ => return Err(format!("{text:?} is a URL of an unknown kind; give HOST:PORT")),
     };
@@ -78,11 +89,16 @@ impl Endpoint {
         self.found.iter().flatten().find_map(|&address| clerk.run(move |clerk| clerk.health(address)).ok())
     }
 
+    /// Returns whether something accepts connections there.
+    pub(super) fn is_listening(&self) -> bool {
+        self.found.iter().flatten().any(|address| TcpStream::connect_timeout(address, PATIENCE).is_ok())
+    }
+
     /// Returns a message if the port is that for Redis or HTTP clients.
     pub(super) fn foreign_port(&self) -> Option<String> {
         let clients = self.found.as_ref().ok()?.iter().find_map(|address| served_clients(*address))?;
         Some(format!(
-            "{} is the port for {clients} clients; kvctl needs the one for other nodes, node<N>port in the conf file",
+            "{} is the port for {clients} clients; kvctl needs the peer port, node<N>port in the conf file",
             self.place
         ))
     }

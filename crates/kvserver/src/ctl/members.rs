@@ -46,7 +46,7 @@ pub(super) fn run(session: &Session, action: &MemberCommand) -> Result<u8, Failu
                 return Ok(FAILED);
             }
             if members.iter().any(|member| member.id == *node && member.votes) {
-                eprintln!("kvctl: warning: node {node} is a voter already, so this only removes node {old}");
+                say!("kvctl: warning: node {node} is a voter already, so this only removes node {old}");
             }
             if !change_member(session, MemberChange::Add, voter(*node, rpc, resp, http), false, end)? {
                 return Ok(FAILED);

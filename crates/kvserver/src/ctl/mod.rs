@@ -1,6 +1,13 @@
 //! The command-line client: single operations through the clerk, exactly once, and the state of the
 //! nodes.
 
+/// As `eprintln`, through [`say`].
+macro_rules! say {
+    ($($message:tt)*) => {
+        $crate::ctl::say(&format!($($message)*))
+    };
+}
+
 mod arguments;
 mod backup;
 mod credentials;
@@ -19,21 +26,23 @@ mod progress;
 mod prompt;
 mod redis;
 mod survey;
+mod table;
+mod terminal;
 mod tls;
 mod top;
+mod watch;
 
 use std::ffi::OsString;
-use std::io::{self, Read as _};
+use std::io::Read as _;
 use std::path::Path;
 use std::process::ExitCode;
-use std::sync::mpsc;
 use std::time::Duration;
 
 use crate::acl::record;
-use crate::clerk::{BlockingClerk, Clerk, ClerkConfig, ClerkError, Lifetime, Watch, WatchError};
+use crate::clerk::{BlockingClerk, Clerk, ClerkConfig, ClerkError, Lifetime, Watch};
 use crate::command::{KvError, Limits, Program, Reply};
 use bytes::Bytes;
-use clap::{CommandFactory as _, Parser as _};
+use clap::CommandFactory as _;
 
 use arguments::{Arguments, Command};
 use endpoints::{Endpoint, addresses};
@@ -41,6 +50,7 @@ pub use offline::OfflineBackup;
 use output::Output;
 pub use pages::Pages;
 use survey::Survey;
+pub use terminal::{say, show_usage};
 
 /// Exit status: done.
 const OK: u8 = 0;
@@ -53,7 +63,10 @@ const UNKNOWN: u8 = 3;
 /// Does what the arguments say, of which the first is the program's name, and returns its exit
 /// status.
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let arguments = Arguments::parse_from(arguments);
+    let arguments: Arguments = match arguments::parse(arguments.into_iter().collect()) {
+        Ok(arguments) => arguments,
+        Err(error) => return ExitCode::from(show_usage(&error)),
+    };
     let output = Output::new(arguments.json);
     if let Command::Pages(pages) = &arguments.command {
         return match pages.make(Arguments::command()) {
@@ -66,7 +79,12 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
     let result = Session::open(&arguments, output).and_then(|session| {
         let result = session.run(&arguments.command);
-        result.map_err(|failure| session.explain(failure))
+        let has_failed = !matches!(result, Ok(OK));
+        let status = report(&output, result.map_err(|failure| session.explain(failure)));
+        if has_failed && session.is_default && !session.endpoints.iter().any(Endpoint::is_listening) {
+            say!("kvctl: no node runs on this machine's default ports. Start one with `kvserver`, or name a cluster with -f CONF, --endpoints HOST:PORT or KVCTL_ENDPOINTS");
+        }
+        Ok(status)
     });
     ExitCode::from(report(&output, result))
 }
@@ -119,6 +137,10 @@ struct Session {
     timeout: Duration,
     /// What the cluster is assumed to take, if its nodes do not report it.
     limits: Limits,
+    /// Nothing named a cluster, so the endpoints are those of a local one.
+    is_default: bool,
+    /// Commands come from `kvctl prompt`.
+    is_prompt: bool,
 }
 
 impl Session {
@@ -126,7 +148,9 @@ impl Session {
     fn open(arguments: &Arguments, output: Output) -> Result<Session, Failure> {
         let conf = arguments.cluster.config()?;
         let tls = arguments.tls.load(conf.as_ref()).map_err(Failure::Start)?;
-        let endpoints = arguments.cluster.endpoints(conf.as_ref())?;
+        let named = arguments.cluster.endpoints(conf.as_ref())?;
+        let is_default = named.is_none();
+        let endpoints = named.unwrap_or_else(endpoints::local);
         if tls.is_none()
             && let Some(place) = endpoints.iter().find(|place| place.wants_tls)
         {
@@ -148,7 +172,8 @@ impl Session {
         )
         .map_err(|error| Failure::Start(format!("cannot start the client: {error}")))?;
         let limits = conf.as_ref().map_or(import::WIDEST, |conf| conf.settings.limits());
-        Ok(Session { clerk, endpoints, output, timeout, limits })
+        let is_prompt = matches!(arguments.command, Command::Prompt);
+        Ok(Session { clerk, endpoints, output, timeout, limits, is_default, is_prompt })
     }
 
     /// Names the mistake if no node answers because the ports are those for other clients.
@@ -187,8 +212,8 @@ impl Session {
                 Ok(output.is_set(key, is_there, "no such key"))
             }
             Command::Persist { key } => {
-                let did_end = clerk.persist(bytes(key))?;
-                Ok(output.is_set(key, did_end, "this key does not exist or does not end"))
+                let had_ttl = clerk.persist(bytes(key))?;
+                Ok(output.is_set(key, had_ttl, "this key does not exist or has no TTL"))
             }
             Command::Ttl { key } => {
                 let lifetime = clerk.time_to_live(bytes(key))?;
@@ -215,7 +240,7 @@ impl Session {
                         Watch::prefix(bytes(prefix.as_ref().expect("clap demands one of them")))
                     }
                 };
-                watch_keys(clerk, *output, watch, *from)
+                watch::show(self, watch, *from)
             }
             Command::Append { key, value } => {
                 let length = clerk.append(bytes(key), bytes(value))?;
@@ -346,31 +371,5 @@ fn scan(
             output.entries(&entries, page.more);
             return Ok(());
         }
-    }
-}
-
-/// Prints changes until there is an error. It is none if nothing reads them any more.
-fn watch_keys(clerk: &BlockingClerk, output: Output, watch: Watch, from: Option<u64>) -> Result<u8, Failure> {
-    let mut has_begun = false;
-    let (failed, failure) = mpsc::channel();
-    let result = clerk.watch(watch.from(from.unwrap_or(0)), move |changes, next| {
-        if !std::mem::replace(&mut has_begun, true) {
-            let first = from.or_else(|| Some(changes.first()?.revision)).unwrap_or(next);
-            eprintln!("kvctl: watching from revision {first}");
-        }
-        output.changes(changes).map_break(|error| drop(failed.send(error)))
-    });
-    match result {
-        Ok(()) => match failure.try_recv() {
-            Ok(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-                Err(Failure::Start(format!("the changes cannot be written: {error}")))
-            }
-            _ => Ok(OK),
-        },
-        Err(error @ WatchError::Compacted { .. }) => {
-            output.error("compacted", &error.to_string());
-            Ok(FAILED)
-        }
-        Err(error) => Err(Failure::Start(error.to_string())),
     }
 }

@@ -64,7 +64,7 @@ impl OfflineBackup {
             Ok((members, dump.keys()))
         };
         let (members, keys) = files::create(&self.file, write, |file| Totals::verify(file).map(drop))?;
-        eprintln!("{}", self.describe(&stopped, &members, keys));
+        say!("{}", self.describe(&stopped, &members, keys));
         Ok(())
     }
 

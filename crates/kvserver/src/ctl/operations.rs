@@ -1,12 +1,14 @@
 //! The text form of batches and transactions: one operation a line, as in `kvctl batch --help` and
 //! `kvctl txn --help`.
 
+use std::io::{self, BufRead};
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::clerk::{Operation, Transaction};
 use crate::command::{Relation, Test};
+use crate::config::file::from_utf16;
 
 /// Help for the operations.
 pub(super) const OPERATIONS: &str = "Operations, one a line:\n  \
@@ -15,9 +17,9 @@ pub(super) const OPERATIONS: &str = "Operations, one a line:\n  \
     append KEY VALUE\n  \
     incr KEY [NUMBER]\n  \
     delete KEY\n  \
-    expire KEY TIME           end the key after a time: 500ms, 10s, 5min, 2h or 1d\n  \
-    persist KEY               make the key last\n  \
-    ttl KEY                   milliseconds until the key ends; -1: it does not end, -2: there is no key\n  \
+    expire KEY TIME           set the TTL: 500ms, 10s, 5min, 2h or 1d\n  \
+    persist KEY               remove the TTL\n  \
+    ttl KEY                   the TTL in milliseconds; -1: no expiry, -2: no such key\n  \
     revision KEY              the revision that has set the key; 0: there is no key\n\n\
     Quotes keep blanks: set greeting \"hello world\". In double quotes \\n, \\t, \\\", \\\\ and \\x00 to \\xff are special.\n\
     A line that begins with # is a comment.";
@@ -32,7 +34,7 @@ pub(super) const CONDITIONS: &str = "Form:\n  \
     incr stock -1\n  \
     else\n    \
     get lock\n\n\
-    If all conditions hold, the operations behind `then` are executed, otherwise those behind `else`. Each part may be left \
+    If all conditions hold, the `then` branch is executed, otherwise the `else` branch. Each part may be left \
     out. The output begins with `then` or `else`; one line for each reply follows. The exit status is 1 after `else`.\n\n\
     Conditions, one a line:\n  \
     exists KEY\n  \
@@ -56,7 +58,7 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
     match millis {
         // The store counts in signed milliseconds since 1970.
         Some(millis) if (1..=1 << 53).contains(&millis) => Ok(Duration::from_millis(millis)),
-        _ => Err(format!("{text:?} is not a time from 1ms on")),
+        _ => Err(format!("{text:?} is not a time of at least 1ms")),
     }
 }
 
@@ -80,7 +82,7 @@ pub(super) fn transaction(text: &[u8]) -> Result<Transaction, String> {
     let (mut part, mut has_operation) = (None, false);
     for (number, line) in lines(text) {
         let line = at(number, line)?;
-        let heading = PARTS.iter().position(|name| line.len() == 1 && *name == &line[0][..]);
+        let heading = PARTS.iter().position(|name| line.len() == 1 && name.eq_ignore_ascii_case(&line[0]));
         if let Some(next) = heading {
             if part.is_some_and(|part| part >= next) {
                 let name = String::from_utf8_lossy(PARTS[next]);
@@ -105,7 +107,7 @@ pub(super) fn transaction(text: &[u8]) -> Result<Transaction, String> {
     if has_operation {
         Ok(transaction)
     } else {
-        Err("there are no operations behind `then` or `else`".to_owned())
+        Err("there are no operations after `then` or `else`".to_owned())
     }
 }
 
@@ -115,21 +117,49 @@ fn at<T>(number: usize, result: Result<T, String>) -> Result<T, String> {
 
 /// The words of each line that has some, with its number.
 fn lines(text: &[u8]) -> impl Iterator<Item = (usize, Result<Vec<Bytes>, String>)> {
-    let lines = text.split(|byte| *byte == b'\n').enumerate();
-    lines
-        .map(|(number, line)| (number + 1, words(line)))
-        .filter(|(_, words)| words.as_ref().map_or(true, |words| !words.is_empty()))
+    let lines = read_lines(text).map(|line| words(&line.expect("a slice can be read")));
+    (1..).zip(lines).filter(|(_, words)| words.as_ref().map_or(true, |words| !words.is_empty()))
+}
+
+/// Returns lines as they arrive, whether they end with LF, CRLF or CR. UTF-16 becomes UTF-8, and is
+/// read to its end first.
+pub(super) fn read_lines<'a>(mut input: impl BufRead + 'a) -> impl Iterator<Item = io::Result<Vec<u8>>> + 'a {
+    let is_utf16 = input.fill_buf().is_ok_and(|start| from_utf16(&start[..start.len().min(2)]).is_some());
+    let lines: Box<dyn Iterator<Item = io::Result<Vec<u8>>>> = if is_utf16 {
+        let mut bytes = Vec::new();
+        match input.read_to_end(&mut bytes) {
+            Ok(_) => Box::new(io::Cursor::new(from_utf16(&bytes).unwrap_or_default()).split(b'\n')),
+            Err(error) => Box::new([Err(error)].into_iter()),
+        }
+    } else {
+        Box::new(input.split(b'\n'))
+    };
+    lines.flat_map(|line| match line {
+        Ok(line) => split_at_carriage_returns(&line).into_iter().map(Ok).collect(),
+        Err(error) => vec![Err(error)],
+    })
+}
+
+/// Splits at each CR that ends a line. One between quotes belongs to a value.
+fn split_at_carriage_returns(text: &[u8]) -> Vec<Vec<u8>> {
+    let text = text.strip_suffix(b"\r").unwrap_or(text);
+    let lines: Vec<Vec<u8>> = text.split(|byte| *byte == b'\r').map(<[u8]>::to_vec).collect();
+    if lines.len() == 1 || lines.iter().all(|line| words(line).is_ok()) { lines } else { vec![text.to_vec()] }
 }
 
 /// Splits a line into words as a shell does.
 ///
 /// # Errors
-/// A quote is not closed, or something follows it at once.
+/// The line is not UTF-8, a quote is not closed, or something follows it at once.
 pub(super) fn words(line: &[u8]) -> Result<Vec<Bytes>, String> {
     let mut words = Vec::new();
-    let mut rest = line.trim_ascii();
+    let mut rest = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line).trim_ascii();
     if rest.first() == Some(&b'#') {
         return Ok(words);
+    }
+    // Latin-1 would be stored as other bytes than the same text of any other client.
+    if std::str::from_utf8(rest).is_err() {
+        return Err(r#"the text is not UTF-8: save it as UTF-8, or write other bytes as "\xe9""#.to_owned());
     }
     while let Some(first) = rest.first() {
         let mut word = Vec::new();
@@ -169,7 +199,7 @@ fn double_quoted<'a>(mut rest: &'a [u8], word: &mut Vec<u8>) -> Result<&'a [u8],
                 let (high, low) = digit(*high).zip(digit(*low)).ok_or("\\x needs two hexadecimal digits")?;
                 ((high * 16 + low) as u8, 4)
             }
-            [b'\\', ..] => return Err("behind \\ comes n, t, r, x and two digits, \" or \\".to_owned()),
+            [b'\\', ..] => return Err("after \\ comes n, t, r, x and two digits, \" or \\".to_owned()),
             [byte, ..] => (*byte, 1),
             [] => return Err("a quote is not closed".to_owned()),
         };
@@ -189,7 +219,7 @@ fn integer<T: std::str::FromStr>(word: &Bytes) -> Result<T, String> {
 fn operation(words: &[Bytes]) -> Result<Operation, String> {
     let usage = |usage: &str| Err(format!("write: {usage}"));
     let (name, words) = words.split_first().expect("a line has words");
-    Ok(match (&*text(name), words) {
+    Ok(match (&*text(name).to_ascii_lowercase(), words) {
         ("get", [key]) => Operation::get(key.clone()),
         ("get", _) => return usage("get KEY"),
         ("set" | "put", [key, value]) => Operation::put(key.clone(), value.clone()),
@@ -232,7 +262,7 @@ fn condition(words: &[Bytes]) -> Result<(Bytes, Test), String> {
         b">=" => Ok(Relation::GreaterOrEqual),
         _ => Err(format!("{:?} is none of = != < <= > >=", text(word))),
     };
-    let name = text(&words[0]);
+    let name = text(&words[0]).to_ascii_lowercase();
     Ok(match (&*name, &words[1..]) {
         ("exists", [key]) => (key.clone(), Test::Exists),
         ("missing", [key]) => (key.clone(), Test::Missing),
@@ -279,15 +309,32 @@ mod tests {
             ("if\nvalue k x", "line 2: write: value KEY = VALUE"),
             ("if\nvalue k ~ x", "line 2: \"~\" is none of"),
             ("if\nnumber k = x", "line 2: \"x\" is not a whole number"),
-            ("if\nexists k", "there are no operations behind"),
+            ("if\nexists k", "there are no operations after"),
             ("then\nset k \"v", "line 2: a quote is not closed"),
             ("then\nset k 'v'w", "line 2: a blank must follow"),
             ("then\nset k v --ttl 10", "line 2: \"10\" is not a time such as"),
-            ("then\nexpire k 0s", "line 2: \"0s\" is not a time from 1ms on"),
+            ("then\nexpire k 0s", "line 2: \"0s\" is not a time of at least 1ms"),
         ] {
             let found = transaction(text.as_bytes()).unwrap_err();
             assert!(found.contains(problem), "{text:?}: {found}");
         }
+    }
+
+    #[test]
+    fn files_are_read_as_editors_save_them_and_as_users_of_redis_write() {
+        let text = "# größe\nIF\nMissing k\nTHEN\nSET k größe\nGET k\n";
+        let expected = Transaction::new().when_missing("k").then(Operation::put("k", "größe"));
+        let expected = Ok(expected.then(Operation::get("k")));
+        let marked = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+        let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
+        for bytes in [utf16(&marked), utf16(text), marked.into_bytes(), text.replace('\n', "\r").into_bytes()]
+        {
+            assert_eq!(transaction(&bytes), expected, "{bytes:?}");
+        }
+        assert_eq!(batch(b"# gr\xf6\xdfe\nset k 'a\rb'\r\n"), Ok(vec![Operation::put("k", "a\rb")]));
+        assert!(
+            batch(b"get k\r\nset k gr\xf6\xdfe").unwrap_err().starts_with("line 2: the text is not UTF-8")
+        );
     }
 
     #[test]

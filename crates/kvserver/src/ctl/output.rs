@@ -1,15 +1,21 @@
 //! What `kvctl` prints: text for people, JSON for programs.
+//!
+//! A pipe or a file gets keys and values byte for byte. A terminal gets them quoted if they are not
+//! printable, and never gets a control character.
 
-use std::io::{self, Write};
+use std::borrow::Cow;
+use std::io::{self, IsTerminal as _, Write};
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use super::files;
 use super::load::{Loaded, counted};
 use super::survey::{Look, Survey};
+use super::terminal::{self, quoted};
 use super::top::Figures;
+use super::{files, table};
 use crate::clerk::Lifetime;
 use crate::command::{Change, Event, Health, NodeStatus, Reply};
+use crate::logging::escaped;
 use crate::service::proto::MemberEntry;
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
@@ -18,11 +24,12 @@ use serde_json::{Map, Value, json};
 #[derive(Clone, Copy)]
 pub(super) struct Output {
     json: bool,
+    is_terminal: bool,
 }
 
 impl Output {
     pub(super) fn new(json: bool) -> Output {
-        Output { json }
+        Output { json, is_terminal: io::stdout().is_terminal() }
     }
 
     pub(super) fn is_json(&self) -> bool {
@@ -33,7 +40,7 @@ impl Output {
         if self.json {
             self.line(json!({ "error": kind, "message": message }).to_string().as_bytes());
         } else {
-            eprintln!("kvctl: {message}");
+            say!("kvctl: {message}");
         }
     }
 
@@ -48,8 +55,8 @@ impl Output {
             self.line(Value::Object(object).to_string().as_bytes());
         } else {
             match value {
-                Some(value) => self.line(value),
-                None => eprintln!("kvctl: no such key: {key}"),
+                Some(value) => self.line(&self.data(value)),
+                None => say!("kvctl: no such key: {}", quoted(key.as_bytes())),
             }
         }
     }
@@ -69,7 +76,7 @@ impl Output {
         } else if is_set {
             self.line(b"OK");
         } else {
-            eprintln!("kvctl: {problem}: {key}");
+            say!("kvctl: {problem}: {}", quoted(key.as_bytes()));
         }
         u8::from(!is_set)
     }
@@ -81,8 +88,10 @@ impl Output {
             return self.line(json!({ "key": key, "found": found, "ttl_ms": left }).to_string().as_bytes());
         }
         match (lifetime, left) {
-            (Lifetime::Missing, _) => eprintln!("kvctl: no such key: {key}"),
+            (Lifetime::Missing, _) => say!("kvctl: no such key: {}", quoted(key.as_bytes())),
             (_, Some(left)) => self.line(format!("{left}ms").as_bytes()),
+            (_, None) if self.is_terminal => self.line(b"no expiry"),
+            // Scripts compare with this word.
             (_, None) => self.line(b"endless"),
         }
     }
@@ -102,12 +111,12 @@ impl Output {
                     Event::AllRemoved => (b"\tall removed", &[]),
                 };
                 lines.extend_from_slice(name);
-                parts.iter().for_each(|part| lines.extend([b"\t", &part[..]].concat()));
+                parts.iter().for_each(|part| lines.extend([b"\t", &*self.data(part)].concat()));
             }
             lines.push(b'\n');
         }
         let mut out = std::io::stdout().lock();
-        match out.write_all(&lines).and_then(|()| out.flush()) {
+        match out.write_all(&self.harmless(&lines)).and_then(|()| out.flush()) {
             Ok(()) => ControlFlow::Continue(()),
             Err(error) => ControlFlow::Break(error),
         }
@@ -130,7 +139,7 @@ impl Output {
         }
         for reply in replies {
             match reply {
-                Reply::Bulk(value) => self.line(value),
+                Reply::Bulk(value) => self.line(&self.data(value)),
                 Reply::Status(text) => self.line(text.as_bytes()),
                 Reply::Integer(number) => self.line(number.to_string().as_bytes()),
                 Reply::Null => self.line(b"(no such key)"),
@@ -149,7 +158,7 @@ impl Output {
     }
 
     pub(super) fn members(&self, members: &[MemberEntry]) {
-        let standing = |member: &MemberEntry| match (member.votes, member.joins) {
+        let role = |member: &MemberEntry| match (member.votes, member.joins) {
             (true, _) => "voter",
             (false, true) => "catching up",
             (false, false) => "learner",
@@ -161,7 +170,8 @@ impl Output {
                     "rpc": member.rpc,
                     "resp": member.resp,
                     "http": member.http,
-                    "standing": standing(member),
+                    "role": role(member),
+                    "standing": role(member),
                     "priority": member.priority,
                 })
             };
@@ -169,14 +179,14 @@ impl Output {
             return self.line(json!({ "members": members }).to_string().as_bytes());
         }
         let or_none = |address: &String| if address.is_empty() { "-".to_owned() } else { address.clone() };
-        let mut rows = vec![["node", "standing", "rpc", "resp", "http", "priority"].map(str::to_owned)];
+        let mut rows = vec![["node", "role", "rpc", "resp", "http", "priority"].map(str::to_owned)];
         rows.extend(members.iter().map(|member| {
             let addresses = [&member.rpc, &member.resp, &member.http].map(or_none);
             let [rpc, resp, http] = addresses;
             let (id, priority) = (member.id.to_string(), member.priority.to_string());
-            [id, standing(member).to_owned(), rpc, resp, http, priority]
+            [id, role(member).to_owned(), rpc, resp, http, priority]
         }));
-        self.table(&rows);
+        self.table(&rows, &["http", "priority", "resp"]);
     }
 
     pub(super) fn number(&self, key: &str, what: &str, number: impl Into<Value>) {
@@ -199,7 +209,7 @@ impl Output {
     /// How many keys were written to a file. If that is standard output, the count stays out of it.
     pub(super) fn saved(&self, file: &Path, keys: u64) {
         if files::is_standard(file) {
-            eprintln!("kvctl: {}", counted(keys, "written"))
+            say!("kvctl: {}", counted(keys, "written"))
         } else {
             self.count("keys", keys)
         }
@@ -207,12 +217,12 @@ impl Output {
 
     /// What an import or a restore has written and left out.
     pub(super) fn loaded(&self, Loaded { keys, left_out, warnings }: &Loaded) {
-        warnings.iter().for_each(|warning| eprintln!("kvctl: warning: {warning}"));
+        warnings.iter().for_each(|warning| say!("kvctl: warning: {warning}"));
         if self.json {
             let report = json!({ "keys": keys, "left_out": left_out, "warnings": warnings });
             return self.line(report.to_string().as_bytes());
         }
-        left_out.iter().for_each(|(reason, count)| eprintln!("kvctl: left out: {}", counted(*count, reason)));
+        left_out.iter().for_each(|(reason, count)| say!("kvctl: left out: {}", counted(*count, reason)));
         self.line(keys.to_string().as_bytes());
     }
 
@@ -232,7 +242,7 @@ impl Output {
             self.line(b"OK");
         } else {
             match current {
-                Some(current) => self.line(&[b"not swapped, the value is ", &current[..]].concat()),
+                Some(current) => self.line(&[b"not swapped, the value is ", &*self.data(current)].concat()),
                 None => self.line(b"not swapped, the key does not exist"),
             }
         }
@@ -256,12 +266,12 @@ impl Output {
         }
         for (key, value) in entries {
             match value {
-                Some(value) => self.line(&[&key[..], b"\t", value].concat()),
-                None => self.line(key),
+                Some(value) => self.line(&[&*self.data(key), b"\t", &self.data(value)].concat()),
+                None => self.line(&self.data(key)),
             }
         }
         if more {
-            eprintln!("kvctl: there are more keys; raise --limit");
+            say!("kvctl: there are more keys; raise --limit");
         }
     }
 
@@ -344,13 +354,13 @@ impl Output {
                 member.map_or("-".to_owned(), |member| member.lag.to_string()),
             ]);
         }
-        self.table(&rows);
+        self.table(&rows, &["state hash", "snapshot", "last log", "applied", "zone", "RTT", "leader"]);
         for note in notes {
             self.line(note.as_bytes());
         }
         // Programs read the output as one line for each node.
         for line in silent.into_iter().chain(tolerance(&survey.health)) {
-            eprintln!("{line}");
+            say!("{line}");
         }
     }
 
@@ -386,13 +396,13 @@ impl Output {
             "address",
             "role",
             "requests/s",
-            "µs each",
+            "avg µs",
             "applied/s",
             "clients",
             "CPU",
             "memory",
             "keys",
-            "behind",
+            "lag",
         ];
         let newest =
             figures.iter().filter_map(|figures| Some(figures.status.as_ref().ok()?.commit_index)).max();
@@ -415,21 +425,32 @@ impl Output {
         };
         let rows: Vec<[String; 11]> =
             [titles.map(str::to_owned)].into_iter().chain(figures.iter().map(row)).collect();
-        lines(&rows).iter().try_for_each(|line| self.write(line.as_bytes()))
+        let lines = table::lines(&rows, &["address", "applied/s", "keys"], terminal::width());
+        lines.iter().try_for_each(|line| self.write(line.as_bytes()))
     }
 
-    fn table<const COLUMNS: usize>(&self, rows: &[[String; COLUMNS]]) {
-        lines(rows).iter().for_each(|line| self.line(line.as_bytes()));
+    /// Prints a table. A narrow terminal loses the columns in `optional`, in that order.
+    fn table<const COLUMNS: usize>(&self, rows: &[[String; COLUMNS]], optional: &[&str]) {
+        table::lines(rows, optional, terminal::width()).iter().for_each(|line| self.line(line.as_bytes()));
     }
 
-    /// Writes raw bytes: a value is whatever it is.
+    /// Returns a key or a value as it is printed.
+    fn data<'a>(&self, data: &'a [u8]) -> Cow<'a, [u8]> {
+        if self.is_terminal { quoted(data).into_bytes().into() } else { data.into() }
+    }
+
+    /// Returns lines as they are printed. JSON and the texts of nodes may have control characters.
+    fn harmless<'a>(&self, lines: &'a [u8]) -> Cow<'a, [u8]> {
+        if self.is_terminal { escaped(lines, &['\n', '\t']).into_bytes().into() } else { lines.into() }
+    }
+
     fn line(&self, bytes: &[u8]) {
         let _ = self.write(bytes); // a reader that went away does not want the rest
     }
 
     fn write(&self, bytes: &[u8]) -> io::Result<()> {
         let mut out = std::io::stdout().lock();
-        out.write_all(bytes).and_then(|()| out.write_all(b"\n"))
+        out.write_all(&self.harmless(bytes)).and_then(|()| out.write_all(b"\n"))
     }
 }
 
@@ -464,22 +485,6 @@ fn silent_row<const COLUMNS: usize>(id: Option<u64>, place: &str) -> [String; CO
         (2, _) => "no answer".to_owned(),
         _ => "-".to_owned(),
     })
-}
-
-/// The rows of a table with columns of equal width.
-fn lines<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) -> Vec<String> {
-    let mut widths = [0; COLUMNS];
-    for row in rows {
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.chars().count());
-        }
-    }
-    let line = |row: &[String; COLUMNS]| {
-        let cells: Vec<String> =
-            row.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
-        cells.join("  ").trim_end().to_owned()
-    };
-    rows.iter().map(line).collect()
 }
 
 /// A change in JSON.

@@ -1,15 +1,15 @@
 //! `kvctl prompt`: commands line by line, over one connection.
 
 use std::ffi::OsString;
-use std::io::{self, BufRead as _, IsTerminal as _};
+use std::io::{self, IsTerminal as _};
 use std::os::unix::ffi::OsStringExt as _;
 
 use clap::{CommandFactory as _, Parser};
 
-use super::arguments::Command;
+use super::arguments::{Command, parse};
 use super::editor::Editor;
-use super::operations::words;
-use super::{FAILED, Failure, OK, Session, report};
+use super::operations::{read_lines, words};
+use super::{FAILED, Failure, OK, Session, report, show_usage};
 
 /// A line of the prompt.
 #[derive(Parser)]
@@ -30,7 +30,7 @@ struct Line {
 pub(super) fn run(session: &Session) -> Result<u8, Failure> {
     if !io::stdin().is_terminal() {
         let mut status = OK;
-        for line in io::stdin().lock().split(b'\n') {
+        for line in read_lines(io::stdin().lock()) {
             match execute(session, &line.map_err(failed)?) {
                 Some(OK) => {}
                 Some(failure) => status = failure,
@@ -60,18 +60,15 @@ fn execute(session: &Session, line: &[u8]) -> Option<u8> {
         Ok(words) => words,
         Err(problem) => return Some(report(&session.output, Err(Failure::Usage(problem)))),
     };
-    match words.first().map(|word| &word[..]) {
+    match words.first().map(|word| word.to_ascii_lowercase()).as_deref() {
         None => return Some(OK),
         Some(b"quit" | b"exit") => return None,
         Some(b"prompt") => return Some(OK),
         Some(_) => {}
     }
     let words = words.into_iter().map(|word| OsString::from_vec(word.to_vec()));
-    Some(match Line::try_parse_from(words) {
+    Some(match parse::<Line>(words.collect()) {
         Ok(line) => report(&session.output, session.run(&line.command)),
-        Err(error) => {
-            let _ = error.print(); // nothing reads it
-            if error.use_stderr() { FAILED } else { OK }
-        }
+        Err(error) => show_usage(&error).min(FAILED),
     })
 }

@@ -89,9 +89,7 @@ impl Place {
         let (place, database) = place.split_once('/').unwrap_or((place, ""));
         let database = match database {
             "" => None,
-            number => {
-                Some(number.parse().map_err(|_| format!("{number:?} is no number of a database; {form}"))?)
-            }
+            number => Some(number.parse().map_err(|_| format!("the database is not a number; {form}"))?),
         };
         let (host, port) = match place.strip_prefix('[').and_then(|place| place.split_once(']')) {
             Some((host, port)) => (host, port.strip_prefix(':').or(port.is_empty().then_some("6379"))),

@@ -10,10 +10,10 @@ use crate::config::{Config, Settings, TlsClients};
 #[derive(Args)]
 #[command(next_help_heading = "TLS, if it is not as in the conf file")]
 pub(super) struct TlsArguments {
-    /// Certificates of the authorities that the nodes are known by, a PEM file
+    /// CA certificates that verify the nodes, a PEM file
     #[arg(long, value_name = "FILE", global = true)]
     tls_ca: Option<PathBuf>,
-    /// Certificate that is shown to the nodes, a PEM file
+    /// Client certificate for mutual TLS, a PEM file
     #[arg(long, value_name = "FILE", global = true, requires = "tls_key")]
     tls_cert: Option<PathBuf>,
     /// Private key of the certificate, a PEM file

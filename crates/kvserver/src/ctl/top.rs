@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use super::survey::{Look, Survey};
+use super::terminal::StopKeys;
 use super::{FAILED, Failure, OK, Session};
 use crate::command::NodeStatus;
 
@@ -13,14 +14,19 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(1);
 /// Clears the screen from its first line on.
 const CLEAR: &str = "\x1b[H\x1b[J";
 
-/// Shows the nodes until there were enough tables, or nothing reads them any more.
+/// Shows the nodes until there were enough tables, a key stops it, or nothing reads them any more.
 pub(super) fn show(session: &Session, interval: Duration, count: Option<u64>) -> Result<u8, Failure> {
     let clears = io::stdout().is_terminal() && !session.output.is_json();
     let look = || Survey::take(&session.clerk, &session.endpoints);
+    let keys = StopKeys::listen();
     let mut before = look();
     let mut tables = 0;
     loop {
-        std::thread::sleep(interval);
+        match &keys {
+            Some(keys) if keys.wait(interval) => return Ok(OK),
+            Some(_) => {}
+            None => std::thread::sleep(interval),
+        }
         let now = look();
         if clears {
             let _ = io::stdout().write_all(CLEAR.as_bytes()); // the table will fail as well
@@ -37,7 +43,7 @@ pub(super) fn show(session: &Session, interval: Duration, count: Option<u64>) ->
         if count == Some(tables) {
             let answers = now.nodes.iter().any(|look| look.status.is_ok());
             if let Some(Err(reason)) = now.nodes.first().map(|look| &look.status).filter(|_| !answers) {
-                eprintln!("kvctl: {reason}");
+                say!("kvctl: {reason}");
             }
             return Ok(if answers { OK } else { FAILED });
         }
@@ -57,7 +63,7 @@ pub(super) struct Figures {
     pub(super) request_us: f64,
     /// Entries that were applied, a second.
     pub(super) applied: f64,
-    /// Processors that were busy.
+    /// CPU time, in cores.
     pub(super) processors: f64,
 }
 

@@ -76,8 +76,6 @@ fn the_exit_status_of_kvctl_shows_the_outcome() {
     let (code, status) = run(&["--json", "status"]);
     assert!(code == 0 && status.contains(r#""role":"leader""#), "{status}");
     assert_fails(&place.kvctl(&["put", "k"]), 2, "Usage:");
-    let output = Command::new(env!("CARGO_BIN_EXE_kvctl")).arg("status").output().unwrap();
-    assert_fails(&output, 2, "--endpoints");
 
     node.signal("TERM");
     assert!(node.wait_for_end().success());

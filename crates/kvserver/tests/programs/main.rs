@@ -304,7 +304,7 @@ fn check_and_reference_print_the_settings() {
     let place = Place::new(2, "tick_ms=20\n");
     let output = place.kvserver(&["check"]).env("KVSERVER_ELECTION_MS", "700").output().unwrap();
     assert!(output.status.success(), "{}", text(&output));
-    for expected in ["node 1: rpc 127.0.0.1:", "tick_ms: 20ms", "election_ms: 700ms"] {
+    for expected in ["node 1: rpc 127.0.0.1:", "\ntick_ms=20\n", "\nelection_ms=700\n"] {
         assert!(text(&output).contains(expected), "{}", text(&output));
     }
     let output = Command::new(env!("CARGO_BIN_EXE_kvserver")).arg("reference").output().unwrap();

@@ -16,7 +16,9 @@ use std::time::{Duration, Instant};
 
 use kvserver::clerk::{BlockingClerk, ClerkConfig, Credentials};
 use kvserver::command::{Member, NodeStatus};
-use kvserver::config::{Config, ENVIRONMENT_PREFIX, MAX_NODE_ID, TlsClients, look_up, node_lines};
+use kvserver::config::{
+    Config, ENVIRONMENT_PREFIX, MAX_NODE_ID, TlsClients, is_secret, local_cluster, look_up,
+};
 use kvserver::node::stop_signals;
 use signal_hook::consts::{SIGCHLD, SIGHUP};
 use signal_hook::iterator::Signals;
@@ -101,10 +103,7 @@ fn with_conf_file(settings: &SettingArguments, count: Option<usize>) -> Result<S
     if !(1..=MAX_NODE_ID as usize + 1).contains(&nodes) {
         return Err(format!("{command}: a cluster has 1 to {} nodes", MAX_NODE_ID + 1));
     }
-    let text = format!(
-        "# Written by `{command}`. `kvserver reference` prints every key.\n\n{}\nprotected_mode=on\nhello_server=redis\n",
-        node_lines(nodes)
-    );
+    let text = local_cluster(nodes);
     // The data directory may come from a flag or from the environment.
     let (config, _) = Config::parse(Path::new(&command), &text, environment(), settings.flags()?)
         .map_err(|error| error.to_string())?;
@@ -118,7 +117,7 @@ fn with_conf_file(settings: &SettingArguments, count: Option<usize>) -> Result<S
 }
 
 /// Gives each node its share of the cores, unless the number of workers is set. More workers than
-/// cores would only wake each other and wait for a processor.
+/// cores would only wake each other and wait for a CPU.
 fn with_shared_cores(settings: &SettingArguments, config: &Config) -> SettingArguments {
     let mut settings = settings.clone();
     if config.settings.workers == 0 {
@@ -138,16 +137,11 @@ fn node_arguments(id: u64, file: &Path, settings: &SettingArguments) -> Result<V
     if let Some(data) = &settings.data {
         arguments.extend(["--data".to_owned(), text(data)?]);
     }
-    for (key, value) in settings.set.iter().filter(|(key, _)| !is_password(key)) {
+    // Other users of the machine see the arguments of a process, and logs show them.
+    for (key, value) in settings.set.iter().filter(|(key, _)| !is_secret(key)) {
         arguments.extend(["--set".to_owned(), format!("{key}={value}")]);
     }
     Ok(arguments)
-}
-
-/// Whether a key is the password. Other users of the machine see the arguments of a process, and
-/// logs show them.
-fn is_password(key: &str) -> bool {
-    key.eq_ignore_ascii_case("password")
 }
 
 fn start(
@@ -158,11 +152,11 @@ fn start(
     log_dir: Option<&Path>,
 ) -> Result<Node, String> {
     let mut command = Command::new(program);
-    if let Some((_, password)) = settings.set.iter().find(|(key, _)| is_password(key)) {
-        command.env(format!("{ENVIRONMENT_PREFIX}PASSWORD"), password);
+    for (key, secret) in settings.set.iter().filter(|(key, _)| is_secret(key)) {
+        command.env(format!("{ENVIRONMENT_PREFIX}{}", key.to_uppercase().replace('-', "_")), secret);
     }
-    // A group of its own: Ctrl-C in a terminal reaches this process only, which then stops the
-    // nodes in order.
+    // A group of its own: Ctrl-C in a terminal reaches this process only, which then shuts the
+    // nodes down gracefully.
     command.args(arguments).arg("--stop-with-stdin").stdin(Stdio::piped()).process_group(0);
     match log_dir {
         Some(dir) => {
@@ -222,8 +216,8 @@ fn watch(
             let Ok(Some(status)) = node.child.try_wait() else { continue };
             node.ended = true;
             let mut again = node_arguments(node.id, file, settings).unwrap_or_default();
-            if settings.set.iter().any(|(key, _)| is_password(key)) {
-                again.extend(["--set", "password=..."].map(str::to_owned));
+            for (key, _) in settings.set.iter().filter(|(key, _)| is_secret(key)) {
+                again.extend(["--set".to_owned(), format!("{key}=...")]);
             }
             say!(
                 "kvserver: node {} (pid {}) {}. It is not started again; to do so:\n  {}",

@@ -1,15 +1,15 @@
 //! The server program: one node, or a cluster of nodes on this machine.
 #![forbid(unsafe_code)]
 
-/// Prints a line on standard error. `eprintln` would panic when the terminal is closed, and the
-/// nodes are to stop in order.
+/// As `eprintln`, through [`ctl::say`].
 macro_rules! say {
-    ($($line:tt)*) => {
-        drop(std::io::Write::write_all(&mut std::io::stderr(), format!("{}\n", format_args!($($line)*)).as_bytes()))
+    ($($message:tt)*) => {
+        kvserver::ctl::say(&format!($($message)*))
     };
 }
 
 mod cluster;
+mod habits;
 mod recover;
 
 use std::ffi::OsString;
@@ -19,12 +19,15 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, Parser, Subcommand};
-use kvserver::config::{Config, ENVIRONMENT_PREFIX, MAX_NODE_ID, quote, reference_for};
+use kvserver::config::{Config, ENVIRONMENT_PREFIX, MAX_NODE_ID, local_cluster, quote, reference_for};
 use kvserver::{ctl, node};
 
-/// With the allocator of glibc, writes of many clients take a quarter more processor time.
+/// With the allocator of glibc, writes of many clients take a quarter more CPU time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// The data directory of a node without a conf file. `data/node-0` is for `kvserver cluster`.
+const SINGLE_DATA: &str = "data/single";
 
 #[derive(Parser)]
 #[command(
@@ -34,11 +37,12 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
     subcommand_negates_reqs = true,
     args_conflicts_with_subcommands = true,
     after_help = "Examples:\n  \
-        kvserver cluster -n 3                                 three nodes on this machine\n  \
-        kvserver cluster -n 3 -f conf/test.conf --data data   the same with a conf file\n  \
-        kvserver --id 0 -f conf/test.conf --data data         one of them\n\n\
-        SIGTERM, SIGINT and SIGHUP stop a node in order; a second signal ends it at once. With log_file or a service manager, \
-        SIGHUP makes a node read its settings again. SIGUSR1 makes a node print what each of its fibers does."
+        kvserver                             one node on 127.0.0.1, Redis port 21930\n  \
+        kvserver cluster -n 3                three nodes on this machine\n  \
+        kvserver cluster -f conf/test.conf   all nodes of a conf file\n  \
+        kvserver --id 0 -f conf/test.conf    one of them\n\n\
+        SIGTERM and SIGINT shut a node down gracefully; a second signal ends it at once. SIGHUP reloads the log level, the \
+        password and the certificates, and reopens the log file. SIGUSR1 prints the state of each fiber."
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -49,8 +53,8 @@ struct Arguments {
 
 #[derive(Args)]
 struct NodeArguments {
-    /// Which node of the conf file to run
-    #[arg(long, value_name = "ID", required = true)]
+    /// Which node of the conf file to run, if it has several
+    #[arg(long, value_name = "ID", requires = "file")]
     id: Option<u64>,
     /// Stop when standard input is closed, as it is when the program that started this node has
     /// ended
@@ -58,12 +62,12 @@ struct NodeArguments {
     stop_with_stdin: bool,
     /// Wait until the node is made a member of a running cluster (`kvctl member add`); for a node
     /// without data
-    #[arg(long)]
+    #[arg(long, requires = "id")]
     join: bool,
     /// Let the node vote at once if it has no data: for a new cluster that begins without some of
     /// its nodes, or after most nodes have lost their data. In the second case acknowledged writes
     /// may be lost
-    #[arg(long)]
+    #[arg(long, requires = "id")]
     vote_without_data: bool,
     #[command(flatten)]
     settings: SettingArguments,
@@ -74,10 +78,11 @@ struct SettingArguments {
     /// Conf file of key=value lines; `kvserver reference` lists all keys
     #[arg(short = 'f', long = "file", value_name = "CONF")]
     file: Option<PathBuf>,
-    /// Directory that holds the nodes' directories node-<ID> [default: the key `data`]
+    /// Directory that holds the nodes' directories node-<ID> [default: the key `data`; for a
+    /// single node without a conf file, data/single]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Sets a key of the conf file; stands above the file and the environment (KVSERVER_<KEY>)
+    /// Sets a key of the conf file; overrides the file and the environment (KVSERVER_<KEY>)
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_assignment)]
     set: Vec<(String, String)>,
 }
@@ -98,7 +103,7 @@ enum Command {
         #[command(flatten)]
         settings: SettingArguments,
     },
-    /// Check a conf file and print what it comes to
+    /// Check a conf file and print the effective settings
     Check {
         /// The conf file; the same as --file
         #[arg(value_name = "CONF", conflicts_with = "file", required_unless_present = "file")]
@@ -106,13 +111,13 @@ enum Command {
         #[command(flatten)]
         settings: SettingArguments,
     },
-    /// Make a stopped node the only voter of a new cluster, after most nodes were lost
+    /// Make a stopped node the only voter of a new cluster, after the quorum was lost for good
     ///
     /// Without --force it only shows what the directory of the node holds. Writes that only the
     /// lost nodes had are lost. The node gets the addresses that the conf file has for it.
     Recover {
         /// Which node of the conf file to recover
-        #[arg(long, value_name = "ID")]
+        #[arg(long, value_name = "ID", requires = "file")]
         id: u64,
         /// Change the directory
         #[arg(long)]
@@ -157,21 +162,30 @@ impl SettingArguments {
 
     /// The conf file. Without it the program ends as after any other mistake in its arguments.
     fn conf_file(&self) -> &Path {
-        self.file.as_deref().unwrap_or_else(|| {
-            let message = "the following required arguments were not provided:\n  --file <CONF>";
-            Arguments::command().error(ErrorKind::MissingRequiredArgument, message).exit()
-        })
+        self.file.as_deref().unwrap_or_else(|| missing("--file <CONF>"))
     }
 
+    /// Reads the conf file, or without one the settings of a single node.
     fn load(&self) -> Result<Config, String> {
-        let file = self.conf_file();
-        let (config, remarks) = Config::load_with_remarks(file, environment(), self.flags()?)
-            .map_err(|error| error.to_string())?;
+        let loaded = match &self.file {
+            Some(file) => Config::load_with_remarks(file, environment(), self.flags()?),
+            None => {
+                let text = format!("{}data={SINGLE_DATA}\n", local_cluster(1));
+                Config::parse_with_remarks(Path::new("the defaults"), &text, environment(), self.flags()?)
+            }
+        };
+        let (config, remarks) = loaded.map_err(|error| error.to_string())?;
         for remark in remarks {
             say!("kvserver: note: {remark}");
         }
         Ok(config)
     }
+}
+
+/// Exits with the error for a missing argument.
+fn missing(argument: &str) -> ! {
+    let message = format!("the following required arguments were not provided:\n  {argument}");
+    Arguments::command().error(ErrorKind::MissingRequiredArgument, message).exit()
 }
 
 /// The variables that may set keys.
@@ -194,7 +208,12 @@ fn main() -> ExitCode {
     if Path::new(&name).file_name().is_some_and(|name| name == "kvctl") {
         return ctl::main(std::env::args_os());
     }
-    let arguments = Arguments::parse();
+    let program = Arguments::command();
+    let words = habits::arranged(&program, std::env::args_os().collect());
+    let arguments = match Arguments::try_parse_from(&words) {
+        Ok(arguments) => arguments,
+        Err(error) => return ExitCode::from(ctl::show_usage(&habits::explained(&program, &words, error))),
+    };
     let result = match arguments.command {
         None => run_node(&arguments.node),
         Some(Command::Cluster { nodes, log_dir, settings }) => cluster::run(nodes, log_dir, &settings),
@@ -207,7 +226,7 @@ fn main() -> ExitCode {
             Ok(())
         }
         Some(Command::Backup(backup)) => backup.run(),
-        Some(Command::Pages(pages)) => pages.make(Arguments::command()),
+        Some(Command::Pages(pages)) => pages.make(program),
         Some(Command::Ctl { arguments }) => {
             return ctl::main([OsString::from("kvserver ctl")].into_iter().chain(arguments));
         }
@@ -225,8 +244,24 @@ fn run_node(arguments: &NodeArguments) -> Result<(), String> {
     // mimalloc asks for huge pages. With them a node takes 30 MB more, and a request may wait while
     // the kernel clears 2 MiB. A sandbox may refuse the call; the node works all the same.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
-    let id = arguments.id.expect("clap demands the id");
     let config = arguments.settings.load()?;
+    let id = match (arguments.id, &Vec::from_iter(config.nodes.keys())[..]) {
+        (Some(id), _) | (None, &[&id]) => id,
+        (None, _) => {
+            missing("--id <ID>, because there are several nodes; `kvserver cluster` runs all of them")
+        }
+    };
+    if arguments.settings.file.is_none()
+        && let Some(resp) = config.nodes[&id].resp
+    {
+        say!(
+            "kvserver: no conf file: starting a single node, with its data in {}\n\
+             Try: redis-cli -h {} -p {} set greeting hello\n     kvctl status",
+            config.settings.data.display(),
+            resp.ip(),
+            resp.port()
+        );
+    }
     let mut options = node::Options::default();
     options.stop_with_stdin = arguments.stop_with_stdin;
     options.joins = arguments.join;
@@ -258,7 +293,12 @@ fn print_config(config: &Config) {
     for node in config.nodes.keys().filter_map(|id| config.member(*id)) {
         let shown = |place: String| if place.is_empty() { "-".to_owned() } else { place };
         let (resp, http) = (shown(node.resp), shown(node.http));
-        text += &format!("node {}: rpc {}, resp {resp}, http {http}\n", node.id, node.rpc);
+        text += &format!("node {}: rpc {}, resp {resp}, http {http}", node.id, node.rpc);
+        if config.settings.advertised.get(&node.id).is_some_and(|place| !place.is_listened_on) {
+            text += &format!(", listen {}", config.nodes[&node.id].rpc.ip());
+        }
+        text.extend(config.settings.later().zones.get(&node.id).map(|zone| format!(", zone {zone}")));
+        text.push('\n');
     }
-    show(&format!("{text}{:#?}\n", config.settings));
+    show(&(text + &config.settings.lines()));
 }

@@ -1,0 +1,51 @@
+//! `kvctl watch`: prints changes of keys.
+
+use std::io;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use super::terminal::StopKeys;
+use super::{FAILED, Failure, OK, Session};
+use crate::clerk::{Watch, WatchError};
+
+/// Prints changes until there is an error, or nothing reads them any more. At a prompt, Ctrl-C
+/// stops the watch and not the program.
+pub(super) fn show(session: &Session, watch: Watch, from: Option<u64>) -> Result<u8, Failure> {
+    let output = session.output;
+    let keys = session.is_prompt.then(StopKeys::listen).flatten();
+    let (failed, failure) = mpsc::channel();
+    let watcher = session.clerk.run(move |clerk| {
+        let (clerk, mut has_begun) = (clerk.clone(), false);
+        fiber_runtime::spawn(move || {
+            clerk.watch(watch.from(from.unwrap_or(0)), |changes, next| {
+                if !std::mem::replace(&mut has_begun, true) {
+                    let first = from.or_else(|| Some(changes.first()?.revision)).unwrap_or(next);
+                    say!("kvctl: watching from revision {first}");
+                }
+                output.changes(changes).map_break(|error| drop(failed.send(error)))
+            })
+        })
+    });
+    let mut is_stopped = false;
+    while let Some(keys) = keys.as_ref().filter(|_| !is_stopped && !watcher.is_finished()) {
+        is_stopped = keys.wait(Duration::ZERO);
+    }
+    if is_stopped {
+        watcher.cancel();
+    }
+    match session.clerk.run(|_| watcher.join()) {
+        _ if is_stopped => Ok(OK),
+        Ok(Ok(())) => match failure.try_recv() {
+            Ok(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+                Err(Failure::Start(format!("the changes cannot be written: {error}")))
+            }
+            _ => Ok(OK),
+        },
+        Ok(Err(error @ WatchError::Compacted { .. })) => {
+            output.error("compacted", &error.to_string());
+            Ok(FAILED)
+        }
+        Ok(Err(error)) => Err(Failure::Start(error.to_string())),
+        Err(error) => Err(Failure::Start(error.to_string())),
+    }
+}
