@@ -219,7 +219,7 @@ impl<T: Send + Sync + 'static> Front<T> {
             ),
             not_encrypted: metrics.counter(
                 "kv_tls_handshakes_failed_total",
-                "Client connections that were closed because no TLS session came about.",
+                "Client connections that were closed because the TLS handshake failed.",
                 labels,
             ),
         })

@@ -175,7 +175,7 @@ fn write_through_a_follower_is_answered_when_its_leader_has_vanished() {
     let follower = cluster.log_path((leader + 1) % 3);
     // The node answers before it writes the line.
     wait_until("the reason in the log of the follower", PATIENCE, || {
-        std::fs::read_to_string(&follower).unwrap().contains("requests under way are given up")
+        std::fs::read_to_string(&follower).unwrap().contains("requests in flight are abandoned")
     });
 }
 

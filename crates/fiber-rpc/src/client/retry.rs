@@ -258,7 +258,7 @@ impl<C: Caller> Retry<C> {
             match state.lock(|state| attempts.after(&error, time::now(), state)) {
                 Ok(delay) => {
                     add(&counters.retries);
-                    tracing::debug!(%error, attempt = attempts.made + 1, ?delay, "a call is repeated");
+                    tracing::debug!(%error, attempt = attempts.made + 1, ?delay, "retrying a call");
                     time::sleep(delay);
                 }
                 Err(stop) => {

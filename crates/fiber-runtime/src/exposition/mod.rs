@@ -16,15 +16,15 @@ type Figure = (&'static str, bool, &'static str, fn(&WorkerMetrics) -> u64);
 
 const FIGURES: [Figure; 21] = [
     ("fibers_alive", false, "fibers that have started and not ended", |worker| worker.alive),
-    ("fibers_ready", false, "fibers waiting for the processor", |worker| worker.ready),
+    ("fibers_ready", false, "fibers waiting for the CPU", |worker| worker.ready),
     ("fibers_parked", false, "fibers waiting for something", |worker| worker.parked),
     ("fibers_spawned_total", true, "fibers spawned by fibers", |worker| worker.spawned),
     ("fibers_started_total", true, "fibers started", |worker| worker.started),
     ("fibers_ended_total", true, "fibers ended", |worker| worker.ended),
     ("fibers_stolen_total", true, "un-started fibers taken from other workers", |worker| worker.stolen),
-    ("switches_total", true, "times a fiber was given the processor", |worker| worker.switches),
+    ("switches_total", true, "times a fiber was resumed", |worker| worker.switches),
     ("wakes_total", true, "times a waiting fiber was woken", |worker| worker.wakes),
-    ("posts_total", true, "fibers handed over by other threads", |worker| worker.posts),
+    ("posts_total", true, "fibers posted by other threads", |worker| worker.posts),
     ("signals_total", true, "times the worker itself was woken", |worker| worker.signals),
     ("polls_total", true, "times the kernel was asked for events", |worker| worker.polls),
     ("events_total", true, "events it reported", |worker| worker.events),

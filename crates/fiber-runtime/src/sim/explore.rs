@@ -219,7 +219,7 @@ fn choose_seeds(seeds: Range<u64>, variable: impl Fn(&str) -> Option<String>) ->
 pub struct Explored {
     /// Seeds that were run.
     pub runs: u64,
-    /// How many times a fiber was given the processor, over all runs.
+    /// How many times a fiber was resumed, over all runs.
     pub steps: u64,
     /// How long it took.
     pub elapsed: Duration,
@@ -239,7 +239,7 @@ pub struct Failure {
     pub seed: u64,
     /// The panic's message, or the list of fibers in a deadlock.
     pub message: String,
-    /// How many times a fiber was given the processor until then.
+    /// How many times a fiber was resumed until then.
     pub steps: u64,
     /// Whether a second run took the same steps to the same end. If not, the closure depends on
     /// more than the seed.

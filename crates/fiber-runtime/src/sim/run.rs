@@ -82,7 +82,7 @@ impl Sim {
         self.trace.get()
     }
 
-    /// How many times a fiber was given the processor in the last [`run`](Sim::run).
+    /// How many times a fiber was resumed in the last [`run`](Sim::run).
     pub fn steps(&self) -> u64 {
         self.steps.get()
     }

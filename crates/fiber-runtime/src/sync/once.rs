@@ -220,7 +220,7 @@ impl Step {
             Step::Nothing => None,
             Step::Run { poisoned } => Some(poisoned),
             Step::RefusePoisoned => panic!("an initialisation that is waited for has panicked"),
-            Step::RefuseReentrant => panic!("an initialisation that is under way was asked for by itself"),
+            Step::RefuseReentrant => panic!("an initialisation that is in progress was asked for by itself"),
         }
     }
 }

@@ -100,7 +100,7 @@ fn a_cell_can_be_set_taken_and_cloned_from() {
 }
 
 #[test]
-#[should_panic(expected = "an initialisation that is under way was asked for by itself")]
+#[should_panic(expected = "an initialisation that is in progress was asked for by itself")]
 fn a_cell_that_initialises_itself_panics_in_a_thread() {
     let cell = OnceCell::new();
     cell.get_or_init(|| {
@@ -121,7 +121,7 @@ fn a_cell_that_initialises_itself_panics_in_a_fiber() {
             });
         });
         let failed = fiber.join().unwrap_err();
-        assert_eq!(failed.message(), Some("an initialisation that is under way was asked for by itself"));
+        assert_eq!(failed.message(), Some("an initialisation that is in progress was asked for by itself"));
     });
 }
 

@@ -64,7 +64,7 @@ impl Operation {
     /// For another operation.
     #[must_use]
     pub fn ending_after(mut self, time: Duration) -> Operation {
-        assert_eq!(self.words[0], "SET", "only a put sets a key that ends");
+        assert_eq!(self.words[0], "SET", "only a put sets a key with a TTL");
         self.words.extend([Bytes::from_static(b"PX"), milliseconds(time)]);
         self
     }

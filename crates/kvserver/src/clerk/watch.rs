@@ -155,7 +155,7 @@ impl Clerk {
                 }
                 Ok(End::Other(reason)) => attempts.note_silence(reason.to_owned()),
                 Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
-                    attempts.note_silence("the node runs an older release, which has no watches".to_owned());
+                    attempts.note_silence("the node runs 0.1.0, which has no watches".to_owned());
                 }
                 Err(CallError::Remote(status)) if is_refusal(&status) => {
                     return Err(WatchError::Refused { reason: status.to_string() });
@@ -191,7 +191,7 @@ fn follow(
         }
         let Some(changes) = part.changes.into_iter().map(change).collect::<Option<Vec<Change>>>() else {
             return Ok(End::Other(
-                "the node runs a newer release, and tells changes that this one does not know",
+                "the node runs a newer release, and reports changes that this one does not know",
             ));
         };
         (request.from, request.skip) = (part.from, part.skip);

@@ -40,7 +40,7 @@ pub enum Response {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KvError {
     /// The command was not appended to the log and never will be: sending it again is safe.
-    #[error("not appended: {reason}")]
+    #[error("not executed, safe to retry: {reason}")]
     NotAppended {
         /// Why.
         reason: Refusal,

@@ -483,7 +483,7 @@ impl<H: Host> Agent<H> {
         };
         if notes.is_none() {
             let path = self.roster().dir.join(notes::STARTS);
-            tracing::warn!(path = %path.display(), "the file is damaged, and is written anew from what the other nodes report");
+            tracing::warn!(path = %path.display(), "the file is damaged, and is rebuilt from what the other nodes report");
         }
         self.roster().state.lock(|state| state.notes = notes.unwrap_or_default());
         Ok(())

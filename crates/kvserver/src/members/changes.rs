@@ -223,7 +223,7 @@ fn check_majority<S: StateMachine>(
 ) -> Result<(), Failure> {
     let mut target = Membership::clone(&replica.members());
     if target.is_joint() {
-        return Err(Failure::Again("an earlier change has not ended".to_owned()));
+        return Err(Failure::Again("an earlier member change is still in progress".to_owned()));
     }
     edit(&mut target);
     let voters = target.conf_state().voters;

@@ -305,7 +305,10 @@ fn lost_majority(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> String 
     if !missing.is_empty() {
         text += &format!(". It waits for {}", silence(facts, &missing));
     }
-    text += &format!(". Bring back the directories that are missing. {}", last_resort(facts, peers));
+    text += &format!(
+        ". Start these nodes or fix the connection to them, and bring back missing directories. {}",
+        last_resort(facts, peers)
+    );
     let may_force =
         own.holds == Holds::Nothing && !own.is_forced && stand_in(facts, peers, newest, true).is_some();
     if may_force {
@@ -372,7 +375,7 @@ fn refusal(facts: Facts<'_>, data: &Data) -> Option<Step> {
         if !succeeds(cluster, other) && is_majority(&data.members, is_of_other) {
             let reason = format!(
                 "its directory holds data of another cluster with the same name: number {cluster:016x}, and most of its members \
-                 have {other:016x}. If they have begun anew by mistake, this may be the last copy: stop them and run `kvserver \
+                 have {other:016x}. If they started empty by mistake, this may be the last copy: stop them and run `kvserver \
                  recover` here. If the conf file and their data are right, {START_EMPTY}"
             );
             return refuse(reason, false);

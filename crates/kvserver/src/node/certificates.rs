@@ -57,7 +57,7 @@ impl Node {
         if let Some(error) =
             [clients.reload(), rpc.reload(), peers.reload()].into_iter().find_map(Result::err)
         {
-            tracing::error!(%error, "the certificates stay as they were");
+            tracing::error!(%error, "cannot reload the certificates; the old ones stay in use");
         }
     }
 

@@ -53,7 +53,7 @@ pub(super) fn check(data: &Path, id: NodeId) -> Result<(), NodeError> {
     }
     let Some(found) = find_misnamed(data, id) else { return Ok(()) };
     let advice = format!(
-        "the data of node {id} is in {found:?}, because an earlier version took quotes and comments behind `data=` for \
+        "the data of node {id} is in {found:?}, because 0.1.0 took quotes and comments after `data=` for \
          part of the name; move that directory to {path:?}, or remove it if the data is not needed"
     );
     Err(NodeError::Data { path, source: io::Error::other(advice) })

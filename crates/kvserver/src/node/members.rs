@@ -195,7 +195,7 @@ fn from_leader(error: CallError) -> Failure {
             Failed::Final(status)
         }
         CallError::Remote(status) if matches!(status.code(), Code::UnknownService | Code::UnknownMethod) => {
-            refused("the leader runs a release that cannot change members")
+            refused("the leader runs 0.1.0, which cannot change members")
         }
         error => again(error),
     }

@@ -42,10 +42,12 @@ impl Reload {
         let read = &mut self.read;
         let settings = match offload(read) {
             Ok(config) => config.settings,
-            Err(error) => return tracing::error!(error, "the configuration stays as it was"),
+            Err(error) => {
+                return tracing::error!(error, "cannot reload the configuration; the old one stays in use");
+            }
         };
         if let Err(error) = self.log.set_filter(&settings.log_level) {
-            tracing::error!(%error, "the log level stays as it was");
+            tracing::error!(%error, "cannot reload the log level; the old one stays in use");
         }
         match offload(|| settings.client_password()) {
             Ok(password) => {
@@ -56,10 +58,10 @@ impl Reload {
                     resp.set_password(password);
                 }
             }
-            Err(error) => tracing::error!(%error, "the password stays as it was"),
+            Err(error) => tracing::error!(%error, "cannot reload the password; the old one stays in use"),
         }
         self.node.reload_certificates();
-        tracing::info!("log level, password and certificates were read again");
+        tracing::info!("reloaded the log level, the password and the certificates");
         if offload(|| settings.read_cluster_secret()).ok().as_ref() != Some(self.node.cluster_secret()) {
             tracing::warn!("the cluster secret has changed: it takes effect after a restart");
         }

@@ -235,7 +235,7 @@ fn relieve(node: &Node, replica: &Replica<KvMachine>) {
     let alive = status.peers.iter().filter(|peer| peer.recent_active && votes(peer.id));
     let heir = alive.filter(|peer| node.has_room(peer.id)).max_by_key(|peer| peer.match_index);
     if let Some(heir) = heir {
-        tracing::info!(to = %heir.id, "handing the leadership to a node whose disk has room");
+        tracing::info!(to = %heir.id, "transferring the leadership to a node whose disk has room");
         replica.transfer_leadership(heir.id);
     }
 }

@@ -94,7 +94,7 @@ pub(super) fn leave_vanished_leaders(node: &Node) {
             {
                 continue;
             }
-            tracing::warn!(node = %id, "requests under way are given up: the node does not lead any more, and does not answer");
+            tracing::warn!(node = %id, "requests in flight are abandoned: the node does not lead any more, and does not answer");
             channels.iter().for_each(Channel::close);
             node.pool.remove_target(&channels[0].target());
         }

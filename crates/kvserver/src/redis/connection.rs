@@ -50,7 +50,7 @@ pub(super) fn rows() -> Vec<Spec> {
         client("client|list [TYPE type|ID id...]", Client::List).flags(ADMIN).doc("Describes the connections of this node."),
         client("client|kill (address|(filter value)...)", Client::Kill).flags(ADMIN).doc("Closes connections of this node."),
         client("client|read-mode (DEFAULT|QUORUM|LEASE)", Client::ReadMode).doc("Chooses how reads confirm the leader.")
-            .differs("Not in Redis: see [Faster reads with leases](operating.md#faster-reads-with-leases)."),
+            .differs("Not in Redis: see [Lease reads](reads.md#lease-reads)."),
         client("client|reply (ON|OFF|SKIP)", Client::Reply).not_in_multi("ERR CLIENT REPLY is not allowed in transactions")
             .doc("Turns replies on or off.").differs("Refused in transactions."),
         client("client|tracking (ON|OFF) [REDIRECT client-id] [PREFIX prefix...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", Client::Tracking)
@@ -59,9 +59,9 @@ pub(super) fn rows() -> Vec<Spec> {
         client("client|caching (YES|NO)", Client::Caching).doc("Says whether the keys of the next command are tracked."),
         client("client|getredir", Client::GetRedir).doc("Returns the connection that gets the invalidations."),
         client("client|trackinginfo", Client::TrackingInfo).doc("Describes the tracking of the connection."),
-        client("client|unblock id [TIMEOUT|ERROR]", Client::Unblock).flags(ADMIN).doc("Ends the blocking command of a connection of this node."),
-        client("client|pause timeout [WRITE|ALL]", Client::Pause).flags(ADMIN).doc("Holds the commands of this node's clients.")
-            .differs("Other nodes go on, and keys expire."),
+        client("client|unblock id [TIMEOUT|ERROR]", Client::Unblock).flags(ADMIN).doc("Unblocks a blocked client of this node."),
+        client("client|pause timeout [WRITE|ALL]", Client::Pause).flags(ADMIN).doc("Pauses the commands of this node's clients.")
+            .differs("Other nodes keep serving, and keys expire."),
         client("client|unpause", Client::Unpause).flags(ADMIN).doc("Ends CLIENT PAUSE."),
         plain("client|no-evict (ON|OFF)", on_or_off).flags(OWN | ADMIN).doc("Accepted: no client is evicted."),
         plain("client|no-touch (ON|OFF)", on_or_off).flags(OWN).doc("Accepted, without effect.")

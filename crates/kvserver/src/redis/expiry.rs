@@ -15,18 +15,18 @@ pub(super) fn rows() -> Vec<Spec> {
         sets("expire key seconds [NX|XX|GT|LT]", |draft, words| expire(draft, words, 1000, false)).doc("Sets the TTL of a key."),
         sets("pexpire key milliseconds [NX|XX|GT|LT]", |draft, words| expire(draft, words, 1, false)).doc("Sets the TTL of a key."),
         sets("expireat key unix-time-seconds [NX|XX|GT|LT]", |draft, words| expire(draft, words, 1000, true))
-            .doc("Sets when a key expires."),
+            .doc("Sets the expiry of a key, as a Unix time."),
         sets("pexpireat key unix-time-milliseconds [NX|XX|GT|LT]", |draft, words| expire(draft, words, 1, true))
-            .doc("Sets when a key expires."),
+            .doc("Sets the expiry of a key, as a Unix time."),
         sets("persist key", persist).doc("Removes the expiry of a key."),
         gets("ttl key", |draft, words| ttl(draft, words, 1000))
             .doc("Returns the TTL of a key in seconds: -1 without expiry, -2 if there is no key."),
         gets("pttl key", |draft, words| ttl(draft, words, 1))
             .doc("Returns the TTL of a key in milliseconds: -1 without expiry, -2 if there is no key."),
         gets("expiretime key", |draft, words| expiretime(draft, words, 1000))
-            .doc("Returns when a key expires, in seconds since 1970."),
+            .doc("Returns the expiry of a key, as a Unix time in seconds."),
         gets("pexpiretime key", |draft, words| expiretime(draft, words, 1))
-            .doc("Returns when a key expires, in milliseconds since 1970."),
+            .doc("Returns the expiry of a key, as a Unix time in milliseconds."),
     ])
 }
 

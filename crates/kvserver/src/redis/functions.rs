@@ -25,11 +25,11 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("Runs a function that changes nothing."),
 
         container("function").doc("Keeps libraries of functions with the data."),
-        lua("function|load [REPLACE] code", load).flags(WRITE | DENYOOM).doc("Keeps a library of functions."),
+        lua("function|load [REPLACE] code", load).flags(WRITE | DENYOOM).doc("Loads a library of functions."),
         lua("function|delete name", delete).flags(WRITE).doc("Removes a library."),
         lua("function|list [LIBRARYNAME pattern] [WITHCODE]", list).doc("Lists the libraries and their functions."),
         lua("function|flush [ASYNC|SYNC]", flush).flags(WRITE).doc("Removes all libraries."),
-        lua("function|dump", dump).doc("Returns all libraries in a form for FUNCTION RESTORE, here or in Redis."),
+        lua("function|dump", dump).doc("Serializes all libraries for FUNCTION RESTORE, here or in Redis."),
         lua("function|restore payload [FLUSH|APPEND|REPLACE]", restore).flags(WRITE | DENYOOM)
             .doc("Adds the libraries that FUNCTION DUMP has returned, here or in Redis."),
         lua("function|stats", stats).flags(ALLOW_BUSY).doc("Counts the libraries and functions.").differs("Shows no running script."),

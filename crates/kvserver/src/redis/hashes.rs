@@ -47,18 +47,18 @@ pub(super) fn rows() -> Vec<Spec> {
         sets("hpexpire key milliseconds [NX|XX|GT|LT] FIELDS numfields field...", |draft, words| expire(draft, words, 1, false))
             .doc("Sets the TTL of fields."),
         sets("hexpireat key unix-time-seconds [NX|XX|GT|LT] FIELDS numfields field...", |draft, words| expire(draft, words, 1000, true))
-            .doc("Sets when fields expire."),
+            .doc("Sets the expiry of fields, as a Unix time."),
         sets("hpexpireat key unix-time-milliseconds [NX|XX|GT|LT] FIELDS numfields field...", |draft, words| expire(draft, words, 1, true))
-            .doc("Sets when fields expire."),
+            .doc("Sets the expiry of fields, as a Unix time."),
         write("hpersist key FIELDS numfields field...", persist).key(1, RW | UPDATE).flags(FAST).doc("Removes the expiry of fields."),
         gets("httl key FIELDS numfields field...", |draft, words| ttl(draft, words, 1000, draft.now()))
             .flags(FAST).doc("Returns the TTL of fields in seconds."),
         gets("hpttl key FIELDS numfields field...", |draft, words| ttl(draft, words, 1, draft.now()))
             .flags(FAST).doc("Returns the TTL of fields in milliseconds."),
         gets("hexpiretime key FIELDS numfields field...", |draft, words| ttl(draft, words, 1000, 0))
-            .flags(FAST).doc("Returns when fields expire, in seconds since 1970."),
+            .flags(FAST).doc("Returns the expiry of fields, as a Unix time in seconds."),
         gets("hpexpiretime key FIELDS numfields field...", |draft, words| ttl(draft, words, 1, 0))
-            .flags(FAST).doc("Returns when fields expire, in milliseconds since 1970."),
+            .flags(FAST).doc("Returns the expiry of fields, as a Unix time in milliseconds."),
     ])
 }
 

@@ -18,11 +18,11 @@ use crate::command::since::TYPES_SINCE;
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     family("hyperloglog", "hyperloglog", TYPES_SINCE, [
-        write("pfadd key [element...]", add).key(1, RW | INSERT).flags(DENYOOM | FAST).doc("Adds elements to an estimate."),
-        read("pfcount key...", count).keys(1, -1, 1, RW | ACCESS).doc("Estimates the number of different elements.")
+        write("pfadd key [element...]", add).key(1, RW | INSERT).flags(DENYOOM | FAST).doc("Adds elements to a HyperLogLog."),
+        read("pfcount key...", count).keys(1, -1, 1, RW | ACCESS).doc("Estimates the cardinality: the number of distinct elements.")
             .differs("Does not cache its result in the key."),
         write("pfmerge destkey [sourcekey...]", merge).key(1, RW | ACCESS | INSERT).keys(2, -1, 1, RO | ACCESS).flags(DENYOOM)
-            .doc("Merges estimates."),
+            .doc("Merges HyperLogLogs."),
     ])
 }
 

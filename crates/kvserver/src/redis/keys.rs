@@ -40,8 +40,8 @@ pub(super) fn rows() -> Vec<Spec> {
             .differs("A cursor works at every node, and after a restart. Other numbers than cursors are refused."),
 
         container("object").doc("Describes how a value is stored."),
-        read("object|encoding key", encoding).key(2, RO).flags(NO_TOUCH).doc("Returns Redis' name for the form of a value.")
-            .differs("The limits of the packed forms are fixed."),
+        read("object|encoding key", encoding).key(2, RO).flags(NO_TOUCH).doc("Returns the encoding of a value, by its name in Redis.")
+            .differs("The limits of the packed encodings are fixed."),
         read("object|freq key", |draft, words| object(draft, words, usage(draft, words).map(|it| it.1).ok_or(NO_FREQUENCY.into())))
             .key(2, RO).flags(NO_TOUCH).doc("Returns the logarithmic count of a key's uses.").differs("Needs an LRU or LFU policy."),
         read("object|idletime key", |draft, words| object(draft, words, Ok(usage(draft, words).map_or(0, |it| it.0 / 1000))))

@@ -10,7 +10,7 @@ pub(super) fn rows() -> Vec<Spec> {
     family("string", "string", 2, [
         read("lcs key1 key2 [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]", lcs).keys(1, 2, 1, RO | ACCESS).since(4)
             .doc("Finds the longest common subsequence of two values.")
-            .differs("The lengths of both values may make up 16 million when multiplied."),
+            .differs("The product of the two lengths is at most 16 million."),
     ])
 }
 

@@ -14,7 +14,7 @@ pub(super) fn rows() -> Vec<Spec> {
         write("once key seconds command [arg...]", once).key(1, RW | ACCESS | UPDATE).executes(3)
             .flags(DENYOOM | NOSCRIPT | OTHER_DATABASE)
             .doc("Executes a command if the key does not exist, and keeps the reply in the key. Otherwise returns that reply.")
-            .differs("Not in Redis. A reply of more than 1 MiB is not kept: a repetition gets an error that says so."),
+            .differs("Not in Redis. A reply of more than 1 MiB is not kept: a retry gets an error that says so."),
     ])
 }
 

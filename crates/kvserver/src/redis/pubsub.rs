@@ -25,9 +25,9 @@ pub(super) fn rows() -> Vec<Spec> {
         own("psubscribe pattern...", Local::Subscribe(Topic::Pattern)).channels(usize::MAX, Topic::Pattern)
             .doc("Subscribes to the channels that match patterns."),
         own("ssubscribe shardchannel...", Local::Subscribe(Topic::Shard)).channels(usize::MAX, Topic::Shard).doc("Subscribes to sharded channels."),
-        own("unsubscribe [channel...]", Local::Unsubscribe(Topic::Channel)).doc("Ends subscriptions to channels."),
-        own("punsubscribe [pattern...]", Local::Unsubscribe(Topic::Pattern)).doc("Ends subscriptions to patterns."),
-        own("sunsubscribe [shardchannel...]", Local::Unsubscribe(Topic::Shard)).doc("Ends subscriptions to sharded channels."),
+        own("unsubscribe [channel...]", Local::Unsubscribe(Topic::Channel)).doc("Unsubscribes from channels."),
+        own("punsubscribe [pattern...]", Local::Unsubscribe(Topic::Pattern)).doc("Unsubscribes from patterns."),
+        own("sunsubscribe [shardchannel...]", Local::Unsubscribe(Topic::Shard)).doc("Unsubscribes from sharded channels."),
 
         container("pubsub").doc("Describes the subscriptions of all nodes.")
             .differs("After a failover, the counts lack a node until it has reported to the new leader."),

@@ -120,7 +120,7 @@ pub(super) fn rows() -> Vec<Spec> {
     let routing = family("cluster", "connection", 2, [
         local("readonly [STALE milliseconds]", Local::ReadOnly).flags(ALWAYS | FAST)
             .doc("With STALE, lets this node answer reads that may be so many milliseconds old. Without it, they are linearizable.")
-            .differs("`STALE` is not in Redis: see [Local reads](data-centres.md#local-reads)."),
+            .differs("`STALE` is not in Redis: see [Local reads](reads.md#local-reads)."),
         local("readwrite", Local::ReadOnly).flags(ALWAYS | FAST).doc("Makes reads linearizable again. Every node takes writes."),
         plain("asking", ok).flags(FAST).doc("Accepted: no key is ever elsewhere."),
     ]);
@@ -132,7 +132,7 @@ pub(super) fn rows() -> Vec<Spec> {
     let subcommand = |line, variant| local(line, Local::Sentinel(variant)).flags(OWN | DIAGNOSTIC);
     let sentinel = family("cluster", "", 2, [
         container("sentinel").doc("Names the leader as the master of a Sentinel.")
-            .differs("Every node answers on its Redis port: see [Sentinel clients](data-centres.md#sentinel-clients)."),
+            .differs("Every node answers on its Redis port: see [Sentinel clients](clients.md#sentinel-clients)."),
         subcommand("sentinel|ckquorum name", Sentinel::CheckQuorum).doc("Reports whether a majority of the voters is up."),
         subcommand("sentinel|get-master-addr-by-name name", Sentinel::Address).doc("Returns the address of the leader."),
         subcommand("sentinel|master name", Sentinel::Master).doc("Describes the leader."),

@@ -30,17 +30,17 @@ pub(super) fn rows() -> Vec<Spec> {
         read("srandmember key [count]", randmember).key(1, RO | ACCESS).doc("Returns random members."),
         read("sscan key cursor [MATCH pattern] [COUNT count]", |draft, words| collections::scan(draft, words, Kind::Set, None))
             .key(1, RO | ACCESS).doc("Iterates over the members page by page."),
-        combines("sinter key...", |draft, words| show(draft, words, Operation::Intersection)).doc("Returns the members of all sets."),
-        combines("sunion key...", |draft, words| show(draft, words, Operation::Union)).doc("Returns the members of any set."),
+        combines("sinter key...", |draft, words| show(draft, words, Operation::Intersection)).doc("Returns the intersection of sets."),
+        combines("sunion key...", |draft, words| show(draft, words, Operation::Union)).doc("Returns the union of sets."),
         combines("sdiff key...", |draft, words| show(draft, words, Operation::Difference))
-            .doc("Returns the members that only the first set has."),
+            .doc("Returns the difference: the members that only the first set has."),
         stores("sinterstore destination key...", |draft, words| keep(draft, words, Operation::Intersection, "sinterstore"))
             .doc("Stores the result of SINTER."),
         stores("sunionstore destination key...", |draft, words| keep(draft, words, Operation::Union, "sunionstore"))
             .doc("Stores the result of SUNION."),
         stores("sdiffstore destination key...", |draft, words| keep(draft, words, Operation::Difference, "sdiffstore"))
             .doc("Stores the result of SDIFF."),
-        read("sintercard numkeys key... [LIMIT limit]", intercard).counted_keys(1, RO | ACCESS).doc("Counts the members of all sets."),
+        read("sintercard numkeys key... [LIMIT limit]", intercard).counted_keys(1, RO | ACCESS).doc("Counts the members of the intersection."),
     ])
 }
 

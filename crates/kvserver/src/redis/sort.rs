@@ -18,7 +18,7 @@ pub(super) fn rows() -> Vec<Spec> {
     let any = |row: Spec| row.key(1, RO | ACCESS).found_keys(("", 0), |_| 0..0, RO | ACCESS).flags(PATTERNS);
     family("generic", "set sortedset list dangerous", TYPES_SINCE, [
         any(write("sort key [BY pattern] [LIMIT offset count] [GET pattern...] [ASC|DESC] [ALPHA] [STORE destination]", sort))
-            .found_keys(("", 0), destination, OW | UPDATE).flags(DENYOOM).doc("Sorts the elements of a collection, and stores them if wanted.")
+            .found_keys(("", 0), destination, OW | UPDATE).flags(DENYOOM).doc("Sorts the elements of a collection, and optionally stores them.")
             .differs("`ALPHA` compares bytes, whatever the locale. Patterns need the right to all keys."),
         any(read("sort_ro key [BY pattern] [LIMIT offset count] [GET pattern...] [ASC|DESC] [ALPHA]", sort_only))
             .doc("Sorts the elements of a collection."),

@@ -18,7 +18,7 @@ pub(super) fn rows() -> Vec<Spec> {
         read("get key", get).key(1, RO | ACCESS).flags(FAST | LOOKUP).doc("Returns the value of a key."),
         write("set key value [NX|XX|IFEQ expected|IFNE other] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]", set)
             .key(1, CHANGES).narrowed(set_uses).flags(DENYOOM)
-            .doc("Sets the value of a key, on conditions if wanted.").differs("`IFEQ` as in Valkey 8.1, `IFNE` as in Redis 8.4."),
+            .doc("Sets the value of a key, with optional conditions and TTL.").differs("`IFEQ` as in Valkey 8.1, `IFNE` as in Redis 8.4."),
         write("setnx key value", setnx).key(1, OW | INSERT).flags(DENYOOM | FAST)
             .doc("Sets the value of a key that does not exist."),
         write("setex key seconds value", |draft, words| set_until(draft, words, 1000, "setex"))
@@ -29,7 +29,7 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("Sets the value of a key and returns the one before."),
         write("getdel key", getdel).key(1, RW | ACCESS | DELETE).flags(FAST).doc("Removes a key and returns its value."),
         write("getex key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST]", getex)
-            .key(1, CHANGES).flags(FAST).doc("Returns the value of a key and sets when it expires."),
+            .key(1, CHANGES).flags(FAST).doc("Returns the value of a key and sets its expiry."),
         write("append key value", append).key(1, RW | INSERT).flags(DENYOOM | FAST).doc("Appends to the value of a key."),
         read("strlen key", strlen).key(1, RO).flags(FAST).doc("Returns the length of a key's value."),
         read("getrange key start end", getrange).key(1, RO | ACCESS).doc("Returns a part of a key's value."),
@@ -53,7 +53,7 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("Removes a key if it has the expected value.").differs("As in Valkey 9."),
         write("delex key [IFEQ expected|IFNE other]", delex)
             .key(1, RW | ACCESS | DELETE).narrowed(|words| (words.count() <= 2).then_some(RM | DELETE))
-            .doc("Removes a key, on a condition if wanted.").differs("As in Redis 8.4."),
+            .doc("Removes a key, with an optional condition.").differs("As in Redis 8.4."),
     ])
 }
 

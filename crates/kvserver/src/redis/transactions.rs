@@ -9,9 +9,9 @@ pub(super) fn rows() -> Vec<Spec> {
     family("transactions", "transaction", 2, [
         local("multi", Local::Multi).flags(QUICK | NOT_QUEUED).doc("Begins a transaction."),
         row("exec", Run::Exec).flags(NOSCRIPT | ALWAYS | SKIP_SLOWLOG | NOT_QUEUED)
-            .doc("Executes the commands since MULTI as one.")
+            .doc("Executes the commands queued since MULTI atomically.")
             .differs("A transaction is discarded and changes nothing if it would pass `max_memory`, if its replies exceed 64 MiB, if it copies more than 2 GiB, or if it changes more than twice `max_command_bytes`."),
-        local("discard", Local::Discard).flags(QUICK | NOT_QUEUED).doc("Forgets the commands since MULTI."),
+        local("discard", Local::Discard).flags(QUICK | NOT_QUEUED).doc("Discards the commands queued since MULTI."),
         row("watch key...", Run::Watch).keys(1, -1, 1, RO).flags(QUICK | NOT_QUEUED)
             .doc("Makes the next EXEC fail if one of these keys changes before.")
             .differs("A key that does not exist may count as changed when other keys are removed."),

@@ -26,7 +26,7 @@ use crate::redis::{self, AsWords};
 const DENIED: &str = "DENIED kvserver is running in protected mode because no password is set. Clients of other machines are refused. Set password or password_file in the conf file, use TLS with tls_clients=all, or set protected_mode=off if all who reach this port may read and write.";
 
 /// What it is told while the node does not know whether a password is set.
-const NOT_READY: &str = "LOADING kvserver is starting: this node does not know the users yet, and no other node tells them. Try again later.";
+const NOT_READY: &str = "LOADING kvserver is starting: this node does not know the users yet, and no other node reports them. Try again later.";
 
 pub(super) const NO_AUTH: &str = "NOAUTH Authentication required.";
 

@@ -111,7 +111,7 @@ fn sighup_keeps_a_good_certificate_and_says_why() {
     files.issue(expired);
     node.signal("HUP");
     wait_for_line(&log, "the certificate expired");
-    wait_for_line(&log, "were read again");
+    wait_for_line(&log, "reloaded the log level");
     // For kvctl, which shares the files.
     files.issue(|_| ());
     place.wait_until_served();

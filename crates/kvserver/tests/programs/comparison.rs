@@ -55,7 +55,7 @@ fn a_node_that_differs_repairs_itself_in_its_process() {
     falsify(&directory);
 
     let mut third = start("2");
-    wait_until("the repair", || is_logged("The node gets its data anew"));
+    wait_until("the repair", || is_logged("The node resyncs from the others"));
     wait_until("readiness", || page("/readyz").starts_with("HTTP/1.1 200"));
     assert!(is_logged("this node stops serving: its state differs from the majority at index"));
     assert!(directory.join("damaged-1/snapshots").read_dir().unwrap().count() > 0);

@@ -88,7 +88,7 @@ pub enum ChangeRefused {
         leader: Option<NodeId>,
     },
     /// A transfer of the leadership is under way.
-    #[error("the leadership is being handed to node {to}")]
+    #[error("a leadership transfer to node {to} is in progress")]
     Transferring {
         /// The node that receives it.
         to: NodeId,

@@ -75,10 +75,10 @@ pub enum ProposeError {
         leader: Option<NodeId>,
     },
     /// Not appended: too many commands wait.
-    #[error("too many commands are under way")]
+    #[error("too many commands are in flight")]
     Overloaded,
     /// Not appended: a transfer of the leadership is under way.
-    #[error("the leadership is being handed to node {to}")]
+    #[error("a leadership transfer to node {to} is in progress")]
     Transferring {
         /// The node that receives it.
         to: NodeId,

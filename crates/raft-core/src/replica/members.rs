@@ -41,7 +41,7 @@ pub enum ChangeError {
     Outdated(NodeId),
     /// Nothing was changed: an earlier change, or a new leader's first entry, was not committed in
     /// time.
-    #[error("an earlier change has not ended in time")]
+    #[error("an earlier member change is still in progress")]
     Busy,
     /// Nothing was changed: the replica has stopped.
     #[error("the replica has stopped")]
@@ -62,7 +62,7 @@ pub enum TransferError {
     #[error(transparent)]
     Refused(TransferRefused),
     /// The node did not take over in time; this one continues to lead.
-    #[error("node {to} did not take over in time")]
+    #[error("the leadership transfer to node {to} timed out")]
     GivenUp {
         /// The node that should have led.
         to: NodeId,

@@ -83,7 +83,7 @@ impl Preference {
             && core.transfer(heir).is_ok()
         {
             let id = self.id;
-            tracing::info!(%id, %heir, "handing the leadership to a member of higher priority");
+            tracing::info!(%id, %heir, "transferring the leadership to a member of higher priority");
             self.heir = Some(heir);
         }
     }

@@ -52,7 +52,7 @@ impl fmt::Display for HogReport {
         }
         write!(f, " has held worker {} of '{}' for {:.1?}", self.worker, self.runtime, self.held)?;
         if let Some(processor) = self.processor {
-            write!(f, " ({processor:.1?} of it on a processor)")?;
+            write!(f, " ({processor:.1?} of it CPU time)")?;
         }
         if let Some(call) = &self.blocked_in {
             write!(f, ", blocked in the system call {call}")?;

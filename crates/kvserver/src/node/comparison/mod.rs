@@ -130,7 +130,7 @@ impl Comparison {
     fn describe_dispute(&self) -> String {
         let hashes = self.votes.iter().map(|(id, hash)| match hash {
             Some(hash) => format!("node {id} has {hash:016x}"),
-            None => format!("node {id} tells none"),
+            None => format!("node {id} reports none"),
         });
         let hashes = hashes.collect::<Vec<_>>().join(", ");
         format!("the states differ at index {}, and no hash has a majority: {hashes}", self.index)

@@ -49,7 +49,7 @@ pub(in crate::node) fn repair(
     if let Err(error) = offload(|| std::fs::write(aside.join(REPORT), format!("{report}\n"))) {
         tracing::warn!(%error, "cannot record why the files were set aside");
     }
-    tracing::warn!(kept = %aside.display(), "the state that differed is set aside. The node gets its data anew");
+    tracing::warn!(kept = %aside.display(), "the state that differed is set aside. The node resyncs from the others");
     // The flag was given for the first start, and would let the empty node vote. Whatever its conf
     // file names, it must not found a cluster.
     start_with(config, id, Options { votes_without_data: false, joins: true, ..options })

@@ -26,7 +26,7 @@ pub(super) fn rows() -> Vec<Spec> {
     let stores = |line, run| write(line, run).key(1, OW | UPDATE).counted_keys(2, RO | ACCESS).flags(DENYOOM);
     family("sorted-set", "sortedset", TYPES_SINCE, [
         write("zadd key [NX|XX] [GT|LT] [CH] [INCR] (score member)...", zadd).key(1, RW | UPDATE).flags(DENYOOM | FAST)
-            .doc("Adds members or changes their scores, on conditions if wanted."),
+            .doc("Adds members or changes their scores, with optional conditions."),
         write("zincrby key increment member", incrby).key(1, RW | ACCESS | UPDATE).flags(DENYOOM | FAST).doc("Adds to the score of a member."),
         removes("zrem key member...", rem).flags(FAST).doc("Removes members and counts those that were there."),
         read("zcard key", |draft, words| Ok(count(set(draft, words.get(1))?.len()))).key(1, RO).flags(FAST).doc("Counts the members."),
@@ -78,12 +78,12 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("Removes a range of names."),
 
         combines("zunion numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]", |draft, words| combinations::show(draft, words, Union))
-            .doc("Returns the members of any set."),
+            .doc("Returns the union of sets."),
         combines("zinter numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]", |draft, words| combinations::show(draft, words, Intersection))
-            .doc("Returns the members of all sets."),
+            .doc("Returns the intersection of sets."),
         combines("zdiff numkeys key... [WITHSCORES]", |draft, words| combinations::show(draft, words, Difference))
-            .doc("Returns the members that only the first set has."),
-        combines("zintercard numkeys key... [LIMIT limit]", combinations::length).doc("Counts the members of all sets."),
+            .doc("Returns the difference: the members that only the first set has."),
+        combines("zintercard numkeys key... [LIMIT limit]", combinations::length).doc("Counts the members of the intersection."),
         stores("zunionstore destination numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)]", |draft, words| combinations::keep(draft, words, Union, "zunionstore"))
             .doc("Stores the result of ZUNION."),
         stores("zinterstore destination numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)]", |draft, words| combinations::keep(draft, words, Intersection, "zinterstore"))

@@ -19,7 +19,7 @@ pub(super) use reads::{Request, pinned};
 pub(super) fn rows() -> Vec<Spec> {
     family("stream", "stream", TYPES_SINCE, [
         write("xadd key [NOMKSTREAM] [(MAXLEN|MINID) [=|~] threshold [LIMIT count]] entry-id (field value)...", add)
-            .key(1, RW | UPDATE).flags(DENYOOM | FAST).doc("Appends an entry, and trims the stream if wanted.")
+            .key(1, RW | UPDATE).flags(DENYOOM | FAST).doc("Appends an entry, and optionally trims the stream.")
             .differs("An entry has at most `max_value_bytes`. `~` removes entries in steps of 100."),
         write("xdel key entry-id...", del).key(1, RW | DELETE).flags(FAST).doc("Removes entries and counts those that were there."),
         write("xtrim key (MAXLEN|MINID) [=|~] threshold [LIMIT count]", trim).key(1, RW | DELETE).doc("Removes the oldest entries."),
@@ -47,7 +47,7 @@ pub(super) fn rows() -> Vec<Spec> {
 
         container("xgroup").doc("Manages consumer groups."),
         write("xgroup|create key group entry-id [MKSTREAM] [ENTRIESREAD entries-read]", |draft, words| groups::set(draft, words, true))
-            .key(2, RW | INSERT).flags(DENYOOM).doc("Makes a group."),
+            .key(2, RW | INSERT).flags(DENYOOM).doc("Creates a consumer group."),
         write("xgroup|setid key group entry-id [ENTRIESREAD entries-read]", |draft, words| groups::set(draft, words, false))
             .key(2, RW | UPDATE).doc("Sets the last entry that a group was given."),
         write("xgroup|destroy key group", groups::destroy).key(2, RW | DELETE).doc("Removes a group."),

@@ -137,7 +137,7 @@ pub enum MembershipError {
     #[error("more than one voter differs, which needs a joint membership")]
     TooManyDiffer,
     /// A joint membership must be left before anything else.
-    #[error("the membership is joint already: an earlier change has not ended")]
+    #[error("the membership is joint already: an earlier change is still in progress")]
     Joint,
     /// There is no joint membership to leave.
     #[error("the membership is not joint")]
