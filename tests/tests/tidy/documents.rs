@@ -12,12 +12,13 @@ fn documents() -> Vec<Source> {
     found
 }
 
-/// The names by which links reach the headings of a document, as GitHub makes them.
+/// The name by which links reach a heading, as GitHub makes it.
+fn anchor(heading: &str) -> String {
+    let text = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+    text.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect()
+}
+
 fn anchors(document: &str) -> BTreeSet<String> {
-    let anchor = |heading: &str| {
-        let text = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
-        text.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect()
-    };
     document.lines().filter(|line| line.starts_with('#')).map(anchor).collect()
 }
 
@@ -134,6 +135,25 @@ fn joined<'a>(lines: impl Iterator<Item = (usize, &'a str)>) -> Vec<(usize, Stri
     joined
 }
 
+/// Whether a line of a `console` block is a command or its continuation, and no output.
+fn is_typed(line: &str) -> bool {
+    line.starts_with("$ ") || line.starts_with("    ")
+}
+
+/// The commands of the `console` blocks of a section, which `follow PAGE#ANCHOR` of `.ci/manual`
+/// runs.
+fn followed(link: &str) -> Vec<Vec<String>> {
+    let (page, section) = link.split_once('#').unwrap();
+    let text = fs::read_to_string(workspace().join(page)).unwrap();
+    let mut lines = text.lines().skip_while(|line| !line.starts_with('#') || anchor(line) != section);
+    assert!(lines.next().is_some(), ".ci/manual follows {link}, which does not exist");
+    let section: Vec<&str> = lines.take_while(|line| !line.starts_with("##")).collect();
+    let section = section.join("\n");
+    let blocks = section.split("```console\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let typed = blocks.flat_map(str::lines).filter(|line| is_typed(line));
+    joined(typed.enumerate()).iter().map(|(_, line)| words(line.trim_start_matches("$ "))).collect()
+}
+
 /// The commands of a document with their lines: in blocks of code and inside of sentences.
 fn commands(document: &str) -> Vec<(usize, Vec<String>)> {
     let (mut blocks, mut spans) = (Vec::new(), Vec::new());
@@ -144,6 +164,7 @@ fn commands(document: &str) -> Vec<(usize, Vec<String>)> {
             (Some(language), None) => fence = Some(language),
             (Some(_), Some(_)) => fence = None,
             (None, Some("sh")) => blocks.push((number, text)),
+            (None, Some("console")) if is_typed(line) => blocks.push((number, text)),
             (None, Some(_)) => {}
             (None, None) if line.starts_with("    ") => blocks.push((number, text)),
             (None, None) => spans.extend(line.split('`').skip(1).step_by(2).map(|span| (number, span))),
@@ -175,7 +196,11 @@ fn scripts_run_the_commands_in_documents() {
     let texts = files.filter_map(|entry| fs::read_to_string(entry.unwrap().path()).ok());
     let scripts: Vec<String> = texts.filter(|text| text.starts_with("#!")).collect();
     let lines = scripts.iter().flat_map(|script| joined(script.lines().enumerate()));
-    let lines: Vec<Vec<String>> = lines.map(|(_, line)| words(line.trim())).collect();
+    let lines = lines.map(|(_, line)| words(line.trim())).flat_map(|line| match &line[..] {
+        [first, link] if first == "follow" && link.contains('#') => followed(link),
+        _ => vec![line],
+    });
+    let lines: Vec<Vec<String>> = lines.collect();
     let mut complaints = Vec::new();
     for document in documents() {
         for (number, command) in commands(&document.text) {
