@@ -167,7 +167,7 @@ impl<T> Connection<T> {
 pub(crate) struct Front<T> {
     connections: Spin<FxHashMap<u64, Arc<Connection<T>>>>,
     stop: Stop,
-    listener: OnceLock<Arc<TcpListener>>,
+    listeners: Spin<Vec<Arc<TcpListener>>>,
     /// Set before accepting begins, if clients must speak TLS.
     tls: OnceLock<ServerTls>,
     next_id: AtomicU64,
@@ -201,7 +201,7 @@ impl<T: Send + Sync + 'static> Front<T> {
         Arc::new(Front {
             connections: Spin::new(FxHashMap::default()),
             stop: Stop::default(),
-            listener: OnceLock::new(),
+            listeners: Spin::default(),
             tls: OnceLock::new(),
             next_id: AtomicU64::new(1),
             limit: AtomicUsize::new(terms.limit),
@@ -264,7 +264,8 @@ impl<T: Send + Sync + 'static> Front<T> {
         make: impl Fn() -> T,
         serve: impl Fn(&Stream, &Connection<T>) + Send + Sync + 'static,
     ) {
-        let listener = self.listener.get_or_init(|| Arc::new(listener)).clone();
+        let listener = Arc::new(listener);
+        self.listeners.lock(|listeners| listeners.push(Arc::clone(&listener)));
         let serve = Arc::new(serve);
         let mut reported: Option<Instant> = None;
         while !self.is_stopping() {
@@ -391,7 +392,7 @@ impl<T: Send + Sync + 'static> Front<T> {
     /// ends them too.
     pub(crate) fn stop(&self, deadline: Instant) {
         self.stop.begin();
-        if let Some(listener) = self.listener.get() {
+        for listener in self.listeners.lock(|listeners| listeners.clone()) {
             // Wakes the accepting fiber; an error means that it was awake already.
             let _ = listener.shutdown();
         }

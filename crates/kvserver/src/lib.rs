@@ -12,6 +12,8 @@ pub mod config;
 
 mod value;
 
+mod slots;
+
 mod keyspace;
 
 mod redis;
@@ -25,6 +27,8 @@ mod legacy;
 mod wire;
 
 mod group;
+
+mod shards;
 
 pub mod store {
     //! The state machine, and the views from which any number of fibers read it.

@@ -54,7 +54,7 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
         "kvserver",
         &[
             &["command", "durable", "logging", "per_thread", "runtime", "stop", "stream"],
-            &["value"],
+            &["slots", "value"],
             &["config", "metrics", "rdb"],
             &["front", "keyspace", "script", "traces"],
             &["redis"],
@@ -62,7 +62,7 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
             &["legacy", "machine"],
             &["wire"],
             &["clerk", "group"],
-            &["members"],
+            &["members", "shards"],
             &["http", "resp", "service"],
             &["ctl", "node"],
         ],

@@ -93,6 +93,11 @@ impl Rights {
         self.check("cluster meet", []).and_then(|()| self.check("cluster forget", []))
     }
 
+    /// Checks a change of the shards. The new ones get a copy of all data and of the users.
+    pub(crate) fn check_shard_change(&self) -> Result<(), String> {
+        self.check_member_change().and_then(|()| self.check_backup())
+    }
+
     /// Checks a transfer of the leadership.
     pub(crate) fn check_transfer(&self) -> Result<(), String> {
         self.check("cluster failover", [])
@@ -128,7 +133,7 @@ impl Rights {
         const UNKNOWN: &str = "unknown command, or wrong number of arguments";
         // The rules pass what the Redis port refuses before it asks them.
         let spec = redis::find(&words).ok_or(UNKNOWN)?;
-        if spec.check_reserved(database, &words).is_err() {
+        if spec.check_reserved(database, &words).is_err() || redis::is_between_shards(words) {
             // The keys of the server hold the users. Who may change these can get any right.
             return self.check("acl setuser", [&Bytes::new()]);
         }

@@ -251,6 +251,11 @@ pub trait Backend: Send + Sync + 'static {
         vec![DatabaseCounts { keys: self.status().keys, ..DatabaseCounts::default() }]
     }
 
+    /// All shards, as `kvctl shard list --json` prints them. `None` if the cluster has none.
+    fn shards(&self) -> Option<serde_json::Value> {
+        None
+    }
+
     /// Scripts that `EVALSHA` finds.
     fn remembered_scripts(&self) -> usize {
         0

@@ -72,11 +72,21 @@ pub(crate) fn put_header(out: &mut Vec<u8>, time: Option<u64>) {
 /// Reads an entry after its first byte.
 pub(super) fn take_entry(mut reader: Reader) -> Result<(Option<u64>, Effects), DecodeError> {
     let time = Some(reader.varint()?).filter(|time| *time > 0);
+    Ok((time, take_rest(reader)?))
+}
+
+/// Reads effects that stand one after the other.
+pub(crate) fn take_all(bytes: Bytes) -> Result<Effects, DecodeError> {
+    take_rest(Reader::new(bytes))
+}
+
+#[inline]
+fn take_rest(mut reader: Reader) -> Result<Effects, DecodeError> {
     let mut effects = Effects::new();
     while reader.remaining() > 0 {
         effects.push(Effect::take(&mut reader)?);
     }
-    Ok((time, effects))
+    Ok(effects)
 }
 
 impl Effect {

@@ -34,6 +34,8 @@ pub(crate) mod effect;
 
 pub(crate) mod edit;
 
+pub(crate) mod elsewhere;
+
 pub(crate) mod events;
 
 pub(crate) mod random;

@@ -11,18 +11,21 @@ pub(crate) struct Origin {
     pub(crate) term: u64,
     /// See [`Effect::Author`](super::effect::Effect::Author).
     pub(crate) author: u64,
+    /// From another shard: the one that is meant. Its addresses may be those of other nodes by now.
+    pub(crate) shard: u64,
 }
 
 impl Origin {
     /// Reads what `Display` has written.
     pub(crate) fn parse(text: &str) -> Option<Origin> {
         let mut numbers = text.split(' ').map(|number| u64::from_str_radix(number, 16).ok());
-        Some(Origin { ticket: numbers.next()??, term: numbers.next()??, author: numbers.next()?? })
+        let mut next = || numbers.next()?;
+        Some(Origin { ticket: next()?, term: next()?, author: next()?, shard: next().unwrap_or(0) })
     }
 }
 
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x} {:x} {:x}", self.ticket, self.term, self.author)
+        write!(f, "{:x} {:x} {:x} {:x}", self.ticket, self.term, self.author, self.shard)
     }
 }

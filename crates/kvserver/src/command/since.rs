@@ -46,6 +46,9 @@ pub(crate) const EFFECTS_SINCE: u16 = 7;
 /// The first version that has other types than strings, blocking commands and pub/sub.
 pub(crate) const TYPES_SINCE: u16 = 7;
 
+/// The first version that can be a shard.
+pub(crate) const SHARDS_SINCE: u16 = 7;
+
 /// The first version that reads an entry which sets the time of the log back.
 pub(crate) const SET_BACK_SINCE: u16 = 7;
 

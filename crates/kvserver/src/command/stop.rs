@@ -1,5 +1,7 @@
 //! Why a command, a transaction or a script is stopped before its end. It has then changed nothing.
 
+use super::elsewhere::Elsewhere;
+
 /// The error at `max_memory`. Client libraries know it, because Redis sends the same.
 pub(crate) const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
@@ -22,6 +24,8 @@ pub(crate) enum Stop {
     Values,
     /// A member could not read its effects.
     Version,
+    /// It has a key that this shard does not serve.
+    Elsewhere(Elsewhere),
 }
 
 impl Stop {
@@ -35,6 +39,7 @@ impl Stop {
             Stop::Effects => format!("the {what} changes too much at once"),
             Stop::Replies => format!("the reply of the {what} is too large"),
             Stop::Values => format!("the {what} uses too many values at once"),
+            Stop::Elsewhere(elsewhere) => elsewhere.to_string(),
             Stop::Version => format!("the {what} needs a newer release on all nodes"),
         };
         format!("ERR {cause}. It has changed nothing.")

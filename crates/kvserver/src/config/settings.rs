@@ -171,6 +171,8 @@ settings! {
         "Whether a node without a password refuses Redis clients of other machines. Conf files of 0.1.0, which do not have this key, keep working as with off.";
     + hello_server: String = "moon", "text", text,
         "What HELLO returns as the name of the server. Set it to redis for clients that check it, as redis-py does before it enables client-side caching.";
+    + cluster_port_offset: u16 = "10000", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
+        "In a cluster with shards, each node also listens for Redis Cluster clients: on the port of nodeNresp plus this. 0 opens no such listener. Equal on all nodes of a shard.";
     + preferred_zone: Option<String> = "", "the nodeNzone of some node, none for no preference", zone,
         "The zone whose voters lead whenever one of them is up and keeps up. Choose the one with the clients that write most. Equal on all nodes.";
     tick_ms: Duration = "10", "milliseconds, 1 to 1000", milliseconds(1, 1_000),

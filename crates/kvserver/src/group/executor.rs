@@ -399,6 +399,7 @@ impl Round<'_> {
     fn append(&mut self, old_entry: Option<&[u8]>) -> usize {
         let place = self.output.push(old_entry.or(self.draft.entry()).expect("it has effects"));
         self.presence.note_changes(&self.draft);
+        self.draft.last_slot().into_iter().for_each(|slot| self.group.load.note(slot));
         self.draft.seal();
         *self.time = self.draft.time();
         place

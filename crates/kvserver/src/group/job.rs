@@ -149,7 +149,7 @@ impl<T: Operation> Task for Job<T> {
                 logged = self.answers.len();
             }
             // The client retries it, so nothing may overtake it.
-            if matches!(self.answers.last(), Some(Err(KvError::NotAppended { .. }))) {
+            if matches!(self.answers.last(), Some(Err(error)) if error.is_retried()) {
                 break;
             }
         }

@@ -14,7 +14,7 @@
 //! - `reads`: batches without a write. `scripts`: what runs Lua, and stops it.
 //! - `clock`: the time by which keys expire. `expiry`: their removal.
 //! - `versions`: what all members understand. `memory`: `max_memory`; `eviction`.
-//! - `presence`: the blocked clients of all nodes.
+//! - `presence`: the blocked clients of all nodes. `load`: the slots that are written most.
 
 mod clock;
 
@@ -25,6 +25,8 @@ mod executor;
 mod expiry;
 
 mod job;
+
+mod load;
 
 mod memory;
 
@@ -55,12 +57,13 @@ use raft_core::replica::{ProposeError, ReadError, Replica};
 use crate::command::{KvError, Origin, ReadMode, Refusal};
 use crate::keyspace::{Bounds, Store, Usage};
 use crate::machine::KvMachine;
-use crate::redis::Needs;
+use crate::redis::{Needs, Route};
 use crate::runtime;
 use crate::stop::Stop;
 use clock::Clock;
 pub(crate) use eviction::{POLICIES, POLICY_SETTING};
 use job::{Failure, Job, Task};
+use load::Load;
 pub(crate) use memory::MEMORY_SETTING;
 use operation::Chore;
 pub(crate) use operation::{Answer, Operation};
@@ -133,6 +136,7 @@ pub(crate) struct Group {
     usage: OnceLock<Usage>,
     /// Keys that this node has evicted as the leader.
     pub(crate) evicted: AtomicU64,
+    pub(crate) load: Load,
     /// See [`Group::round_trip`], in microseconds.
     round_trip_us: AtomicU64,
     /// A round has failed, so the clients that it has served are not served.
@@ -158,6 +162,7 @@ impl Group {
             known_version: AtomicU16::new(0),
             usage: OnceLock::new(),
             evicted: AtomicU64::new(0),
+            load: Load::new(),
             round_trip_us: AtomicU64::new(0),
             has_failed: Arc::default(),
         });
@@ -250,6 +255,11 @@ impl Group {
         let Needs { writes, lua } = batch.iter().map(T::needs).fold(Needs::default(), Needs::with);
         if !writes && let Some(answers) = T::read(self, batch, lua, terms)? {
             return Ok(answers);
+        }
+        if let Some((slots, pause)) = self.store.tap.brake()
+            && batch.iter().any(|it| matches!(it.route(), Route::Slot(slot) if slots.contains(slot)))
+        {
+            time::sleep(pause);
         }
         self.write(batch, lua, terms)
     }

@@ -11,7 +11,7 @@ use crate::command::reply::Types;
 use crate::command::stop::{OUT_OF_MEMORY, Stop};
 use crate::command::{Call, Command, KvError, Outcome, Program, Refusal, Reply};
 use crate::keyspace::Draft;
-use crate::redis::{self, Needs};
+use crate::redis::{self, Needs, Route};
 
 /// Most bytes of replies in one receipt.
 const RECEIPT_BYTES: usize = 32 << 10;
@@ -37,7 +37,15 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
 
     /// The answer if it was stopped, and has changed nothing.
     fn stopped(&self, stop: Stop) -> Answer<Self> {
+        if let Stop::Elsewhere(elsewhere) = stop {
+            return Err(elsewhere.error());
+        }
         Err(KvError::Invalid { message: stop.error("command").trim_start_matches("ERR ").to_owned() })
+    }
+
+    /// Where a sharded cluster executes it.
+    fn route(&self) -> Route {
+        Route::Any
     }
 
     /// Executes the first operations of a batch without writes. `None` if the executor must.
@@ -134,7 +142,14 @@ impl Operation for Program {
         }
     }
 
+    fn route(&self) -> Route {
+        Route::of(self, true)
+    }
+
     fn stopped(&self, stop: Stop) -> Answer<Program> {
+        if let Stop::Elsewhere(elsewhere) = stop {
+            return Err(elsewhere.error());
+        }
         let error = match self {
             Program::Limited { program, .. } => return program.stopped(stop),
             Program::Single(call) if stop == Stop::Late && begins_with(call, &["function"], "load") => {

@@ -26,6 +26,7 @@ use crate::command::program::encode_replies_with;
 use crate::command::reply::Types;
 use crate::command::{Call, Reply, random};
 use crate::keyspace::Draft;
+use crate::keyspace::reserved::OWNERSHIP;
 use crate::redis::blocking::{self, Wanted};
 use crate::redis::{self, Words};
 
@@ -45,6 +46,8 @@ pub(super) struct Presence {
     queues: HashMap<QueueName, BTreeMap<Turn, u64>>,
     /// Queues whose key has changed, each with the first turn that has not tried since.
     ready: VecDeque<(QueueName, Turn)>,
+    /// Tickets whose slot is not served any more. Their nodes ask again.
+    displaced: Vec<u64>,
     turns: u64,
 }
 
@@ -184,6 +187,14 @@ impl Presence {
             return;
         }
         let (changes, mut names) = (draft.changes(), Vec::new());
+        if changes.keys.iter().any(|(_, key, _)| key == OWNERSHIP) {
+            let gone = self.queues.iter().filter(|((_, key, _), _)| !draft.serves(key));
+            let gone: Vec<u64> = gone.flat_map(|(_, queue)| queue.values().copied()).collect();
+            for ticket in gone {
+                let waiter = self.remove(ticket);
+                self.displaced.extend(waiter.map(|_| ticket));
+            }
+        }
         for database in changes.emptied() {
             names.extend(
                 self.queues.keys().filter(|name| name.0 == database && name.2 == Wanted::Group).cloned(),
@@ -206,12 +217,16 @@ impl Presence {
     }
 
     pub(super) fn has_ready(&self) -> bool {
-        !self.ready.is_empty()
+        !self.ready.is_empty() || !self.displaced.is_empty()
     }
 
     /// Lets the next client try whose key has changed. Returns its ticket if it is served: the
     /// draft then has the entry for that.
     pub(super) fn serve_next(&mut self, draft: &mut Draft<'_>) -> Option<u64> {
+        if let Some(ticket) = self.displaced.pop() {
+            serve(draft, ticket, None);
+            return Some(ticket);
+        }
         let ((database, key, wanted), first) = self.ready.front_mut()?;
         let item = draft.get_from(*database, key);
         let queue =

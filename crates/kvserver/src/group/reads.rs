@@ -145,7 +145,7 @@ fn execute(
         let answer = draft.take_stop().map_or(answer, |stop| program.stopped(stop));
         bytes += Program::answer_bytes(&answer) + draft.work();
         answers.push(answer);
-        if bytes >= reply_bytes || matches!(answers.last(), Some(Err(KvError::NotAppended { .. }))) {
+        if bytes >= reply_bytes || matches!(answers.last(), Some(Err(error)) if error.is_retried()) {
             break;
         }
     }

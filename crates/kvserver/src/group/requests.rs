@@ -14,7 +14,7 @@ use crate::command::{
 };
 use crate::keyspace::Draft;
 use crate::keyspace::sessions::{self, Admission};
-use crate::redis::{self, Needs};
+use crate::redis::{self, Needs, Route};
 
 /// The errors of the commands below.
 const ERRORS: [CommandError; 4] = [
@@ -29,6 +29,10 @@ impl Operation for Request {
 
     fn needs(&self) -> Needs {
         Needs { writes: matches!(self, Request::Write(_)), lua: false }
+    }
+
+    fn route(&self) -> Route {
+        Route::of_request(self)
     }
 
     fn payload_bytes(&self) -> usize {

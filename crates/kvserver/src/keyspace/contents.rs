@@ -32,11 +32,13 @@ use super::receipts::Receipts;
 use super::removals::Removals;
 use super::reserved::{self, RESERVED, RESERVED_DATABASE, USERS};
 use super::sessions::SessionRecord;
+use super::tap::Tap;
 use super::versions::Versions;
 use crate::command::program::DATABASES;
 use crate::command::read::{MAX_SCAN_BYTES, MAX_SCAN_KEYS};
 use crate::command::{DatabaseCounts, KeyPage, Read, ReadOutcome, ScanPage};
 use crate::per_thread::{self, PerThread};
+use crate::slots::Routes;
 pub(crate) use crate::value::{Collection, Value};
 
 /// How often a point read is tried without a pin.
@@ -284,12 +286,26 @@ pub struct Store {
     changes: Arc<Changes>,
     pub(crate) notices: Arc<Notices>,
     pub(crate) receipts: Arc<Receipts>,
+    pub(crate) tap: Arc<Tap>,
+    routes: Arc<PerThread<Option<Arc<Routes>>>>,
 }
 
 impl Store {
     pub(crate) fn new(contents: Arc<Contents>) -> Store {
         let current = Arc::new(PerThread::new(|| Arc::clone(&contents)));
-        Store { current, changes: Arc::default(), notices: Arc::default(), receipts: Arc::default() }
+        let (changes, notices, receipts, tap, routes) = Default::default();
+        Store { current, changes, notices, receipts, tap, routes }
+    }
+
+    /// What the published state knows of the shards; `None` if the cluster has none. It is another
+    /// `Arc` after each change of a shared key.
+    pub(crate) fn routes(&self) -> Option<Arc<Routes>> {
+        self.routes.get()
+    }
+
+    pub(crate) fn set_routes(&self, routes: &Option<Arc<Routes>>) {
+        self.routes.set(routes);
+        self.notices.shards.notify_one();
     }
 
     /// The state as it is now. It stays the same state, though not the same revision, until the
@@ -543,6 +559,22 @@ impl Pin {
         assert!(revision >= self.revision, "revision {revision} is before the pinned {}", self.revision);
         assert_eq!(self.reach, Reach::AllLater, "revision {revision} may be gone");
         Pin::new(&self.contents, self.slot, Some(revision), self.reach)
+    }
+
+    /// Another pin of the same revision.
+    pub(crate) fn again(&self) -> Pin {
+        self.contents.pins.lock(self.slot, |pins| pins.add(self.revision, self.reach));
+        Pin { contents: Arc::clone(&self.contents), ..*self }
+    }
+
+    /// What a key holds at this revision.
+    pub(crate) fn item(&self, database: u8, key: &Bytes) -> Option<Item> {
+        self.contents.item(database, key, self.revision)
+    }
+
+    /// What this revision knows of the shards; `None` if the cluster has none.
+    pub(crate) fn routes(&self) -> Option<Routes> {
+        super::Draft::for_reads(self, &Default::default(), 0, super::Bounds::WIDEST).routes()
     }
 
     pub(super) fn contents(&self) -> &Contents {

@@ -12,9 +12,11 @@
 mod changed;
 mod listing;
 mod meter;
+mod slots;
 mod values;
 
 use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -22,7 +24,7 @@ use super::contents::{Contents, Item, Pin, Value};
 use super::notices::Notice;
 use super::page::own;
 use super::pending::{Growth, Pending};
-use super::reserved::is_hidden;
+use super::reserved::{MAP, OWNERSHIP, is_hidden};
 use super::sessions::SessionRecord;
 use super::{Audience, Usage};
 use crate::command::effect::{self, Effect, Remembered};
@@ -30,6 +32,7 @@ use crate::command::program::{DATABASES, Rules};
 use crate::command::stop::Stop;
 use crate::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use crate::command::{CommandError, DatabaseCounts, Outcome, Session};
+use crate::slots::Ownership;
 pub(crate) use meter::{CHANGE_WORK, KEY_WORK, MAX_REPLY_BYTES, MAX_WORK};
 
 /// Marks what [`Draft::revision`] gives for a key that does not exist. No entry has such an index.
@@ -69,6 +72,11 @@ pub(crate) struct Draft<'a> {
     needs_time: Cell<bool>,
     /// See [`Draft::has_looked_up`].
     has_looked_up: Cell<bool>,
+    /// Set in a shard, but not in the state machine: it applies what the leader has decided.
+    ownership: Option<Arc<Ownership>>,
+    has_changed_ownership: bool,
+    /// See [`Draft::last_slot`].
+    last_slot: Cell<Option<u16>>,
 }
 
 /// What an entry changes.
@@ -153,6 +161,9 @@ impl<'a> Draft<'a> {
             meter: meter::Meter::default(),
             needs_time: Cell::new(false),
             has_looked_up: Cell::new(false),
+            ownership: None,
+            has_changed_ownership: false,
+            last_slot: Cell::new(None),
         }
     }
 
@@ -170,7 +181,9 @@ impl<'a> Draft<'a> {
     /// A pinned state, for reads at a leader whose clock shows `now`.
     pub(crate) fn for_reads(pin: &'a Pin, counts: &'a Counts, now: u64, bounds: Bounds) -> Draft<'a> {
         let draft = Draft::new(pin.contents(), pin.revision(), counts, pin.revision(), pin.time());
-        Draft { now: now.max(draft.time), bounds, ..draft }
+        let mut draft = Draft { now: now.max(draft.time), bounds, ..draft };
+        draft.load_ownership();
+        draft
     }
 
     /// Turns a draft for reads into the executor's: it sees `pending`, too, and writes entries to
@@ -192,7 +205,9 @@ impl<'a> Draft<'a> {
             is_claimed: false,
         };
         let time = self.now.max(logged_time);
-        Draft { time, now: time, logged_time, writer: Some(writer), ..self }
+        let mut draft = Draft { time, now: time, logged_time, writer: Some(writer), ..self };
+        draft.load_ownership();
+        draft
     }
 
     /// Lets the executor's commands see the subscribers, and publish notifications.
@@ -254,6 +269,7 @@ impl<'a> Draft<'a> {
         (writer.start, self.index) = (writer.entry.len(), index);
         self.needs_time.set(false);
         self.has_looked_up.set(false);
+        self.last_slot.set(None);
         self.undo();
         self.restart_meter();
     }
@@ -267,6 +283,9 @@ impl<'a> Draft<'a> {
             writer.entry.truncate(writer.start);
             writer.growth.clear();
             (writer.adds_data, writer.is_claimed) = (false, false);
+        }
+        if self.has_changed_ownership {
+            self.load_ownership();
         }
     }
 
@@ -326,10 +345,8 @@ impl<'a> Draft<'a> {
 
     /// Makes the log get the leader's time, and remove some expired keys.
     pub(crate) fn log_time(&mut self) {
-        let writer = self.writer.as_mut().expect("only the executor makes entries");
-        writer.entry.clear();
-        effect::put_header(writer.entry, Some(self.time));
-        (writer.start, writer.is_claimed) = (writer.entry.len(), true);
+        self.advance_time(self.time);
+        self.claim_revision();
     }
 
     /// The changes so far.
@@ -453,7 +470,9 @@ impl<'a> Draft<'a> {
         }
         if let Some(writer) = &mut self.writer {
             effect.put(writer.entry);
-            writer.adds_data |= effect.adds_data();
+            // A move must end on a full disk, too.
+            writer.adds_data |=
+                effect.adds_data() && effect.key().is_none_or(|(_, key)| key != OWNERSHIP && key != MAP);
             if self.effect_bytes() > self.bounds.effect_bytes {
                 self.stop(Stop::Effects);
             }
@@ -540,9 +559,9 @@ impl<'a> Draft<'a> {
     /// The revision that has set a key last, as clients see it; 0 if it does not exist.
     pub(crate) fn set_at(&self, key: &Bytes) -> u64 {
         match self.changed(self.database, key) {
-            Some(Some(_)) => self.index,
+            Some(Some(_)) => self.shown_revision(self.index),
             Some(None) => 0,
-            None => self.before(self.database, key).map_or(0, |(revision, _)| revision),
+            None => self.before(self.database, key).map_or(0, |(revision, _)| self.shown_revision(revision)),
         }
     }
 
@@ -557,10 +576,12 @@ impl<'a> Draft<'a> {
         }
         if let Some((revision, item)) = self.before(database, key) {
             // A field that has expired is a change, also before it is removed.
-            return revision ^ (item.value.next_expiry() << 20 & (ABSENT - 1));
+            return self.shown_revision(revision) ^ (item.value.next_expiry() << 20 & (ABSENT - 1));
         }
         let pending = self.pending().and_then(|pending| pending.get(database, key));
         let stored = || self.contents.removals.last(database, key, self.revision.min(ABSENT - 1));
-        ABSENT | pending.map_or_else(stored, |(index, _)| index)
+        // The key may have been set and removed while another shard had its slot.
+        let gained = self.ownership.as_ref().map_or(0, |own| own.gained << 36 & (ABSENT - 1));
+        ABSENT | self.shown_revision(pending.map_or_else(stored, |(index, _)| index)) ^ gained
     }
 }

@@ -51,6 +51,10 @@ pub(crate) mod notices;
 
 pub(crate) mod receipts;
 
+pub(crate) mod relay;
+
+pub(crate) mod tap;
+
 mod audience;
 
 mod usage;

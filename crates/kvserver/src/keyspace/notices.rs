@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use bytes::Bytes;
 use fiber_runtime::sync::{Notify, Spin};
 
+use super::relay::Relay;
 use crate::command::events::Message;
 
 /// If more bytes wait, they are dropped and [`Notice::Gap`] takes their place.
@@ -59,6 +60,9 @@ pub(crate) struct Notices {
     /// The last entry with a notice that was queued, and that was delivered.
     queued: AtomicU64,
     delivered: AtomicU64,
+    pub(crate) relay: Relay,
+    /// Notified when the state has become that of a shard.
+    pub(crate) shards: Notify,
 }
 
 impl Notices {
@@ -72,7 +76,7 @@ impl Notices {
     }
 
     pub(crate) fn wants_changes(&self) -> bool {
-        self.caches.load(Ordering::SeqCst) > 0
+        self.caches.load(Ordering::SeqCst) > 0 || self.relay.wants_changes()
     }
 
     /// Queues the notices of the entries up to `index`, which readers see already.

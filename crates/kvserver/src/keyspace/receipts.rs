@@ -3,14 +3,27 @@
 //! The leader adds the reply to the entry of each forwarded write. If the leader dies before it has
 //! answered, the node waits for an entry of a later term. A write has then either left its receipt
 //! here, or will never be executed. Receipts are no part of the state.
+//!
+//! A node of another shard does not have this log. So each node keeps the latest receipts of such
+//! tickets, and that node asks for them.
 
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
+use fiber_runtime::time;
 use foldhash::HashMap;
 
 use crate::command::random;
+
+/// Marks the ticket of a node in another shard.
+const REMOTE: u64 = 1 << 63;
+
+/// Most bytes that the receipts of such tickets take, and what each takes beside its answers.
+const REMOTE_BYTES: usize = 8 << 20;
+const RECEIPT_BYTES: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct Receipts {
@@ -20,6 +33,16 @@ pub(crate) struct Receipts {
     issued: AtomicU64,
     /// By ticket. `None` if a snapshot has replaced entries that may have had receipts.
     open: Spin<HashMap<u64, Option<Vec<Bytes>>>>,
+    remote: Spin<Remote>,
+}
+
+#[derive(Debug, Default)]
+struct Remote {
+    /// When each was applied, its ticket, and its answers.
+    receipts: VecDeque<(Instant, u64, Bytes)>,
+    bytes: usize,
+    /// Receipts that were applied until then may be missing.
+    lost: Option<Instant>,
 }
 
 /// Collects the receipts of one batch until it is dropped.
@@ -30,7 +53,8 @@ pub(crate) struct Ticket<'a> {
 
 impl Default for Receipts {
     fn default() -> Receipts {
-        Receipts { base: (random::any() >> 2) + 1, issued: AtomicU64::new(0), open: Spin::default() }
+        let (issued, open, remote) = Default::default();
+        Receipts { base: (random::any() >> 2) + 1, issued, open, remote }
     }
 }
 
@@ -41,19 +65,48 @@ impl Receipts {
         Ticket { receipts: self, number }
     }
 
+    /// A ticket for a batch that another shard executes.
+    pub(crate) fn remote_ticket(&self) -> u64 {
+        REMOTE | (self.base + self.issued.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// The receipts of such a ticket of another node, whose batch was not sent before `since`. `None`
+    /// if some may be missing.
+    pub(crate) fn of_remote(&self, ticket: u64, since: Instant) -> Option<Vec<Bytes>> {
+        self.remote.lock(|Remote { receipts, lost, .. }| {
+            let own =
+                receipts.iter().filter(|(_, other, _)| *other == ticket).map(|(.., answers)| answers.clone());
+            lost.is_none_or(|lost| lost < since).then(|| own.collect())
+        })
+    }
+
     pub(crate) fn note(&self, ticket: u64, answers: Bytes) {
-        if ticket.wrapping_sub(self.base) < self.issued.load(Ordering::Relaxed) {
+        if ticket & REMOTE != 0 {
+            // A slice would keep the whole frame of its entry in memory.
+            let receipt = (time::now(), ticket, Bytes::copy_from_slice(&answers));
+            self.remote.lock(|remote| {
+                remote.bytes += answers.len() + RECEIPT_BYTES;
+                remote.receipts.push_back(receipt);
+                while remote.bytes > REMOTE_BYTES
+                    && let Some((applied, _, answers)) = remote.receipts.pop_front()
+                {
+                    remote.bytes -= answers.len() + RECEIPT_BYTES;
+                    remote.lost = remote.lost.max(Some(applied));
+                }
+            });
+        } else if ticket.wrapping_sub(self.base) < self.issued.load(Ordering::Relaxed) {
             self.open.lock(|open| open.get_mut(&ticket)?.as_mut().map(|all| all.push(answers)));
         }
     }
 
     pub(crate) fn note_gap(&self) {
         self.open.lock(|open| open.values_mut().for_each(|all| *all = None));
+        self.remote.lock(|remote| remote.lost = Some(time::now()));
     }
 
     /// What the log calls a connection of this node.
     pub(crate) fn author(&self, connection: u64) -> u64 {
-        self.base + connection
+        self.base.wrapping_add(connection)
     }
 
     /// The reverse. The authors of other nodes give numbers that no connection has.

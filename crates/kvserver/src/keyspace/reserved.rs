@@ -9,6 +9,7 @@
 //!   script      digest     the text of SCRIPT LOAD
 //!   evaluated   digest     generation, and the text of EVAL; without a name, the counts of all
 //!   setting     name       the number of CONFIG SET
+//!   shard       own, map   see `slots`
 //! ```
 
 use bytes::Bytes;
@@ -24,6 +25,11 @@ pub(crate) const RESERVED_DATABASE: u8 = DATABASES - 1;
 /// The key that holds the users.
 pub(crate) const USERS: &[u8] = b"\xffmoon\xffusers";
 
+/// The keys that hold the [`Ownership`](crate::slots::Ownership) and the [`Map`](crate::slots::Map).
+pub(crate) const OWNERSHIP: &[u8] = b"\xffmoon\xffshard\xffown";
+pub(crate) const MAP: &[u8] = b"\xffmoon\xffshard\xffmap";
+
+const SHARD: &str = "shard";
 pub(crate) const LIBRARY: &str = "library";
 pub(crate) const FUNCTION: &str = "function";
 pub(crate) const SCRIPT: &str = "script";
@@ -48,5 +54,10 @@ pub(crate) fn is_hidden(database: u8, key: &[u8]) -> bool {
 /// Whether a key is data, which a backup has. The others belong to this cluster and its
 /// connections.
 pub(crate) fn is_data(database: u8, key: &[u8]) -> bool {
-    !is_hidden(database, key) || [EVALUATED, SETTING].iter().all(|kind| name(kind, key).is_none())
+    !is_hidden(database, key) || [EVALUATED, SETTING, SHARD].iter().all(|kind| name(kind, key).is_none())
+}
+
+/// Whether a key of the last database is one that all shards copy from shard 0.
+pub(crate) fn is_shared(key: &[u8]) -> bool {
+    key.starts_with(RESERVED) && key != OWNERSHIP && name(EVALUATED, key).is_none()
 }

@@ -14,6 +14,8 @@ mod garbage;
 mod old_entries;
 mod restore;
 
+mod shard;
+
 mod snapshot;
 
 #[cfg(test)]
@@ -42,9 +44,10 @@ use crate::keyspace::notices::Notice;
 use crate::keyspace::page::{self, HeldValue};
 use crate::keyspace::pins::Horizon;
 use crate::keyspace::sessions::SessionTable;
-use crate::keyspace::{USERS, hashes, is_hidden};
+use crate::keyspace::{USERS, hashes, is_hidden, reserved};
 use ahead::Ahead;
 use garbage::{Garbage, Version};
+use shard::Shard;
 pub use snapshot::{Frozen, SnapshotError};
 
 /// Versions removed per published batch beyond four for each one the batch superseded: the queue
@@ -102,6 +105,7 @@ pub struct KvMachine {
     /// An entry with effects was applied, so all members read the newest snapshots.
     has_effects: bool,
     ahead: Ahead,
+    shard: Shard,
 }
 
 /// The writer's side of one database.
@@ -156,23 +160,27 @@ impl KvMachine {
             edits: Vec::new(),
             has_effects: false,
             ahead: Ahead::default(),
+            shard: Shard::default(),
         }
     }
 
     /// An empty state behind `store`: all clones of it read this state from now on.
     pub(crate) fn behind(store: Store) -> KvMachine {
         let machine = KvMachine::new();
-        let machine = KvMachine { store, ..machine };
+        let mut machine = KvMachine { store, ..machine };
         machine.take_over();
         machine
     }
 
     /// Makes this state the one that its store shows, in place of another.
-    fn take_over(&self) {
+    fn take_over(&mut self) {
+        self.load_routes();
         let store = &self.store;
         store.receipts.note_gap();
         store.replace(Arc::clone(&self.contents));
         store.changes().restart(self.index);
+        store.set_routes(&self.shard.routes);
+        store.notices.relay.restart(self.index);
         store.notices.user_changes.fetch_add(1, Ordering::SeqCst);
         store.notices.publish(self.index, &mut vec![(self.index, Notice::Gap)]);
     }
@@ -224,7 +232,11 @@ impl KvMachine {
             Body::Effects(mut effects) => {
                 self.has_effects = true;
                 self.take_annotations(&mut effects);
+                self.shard.tapped.iter_mut().for_each(|tapped| tapped.note(&effects));
                 self.apply_effects(index, effects);
+                if self.shard.has_changed {
+                    self.follow_routes(index);
+                }
                 self.author = 0;
             }
             Body::SetBack => {}
@@ -290,7 +302,7 @@ impl KvMachine {
     /// the entry has set and removed it, or it gets its first deadline. A key that has expired is
     /// removed only later.
     fn store_key(&mut self, index: u64, database: u8, key: &[u8], item: Option<Item>, notes_vanishing: bool) {
-        if let Some(ended) = self.expired(database, key).filter(|_| self.store.notices.is_wanted()) {
+        if let Some(ended) = self.expired(database, key).filter(|_| self.wants_expiry(key)) {
             self.note_expiry(index, database, key, &ended);
         }
         let may_vanish = match item {
@@ -358,7 +370,7 @@ impl KvMachine {
     /// Tells the clients of this node about such a key. Returns what is left of it.
     fn note_expiry(&mut self, index: u64, database: u8, key: &[u8], item: &Item) -> Option<Item> {
         let (rest, has_fields) = (item.clone().at(self.time), !item.has_ended(self.time));
-        if self.store.notices.is_wanted() {
+        if self.wants_expiry(key) {
             let key = Bytes::copy_from_slice(key);
             self.notices
                 .push((index, Notice::Expired { database, key, has_fields, is_gone: rest.is_none() }));
@@ -419,6 +431,7 @@ impl KvMachine {
         if std::mem::take(&mut self.has_changed_users) {
             self.store.notices.user_changes.fetch_add(1, Ordering::SeqCst);
         }
+        self.publish_shard();
         self.store.changes().publish(self.index, &mut self.fresh);
         self.store.notices.publish(self.index, &mut self.notices);
         let horizon = self.contents.advance_horizon();
@@ -494,7 +507,7 @@ impl KvMachine {
 
     /// Sets a key. An entry sets a key at most once. Returns the deadline that it had.
     fn set(&mut self, index: u64, database: u8, key: &[u8], item: Item) -> u64 {
-        if database == 0 {
+        if database == 0 && !self.shard.is_foreign(key) {
             if self.expired(0, key).is_some_and(|old| old.has_ended(self.time)) {
                 self.fresh.note_removed(index, key);
             }
@@ -510,7 +523,7 @@ impl KvMachine {
     /// Removes a key and gives its value, if it was there and had not ended.
     fn unset(&mut self, index: u64, database: u8, key: &[u8]) -> Option<Bytes> {
         let (_, old) = self.contents.database(database).get(key, u64::MAX)?;
-        if database == 0 {
+        if database == 0 && !self.shard.is_foreign(key) {
             self.fresh.note_removed(index, key);
         }
         self.put(database, key, (index, None), 0);
@@ -528,7 +541,8 @@ impl KvMachine {
     fn put(&mut self, database: u8, key: &[u8], version: page::Version, due: u64) -> u64 {
         if is_hidden(database, key) {
             self.has_changed_users |= key == USERS;
-        } else if self.store.notices.wants_changes() {
+            self.shard.has_changed |= key == reserved::OWNERSHIP || reserved::is_shared(key);
+        } else if self.store.notices.wants_changes() && !self.shard.is_foreign(key) {
             let notice = Notice::Changed { key: Bytes::copy_from_slice(key), author: self.author };
             self.notices.push((version.0, notice));
         }

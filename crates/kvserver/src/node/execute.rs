@@ -50,18 +50,11 @@ impl Node {
     /// Executes the first requests or programs of a batch; see
     /// [`Backend::execute_some`](crate::command::Backend::execute_some).
     pub(crate) fn execute_first<T: Routed>(&self, batch: &[T], options: ExecuteOptions) -> Vec<Answer<T>> {
-        let Some(first) = batch.first() else { return Vec::new() };
-        let limits = self.config.settings.limits();
-        if let Err(problem) = first.check(&limits) {
-            return vec![Err(problem)];
-        }
-        // One frame holds them when they are forwarded.
-        let (most, mut bytes) = (self.config.settings.max_frame_bytes / 2, first.payload_bytes());
-        let fitting = batch[1..].iter().take(T::MAX_BATCH - 1).take_while(|operation| {
-            bytes += operation.payload_bytes() + 64;
-            bytes <= most && operation.check(&limits).is_ok()
-        });
-        let part = &batch[..1 + fitting.count()];
+        let part = match self.fitting(batch) {
+            Ok([]) => return Vec::new(),
+            Ok(part) => part,
+            Err(problem) => return vec![Err(problem)],
+        };
         // The node may join a cluster with older members between two attempts.
         let attempt = |hop: Option<Hop>| match (self.understood(part), hop) {
             (Err(refusal), _) => Ok(vec![Err(refusal)]),
@@ -75,11 +68,27 @@ impl Node {
                 .unwrap_or_else(|trouble| vec![Err(trouble.error()); part.len()]);
         }
         if matches!(answers.last(), Some(Err(KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. }))) {
+            let limits = self.config.settings.limits();
             let skipped =
                 |operation: &T| operation.check(&limits).and(Err(KvError::refused(Refusal::Skipped)));
             answers.extend(batch[answers.len()..].iter().map(skipped));
         }
         answers
+    }
+
+    /// The first operations of a batch that are within the limits, and fit into one frame.
+    ///
+    /// # Errors
+    /// The first one is not within the limits.
+    pub(super) fn fitting<'a, T: Routed>(&self, batch: &'a [T]) -> Result<&'a [T], KvError> {
+        let (Some(first), limits) = (batch.first(), self.config.settings.limits()) else { return Ok(batch) };
+        first.check(&limits)?;
+        let (most, mut bytes) = (self.config.settings.max_frame_bytes / 2, first.payload_bytes());
+        let fitting = batch[1..].iter().take(T::MAX_BATCH - 1).take_while(|operation| {
+            bytes += operation.payload_bytes() + 64;
+            bytes <= most && operation.check(&limits).is_ok()
+        });
+        Ok(&batch[..1 + fitting.count()])
     }
 
     /// The first operations of a batch, up to the first one that some member does not understand.

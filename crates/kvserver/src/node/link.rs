@@ -1,15 +1,21 @@
 //! The node behind its listener for Redis clients.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::Node;
+use super::shards::Member;
 use crate::command::since::TYPES_SINCE;
-use crate::command::{Origin, Program, ReadMode};
-use crate::keyspace::notices::Notices;
+use crate::command::{KvError, Origin, Program, ReadMode};
+use crate::keyspace::notices::{Notice, Notices};
 use crate::resp::{Link, LocalReads};
 use crate::service::ExecuteOptions;
+use crate::shards::{Host as _, Port, Shards, terms_until};
+use crate::slots::{Routes, ShardId};
 use crate::wire::programs::ProgramAnswer;
+use crate::wire::proto::NoticesRequest;
+use crate::wire::shards::Description;
 
 impl Link for Node {
     fn node(&self) -> u64 {
@@ -60,15 +66,45 @@ impl Link for Node {
 
     fn run_as(
         &self,
-        connection: u64,
+        (connection, port): (Option<u64>, Port),
         programs: &[Program],
         deadline: Instant,
         reply_bytes: usize,
         mode: ReadMode,
     ) -> Vec<ProgramAnswer> {
-        let origin = Origin { author: self.group.store.receipts.author(connection), ..Origin::default() };
+        let author = connection.map_or(0, |connection| self.group.store.receipts.author(connection));
+        let origin = Origin { author, ..Origin::default() };
         let options = ExecuteOptions::new(deadline, reply_bytes, mode, self.forwarding());
-        self.execute_first(programs, ExecuteOptions { origin, ..options })
+        self.route_programs(programs, ExecuteOptions { origin, ..options }, port)
+    }
+
+    fn routes(&self) -> Option<Arc<Routes>> {
+        self.group.store.routes()
+    }
+
+    fn cluster_port_offset(&self) -> u16 {
+        self.config.settings.later().cluster_port_offset
+    }
+
+    fn describe(&self, shard: ShardId, age: Duration) -> Option<Arc<Description>> {
+        self.describe_shard(shard, age)
+    }
+
+    fn run_in(&self, shard: Option<ShardId>, program: Program, deadline: Instant) -> ProgramAnswer {
+        let (member, batch, terms) = (Member(self, self.forwarding()), [program], terms_until(deadline));
+        match shard {
+            None => member.run_here(&batch, terms).remove(0),
+            Some(shard) => Shards(&member).run_in(shard, &batch, terms).remove(0),
+        }
+    }
+
+    fn relayed(
+        &self,
+        shard: ShardId,
+        request: &NoticesRequest,
+        deadline: Instant,
+    ) -> Result<(Vec<(u64, Notice)>, u64), KvError> {
+        self.remote_notices(shard, request, deadline)
     }
 
     fn read_local(

@@ -62,6 +62,8 @@ mod service;
 
 mod settings;
 
+mod shards;
+
 mod signals;
 
 mod space;
@@ -118,6 +120,7 @@ use crate::members::Roster;
 use crate::metrics::{Counter, Registry};
 use crate::redis::monitor::Monitors;
 use crate::service::{ExecuteOptions, Forwarding};
+use crate::shards::{KnownScripts, Port};
 use crate::traces::Traces;
 use crate::wire::programs::ProgramAnswer;
 use crate::wire::requests::Answer;
@@ -162,6 +165,8 @@ pub struct Node {
     transport: Arc<RpcTransport>,
     /// Connections to the other nodes, for forwarding.
     pool: Pool,
+    remotes: shards::Remotes,
+    known_scripts: KnownScripts,
     started: Instant,
     metrics: Registry,
     forwarded: Arc<Counter>,
@@ -229,6 +234,8 @@ impl Node {
             cut_off_from: Spin::new(None),
             transport,
             pool,
+            remotes: shards::Remotes::default(),
+            known_scripts: KnownScripts::default(),
             started: time::now(),
             metrics,
             forwarded,
@@ -325,8 +332,8 @@ impl Backend for Node {
         reply_bytes: usize,
         read_mode: ReadMode,
     ) -> Vec<ProgramAnswer> {
-        let forwarding = self.forwarding();
-        self.execute_first(programs, ExecuteOptions::new(deadline, reply_bytes, read_mode, forwarding))
+        let options = ExecuteOptions::new(deadline, reply_bytes, read_mode, self.forwarding());
+        self.route_programs(programs, options, Port::Plain)
     }
 
     fn users(&self) -> Option<Bytes> {
@@ -366,7 +373,14 @@ impl Backend for Node {
         let mut databases = self.group.store.summary().databases.to_vec();
         let last = &mut databases[usize::from(RESERVED_DATABASE)];
         last.keys = last.keys.saturating_sub(self.group.store.view().hidden_keys());
+        for (counts, foreign) in databases.iter_mut().zip(self.foreign_keys()) {
+            counts.keys = counts.keys.saturating_sub(foreign);
+        }
         databases
+    }
+
+    fn shards(&self) -> Option<serde_json::Value> {
+        self.group.store.routes().map(|_| serde_json::json!(self.report_shards(false)))
     }
 
     fn remembered_scripts(&self) -> usize {

@@ -20,8 +20,10 @@ use super::routes::Routed;
 use crate::command::{APPLICATION_VERSION, Program};
 use crate::group::{Answer, Operation, Terms};
 use crate::machine::KvMachine;
+use crate::redis::Route;
 use crate::resp::LocalReads;
 use crate::service::{ExecuteOptions, Forwarding};
+use crate::slots::Elsewhere;
 
 /// After a read point has come too late, reads go to the leader for so long.
 const REST: Duration = Duration::from_secs(1);
@@ -73,12 +75,23 @@ impl Node {
         terms: Terms,
     ) -> Option<Vec<Answer<Program>>> {
         let limits = self.config.settings.limits();
-        let reads = batch.iter().take_while(|it| is_plain_read(*it) && it.check(&limits).is_ok()).count();
+        let routes = self.group.store.routes();
+        let is_own = |program: &Program| {
+            routes
+                .as_ref()
+                .is_none_or(|it| matches!(program.route(), Route::Slot(slot) if it.own.serves(slot)))
+        };
+        let reads = batch
+            .iter()
+            .take_while(|it| is_plain_read(*it) && it.check(&limits).is_ok() && is_own(it))
+            .count();
         let replica = self.readable().filter(|_| reads > 0)?;
         let seen = *local.seen.get_or_insert_with(|| self.newest_shown());
         let point =
             replica.read_point_within(local.staleness, seen, self.read_deadline(terms.deadline)).ok()?;
-        self.read_at(point, &batch[..reads], terms).inspect(|_| self.local_reads.increment())
+        let mut answers = self.read_at(point, &batch[..reads], terms)?;
+        answers.pop_if(|last| Elsewhere::of(last).is_some());
+        Some(answers).filter(|answers| !answers.is_empty()).inspect(|_| self.local_reads.increment())
     }
 
     /// An index that no answer of this node has gone beyond so far.

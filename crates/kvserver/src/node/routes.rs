@@ -18,7 +18,6 @@ use crate::command::{
     Choice, CommandError, KvError, Limits, NodeStatus, Origin, Program, Refusal, Request, Write,
 };
 use crate::group::{Answer, Operation};
-use crate::keyspace::receipts::Ticket;
 use crate::redis::{self, Needs};
 use crate::service::ExecuteOptions;
 use crate::wire::programs::{self, Failure};
@@ -132,7 +131,12 @@ impl Routed for Program {
         if let Program::Choice(choice) = self {
             check_choice(choice)?;
         }
-        Program::check(self, limits).map_err(invalid)
+        match Program::check(self, limits) {
+            Err(_) if matches!(self, Program::Single(call) if redis::is_between_shards(&call.words)) => {
+                Ok(())
+            }
+            checked => checked.map_err(invalid),
+        }
     }
 
     fn since(&self) -> u16 {
@@ -228,7 +232,7 @@ impl Node {
         let is_unknown = answers.iter().any(|answer| matches!(answer, Err(KvError::OutcomeUnknown { .. })));
         let settled = ticket
             .filter(|_| is_unknown)
-            .and_then(|it| self.settle::<T>(&it, batch.len(), origin.term, deadline));
+            .and_then(|it| self.settle::<T>(|| it.receipts(), batch.len(), origin.term, deadline));
         Ok(settled.unwrap_or(answers))
     }
 
@@ -242,9 +246,9 @@ impl Node {
     /// Waits until the log has all that a leader of `term` has executed of a batch of `length`, and
     /// returns the answers to that. `None` if it is not known until `deadline`, or that leader
     /// stays.
-    fn settle<T: Routed>(
+    pub(super) fn settle<T: Routed>(
         &self,
-        ticket: &Ticket<'_>,
+        receipts: impl Fn() -> Option<Vec<Bytes>>,
         length: usize,
         term: Term,
         deadline: Instant,
@@ -253,8 +257,7 @@ impl Node {
         loop {
             let (_, present, leader) = replica.standing();
             let is_over = present > term && replica.read_point(deadline).is_ok();
-            let receipts: Option<Vec<_>> = ticket.receipts()?.into_iter().map(T::RECEIPT?).collect();
-            let answers = receipts?.concat();
+            let answers = receipts()?.into_iter().map(T::RECEIPT?).collect::<Option<Vec<_>>>()?.concat();
             // A receipt is noted before local reads can see its entry.
             if is_over || (answers.len() == length && replica.read_point(deadline).is_ok()) {
                 return Some(answers);
@@ -269,7 +272,7 @@ impl Node {
 }
 
 /// The refusal, if the whole batch was refused because the node it was sent to does not lead.
-fn common_refusal<T>(answers: &[Result<T, KvError>]) -> Option<Trouble> {
+pub(super) fn common_refusal<T>(answers: &[Result<T, KvError>]) -> Option<Trouble> {
     let mut common = None;
     for answer in answers {
         match answer {

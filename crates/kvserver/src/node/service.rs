@@ -7,13 +7,15 @@ use fiber_rpc::Status;
 use raft_core::core::NodeId;
 
 use super::Node;
+use super::shards::identity;
 use crate::acl::Directory;
 use crate::command::backend::Capacity;
-use crate::command::{KeyPage, KvError, Program, Request};
+use crate::command::{KeyPage, KvError, Program, Refusal, Request};
 use crate::config::ClusterSecret;
 use crate::group::{Answer, Group};
 use crate::keyspace::Pin;
 use crate::service::{ExecuteOptions, Host, KvService};
+use crate::shards::Port;
 use crate::traces::Traces;
 use crate::wire::proto::{self, ChangeMemberRequest, MemberEntry, TransferRequest};
 
@@ -90,7 +92,15 @@ impl Host for Node {
     }
 
     fn execute_programs(&self, batch: &[Program], options: ExecuteOptions) -> Vec<Answer<Program>> {
+        let own = || self.group.store.routes().map(|it| identity(it.own.cluster, it.own.shard));
+        if options.origin.shard != 0 && own() != Some(options.origin.shard) {
+            return vec![Err(KvError::refused(Refusal::NotLeader))];
+        }
         self.execute_first(batch, options)
+    }
+
+    fn route_programs(&self, batch: &[Program], options: ExecuteOptions) -> Vec<Answer<Program>> {
+        Node::route_programs(self, batch, options, Port::Plain)
     }
 
     fn shown_index(&self) -> u64 {

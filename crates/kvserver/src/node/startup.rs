@@ -25,6 +25,7 @@ use super::outside::follow_members;
 use super::peers::{LateRaftService, PeerService};
 use super::process::{NodeError, Options};
 use super::running::Running;
+use super::shards::{ShardsService, record_members};
 use super::surroundings::ClockService;
 use super::vanished::leave_vanished_leaders;
 use super::watches::tell_watches;
@@ -37,7 +38,7 @@ use crate::service::KvService;
 use crate::service::gate::Gate;
 use crate::service::login::LoginService;
 use crate::traces::Traces;
-use crate::wire::proto::KvClockServer;
+use crate::wire::proto::{KvClockServer, KvShardsServer};
 use crate::{http, resp};
 
 /// What a frame with one entry takes beside it, at most.
@@ -126,6 +127,7 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         .service(KvService::members(Arc::clone(&node)))
         .service(KvService::health(Arc::clone(&node)))
         .service(KvService::backups(Arc::clone(&node)))
+        .service(KvShardsServer::new(ShardsService(Arc::clone(&node))))
         .service(KvService::watches(Arc::clone(&node)))
         .workers(crate::runtime::client_workers())
         .limits(server_limits(&settings, limits))
@@ -165,12 +167,16 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
     };
     let agent = begun.is_ok().then(|| FiberBuilder::new().name("members").spawn(run));
     type Body = fn(&Arc<Node>);
-    let fibers: [(_, Body); 5] = [
+    let fibers: [(_, Body); 9] = [
         ("follow-members", follow_members),
         ("observe-members", |node| observe_members(node)),
         ("tell-watches", |node| tell_watches(node)),
         ("leave-vanished", |node| leave_vanished_leaders(node)),
         ("write-backups", write_backups),
+        ("move-slots", |node| node.with_shards(|shards| shards.drive())),
+        ("keep-copies", |node| node.with_shards(|shards| shards.keep_copies())),
+        ("watch-freezes", |node| node.with_shards(|shards| shards.watch_freezes())),
+        ("record-members", record_members),
     ];
     for (name, run) in fibers {
         let node = Arc::clone(&node);

@@ -19,7 +19,9 @@ impl Node {
             uptime_ms: time::now().saturating_duration_since(self.started).as_millis() as u64,
             applied_index: summary.applied_index,
             revision: summary.revision,
-            keys: summary.keys.saturating_sub(self.group.store.view().hidden_keys()),
+            keys: summary
+                .keys
+                .saturating_sub(self.group.store.view().hidden_keys() + self.foreign_keys().sum::<u64>()),
             live_bytes: summary.live_bytes,
             sessions: summary.sessions,
             state_hash: format!("{:016x}", summary.state_hash),
@@ -160,6 +162,7 @@ impl Node {
             write_replica(&mut text, &replica.status());
         }
         self.write_health(&mut text);
+        self.write_shard(&mut text);
         self.findings.write_metrics(&mut text);
         if let Some(runtime) = Handle::try_current() {
             write_runtime(&mut text, &runtime.metrics());

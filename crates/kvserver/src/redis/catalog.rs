@@ -31,6 +31,7 @@ const FAMILIES: &[fn() -> Vec<Spec>] = &[
     super::once::rows,
     super::scripts::rows,
     super::functions::rows,
+    super::shards::rows,
     super::missing::rows,
 ];
 

@@ -25,15 +25,15 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("Runs a function that changes nothing."),
 
         container("function").doc("Keeps libraries of functions with the data."),
-        lua("function|load [REPLACE] code", load).flags(WRITE | DENYOOM).doc("Loads a library of functions."),
-        lua("function|delete name", delete).flags(WRITE).doc("Removes a library."),
+        lua("function|load [REPLACE] code", load).flags(WRITE | DENYOOM | SHARED).doc("Loads a library of functions."),
+        lua("function|delete name", delete).flags(WRITE | SHARED).doc("Removes a library."),
         lua("function|list [LIBRARYNAME pattern] [WITHCODE]", list).doc("Lists the libraries and their functions."),
-        lua("function|flush [ASYNC|SYNC]", flush).flags(WRITE).doc("Removes all libraries."),
+        lua("function|flush [ASYNC|SYNC]", flush).flags(WRITE | SHARED).doc("Removes all libraries."),
         lua("function|dump", dump).doc("Serializes all libraries for FUNCTION RESTORE, here or in Redis."),
-        lua("function|restore payload [FLUSH|APPEND|REPLACE]", restore).flags(WRITE | DENYOOM)
+        lua("function|restore payload [FLUSH|APPEND|REPLACE]", restore).flags(WRITE | DENYOOM | SHARED)
             .doc("Adds the libraries that FUNCTION DUMP has returned, here or in Redis."),
         lua("function|stats", stats).flags(ALLOW_BUSY).doc("Counts the libraries and functions.").differs("Shows no running script."),
-        lua("function|kill", kill).flags(ALLOW_BUSY).doc("Stops the scripts that are running."),
+        lua("function|kill", kill).flags(ALLOW_BUSY | ALL_SHARDS).doc("Stops the scripts that are running."),
     ])
 }
 
@@ -43,7 +43,7 @@ const MAY_READ: &str = "r";
 const MAY_WRITE: &str = "w";
 const MAY_EXCEED_MEMORY: &str = "m";
 
-const NOT_FOUND: &str = "ERR Library not found";
+pub(crate) const NOT_FOUND: &str = "ERR Library not found";
 
 /// The key of a function, which is found in any case of its letters.
 fn function_key(name: &str) -> Bytes {
@@ -209,7 +209,9 @@ fn load(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     }
     let name = library_name(code)?;
     let old = Library::kept(draft, session, name.as_bytes())?;
-    if old.is_some() && !replaces {
+    // Cluster clients send it to each shard, and the first one has loaded it for all.
+    let is_repeated = draft.ownership().is_some() && old.as_ref().is_some_and(|old| old.code == code);
+    if old.is_some() && !replaces && !is_repeated {
         return Err(format!("ERR Library '{name}' already exists").into());
     }
     Library::load(session, code)?.keep(draft, session, old)?;

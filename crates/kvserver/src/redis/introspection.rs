@@ -149,7 +149,7 @@ fn keys(words: Words<'_>, with_uses: bool) -> Result {
         let key = Reply::Bulk(request[place].clone());
         if with_uses { Reply::Array(vec![key, set(use_names(uses))]) } else { key }
     };
-    let keys: Vec<Reply> = row.keys_of(&request).map(describe).collect();
+    let keys: Vec<Reply> = row.all_keys_of(&request).map(describe).collect();
     if keys.is_empty() && !row.has(NO_MANDATORY_KEYS) {
         return Err("ERR Invalid arguments specified for command".into());
     }

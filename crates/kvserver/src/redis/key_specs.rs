@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use super::spec::OTHER_DATABASE;
-use super::{AsWords, Spec, parse_integer};
+use super::{AsWords, Spec, find, parse_integer};
 use crate::command::events::Topic;
 use crate::keyspace::{RESERVED, RESERVED_DATABASE};
 
@@ -52,8 +52,8 @@ impl Places {
         let (first, end, step) = match self {
             Places::Range { first, last: last @ 0.., step } => (first, last as usize + 1, step),
             Places::Range { first, last, step } => (first, count.saturating_add_signed(last + 1), step),
-            Places::Found { find, .. } => {
-                let Range { start, end } = find(words);
+            Places::Found { find: search, .. } => {
+                let Range { start, end } = search(words);
                 (start, end, 1)
             }
             Places::Counted { place } => {
@@ -74,6 +74,25 @@ impl Spec {
             let uses = keys.narrow.and_then(|narrow| narrow(words)).unwrap_or(keys.uses);
             keys.places.of(words).map(move |place| (place, uses))
         })
+    }
+
+    /// The same with the keys of the command that it executes.
+    pub(crate) fn all_keys_of(&self, words: &impl AsWords) -> impl Iterator<Item = (usize, u8)> {
+        let inner = self.inner(words).and_then(|inner| {
+            let keys = find(&inner)?.keys_of(&inner).map(|(place, uses)| (inner.1 + place, uses));
+            Some(keys.collect::<Vec<_>>())
+        });
+        self.keys_of(words).chain(inner.unwrap_or_default())
+    }
+
+    /// Whether no request of this row names several keys.
+    pub(crate) fn has_one_key_at_most(&self) -> bool {
+        match self.key_specs[..] {
+            [KeySpec { places: Places::Range { first, last, .. }, .. }] => {
+                first as isize == last && self.inner.is_none()
+            }
+            _ => self.key_specs.is_empty(),
+        }
     }
 
     /// Returns the place of each channel of a request, and whether it is a pattern.

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::shards::prepare_flush;
 use super::spec::*;
 use super::{
     Draft, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, delete, flag, note_new, number, ok,
@@ -21,10 +22,10 @@ use crate::value::{Kind, Value};
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     let generic = family("generic", "keyspace", 2, [
-        write("del key...", del).keys(1, -1, 1, RM | DELETE).doc("Removes keys and counts those that were there."),
-        write("unlink key...", del).keys(1, -1, 1, RM | DELETE).flags(FAST).doc("Removes keys and counts those that were there."),
-        read("exists key...", exists).keys(1, -1, 1, RO).flags(FAST | NO_TOUCH).doc("Counts the keys that exist."),
-        read("touch key...", exists).keys(1, -1, 1, RO).flags(FAST).doc("Counts the keys that exist."),
+        write("del key...", del).keys(1, -1, 1, RM | DELETE).flags(CUT).doc("Removes keys and counts those that were there."),
+        write("unlink key...", del).keys(1, -1, 1, RM | DELETE).flags(FAST | CUT).doc("Removes keys and counts those that were there."),
+        read("exists key...", exists).keys(1, -1, 1, RO).flags(FAST | NO_TOUCH | CUT).doc("Counts the keys that exist."),
+        read("touch key...", exists).keys(1, -1, 1, RO).flags(FAST | CUT).doc("Counts the keys that exist."),
         read("type key", type_of).key(1, RO).flags(FAST | NO_TOUCH).doc("Returns the type of a key's value."),
         write("rename key newkey", rename).key(1, RW | ACCESS | DELETE).key(2, OW | UPDATE).doc("Renames a key."),
         write("renamenx key newkey", renamenx).key(1, RW | ACCESS | DELETE).key(2, OW | INSERT).flags(FAST)
@@ -33,10 +34,10 @@ pub(super) fn rows() -> Vec<Spec> {
             .key(1, RO | ACCESS).key(2, OW | UPDATE).flags(DENYOOM | OTHER_DATABASE).doc("Copies a key."),
         write("move key db", move_to).key(1, RW | ACCESS | UPDATE).flags(FAST | OTHER_DATABASE)
             .doc("Moves a key to another database."),
-        read("randomkey", randomkey).doc("Returns any key.").differs("Prefers some keys to others."),
-        read("keys pattern", keys).categories("dangerous").doc("Returns the keys that match a pattern.")
+        read("randomkey", randomkey).flags(ALL_SHARDS).doc("Returns any key.").differs("Prefers some keys to others."),
+        read("keys pattern", keys).flags(ALL_SHARDS).categories("dangerous").doc("Returns the keys that match a pattern.")
             .differs("The reply has at most 64 MiB. A pattern that takes too long is refused."),
-        read("scan cursor [MATCH pattern] [COUNT count] [TYPE type]", scan).doc("Iterates over the keys page by page.")
+        read("scan cursor [MATCH pattern] [COUNT count] [TYPE type]", scan).flags(ALL_SHARDS).doc("Iterates over the keys page by page.")
             .differs("A cursor works at every node, and after a restart. Other numbers than cursors are refused."),
 
         container("object").doc("Describes how a value is stored."),
@@ -50,11 +51,11 @@ pub(super) fn rows() -> Vec<Spec> {
         plain("object|help", |_| lines(OBJECT_HELP)).flags(ALWAYS).doc("Lists the subcommands."),
     ]);
     let databases = family("server", "keyspace", 2, [
-        read("dbsize", dbsize).flags(FAST).doc("Counts the keys."),
+        read("dbsize", dbsize).flags(FAST | ALL_SHARDS).doc("Counts the keys."),
         write("swapdb index1 index2", swapdb).since(TYPES_SINCE).flags(FAST).categories("dangerous").doc("Exchanges two databases.")
             .differs("Takes time for each key, and is refused beyond a million keys."),
-        write("flushdb [ASYNC|SYNC]", flushdb).categories("dangerous").doc("Removes all keys of the database."),
-        write("flushall [ASYNC|SYNC]", flushall).categories("dangerous").doc("Removes all keys of all databases."),
+        write("flushdb [ASYNC|SYNC]", flushdb).flags(ALL_SHARDS).categories("dangerous").doc("Removes all keys of the database."),
+        write("flushall [ASYNC|SYNC]", flushall).flags(ALL_SHARDS).categories("dangerous").doc("Removes all keys of all databases."),
     ]);
     let memory = family("server", "", 2, [
         container("memory").doc("Reports the use of memory."),
@@ -273,6 +274,9 @@ fn move_to(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 }
 
 fn swapdb(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    if draft.ownership().is_some() {
+        return Err("ERR SWAPDB is not allowed in cluster mode".into());
+    }
     words.integer(1).map_err(|_| "ERR invalid first DB index")?;
     words.integer(2).map_err(|_| "ERR invalid second DB index")?;
     let (one, other) = (database_of(words, 1)?, database_of(words, 2)?);
@@ -350,12 +354,14 @@ fn dbsize(draft: &Draft<'_>, _: Words<'_>) -> Result {
 
 fn flushdb(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     check_flush(words)?;
+    prepare_flush(draft, draft.database()..draft.database() + 1);
     draft.apply(Effect::Flush { database: draft.database() });
     Ok(Reply::OK)
 }
 
 fn flushall(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     check_flush(words)?;
+    prepare_flush(draft, 0..DATABASES);
     (0..DATABASES).for_each(|database| draft.apply(Effect::Flush { database }));
     Ok(Reply::OK)
 }

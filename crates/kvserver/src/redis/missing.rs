@@ -4,11 +4,11 @@
 use super::spec::{ADMIN, Spec, missing};
 
 const COMMANDS: &str = "bgrewriteaof debug failover lolwut migrate pfdebug pfselftest psync replconf replicaof \
-    restore-asking slaveof sync cluster|countkeysinslot cluster|getkeysinslot cluster|links memory|malloc-stats memory|stats";
+    restore-asking slaveof sync cluster|links memory|malloc-stats memory|stats";
 
 /// The rights to some of these decide what a user may do with `kvctl`.
 const CLUSTER: &str = "addslots addslotsrange bumpepoch count-failure-reports delslots delslotsrange failover \
-    flushslots forget meet replicas replicate reset saveconfig set-config-epoch setslot slaves";
+    flushslots forget meet replicate reset saveconfig set-config-epoch setslot slaves";
 
 pub(super) fn rows() -> Vec<Spec> {
     missing("", COMMANDS, 0).chain(missing("cluster|", CLUSTER, ADMIN)).collect()

@@ -20,6 +20,7 @@ mod key_specs;
 mod manual;
 pub(crate) mod monitor;
 mod programs;
+mod routes;
 pub(crate) mod session;
 mod syntax;
 
@@ -45,6 +46,7 @@ mod pubsub;
 mod scripts;
 mod server;
 mod sets;
+mod shards;
 mod sort;
 mod sorted_sets;
 mod streams;
@@ -65,9 +67,12 @@ use crate::value::Value;
 pub(crate) use catalog::{MAX_ROWS, command, commands, find, rows};
 pub(crate) use connection::{Client, Local};
 pub(crate) use evaluated::keep_scripts;
+pub(crate) use functions::NOT_FOUND as NO_LIBRARY;
 pub(crate) use number::parse_integer;
 pub(crate) use programs::{Needs, choose, name_of, name_of_program, needs, only_reads, run, runs_scripts};
+pub(crate) use routes::{CROSS_SLOT, Route};
 pub(crate) use server::{Acl, Cluster, Config, Latency, Sentinel, Slowlog};
+pub(crate) use shards::is_between_shards;
 pub(crate) use sort::first_pattern;
 pub(crate) use spec::{Run, Spec};
 pub(crate) use strings::range;
@@ -125,7 +130,7 @@ pub(crate) fn execute(draft: &mut Draft<'_>, words: &[Bytes]) -> Reply {
 impl Spec {
     /// Executes a [checked](Spec::check) request that needs no connection.
     fn execute(&self, draft: &mut Draft<'_>, words: &[Bytes]) -> Reply {
-        if !draft.affords(0) {
+        if !draft.affords(0) || (draft.ownership().is_some() && !self.is_admitted(draft, words)) {
             return Reply::Null;
         }
         let effect_bytes = draft.effect_bytes();
@@ -149,6 +154,14 @@ impl Spec {
         }
         draft.take_turn(words.len() * crate::keyspace::draft::KEY_WORK);
         result.unwrap_or_else(Reply::from)
+    }
+
+    /// Whether a shard serves the keys of a request. Stops the draft if not.
+    fn is_admitted(&self, draft: &Draft<'_>, words: &[Bytes]) -> bool {
+        if self.has(spec::ALL_SHARDS) {
+            return draft.admit_all();
+        }
+        self.all_keys_of(&words).all(|(place, _)| draft.admit(draft.database(), &words[place]))
     }
 }
 

@@ -110,6 +110,9 @@ fn call(draft: &mut Draft<'_>, Call { database, words }: &Call) -> Reply {
 }
 
 fn transact(draft: &mut Draft<'_>, watched: &[Watched], calls: &[Call]) -> Reply {
+    if !watched.iter().filter(|it| it.revision != 0).all(|it| draft.admit(it.database, &it.key)) {
+        return Reply::Null;
+    }
     if watched.iter().any(|watched| draft.revision(watched.database, &watched.key) != watched.revision) {
         return Reply::NullArray;
     }
@@ -140,6 +143,9 @@ fn transact(draft: &mut Draft<'_>, watched: &[Watched], calls: &[Call]) -> Reply
 pub(crate) fn choose(draft: &mut Draft<'_>, choice: &Choice) -> Reply {
     let is_write = draft.is_old() || needs(choice.calls()).writes;
     let revision = if is_write { draft.claim_revision() } else { draft.seen_revision() };
+    if !choice.compares().iter().all(|it| draft.admit(it.database, &it.key)) {
+        return Reply::Null;
+    }
     let holds = choice.compares().iter().all(|compare| holds(draft, compare));
     // Only an old entry has changes of other programs.
     let before = draft.changes().clone();
@@ -171,7 +177,7 @@ pub(crate) fn choose(draft: &mut Draft<'_>, choice: &Choice) -> Reply {
     }
     Reply::Array(vec![
         Reply::Integer(i64::from(holds)),
-        Reply::Integer(revision as i64),
+        Reply::Integer(draft.shown_revision(revision) as i64),
         Reply::Array(replies),
     ])
 }

@@ -24,10 +24,10 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("Runs a script that the server knows and that changes nothing."),
 
         container("script").doc("Keeps scripts for EVALSHA, and stops them."),
-        lua("script|load script", load).flags(STALE).doc("Loads a script for EVALSHA."),
-        lua("script|exists sha1...", exists).doc("Reports which scripts EVALSHA finds."),
-        lua("script|flush [ASYNC|SYNC]", flush).doc("Removes all scripts."),
-        lua("script|kill", kill).flags(ALLOW_BUSY).doc("Stops the scripts that are running."),
+        lua("script|load script", load).flags(STALE | SHARED).doc("Loads a script for EVALSHA."),
+        lua("script|exists sha1...", exists).flags(ALL_SHARDS).doc("Reports which scripts EVALSHA finds."),
+        lua("script|flush [ASYNC|SYNC]", flush).flags(SHARED | ALL_SHARDS).doc("Removes all scripts."),
+        lua("script|kill", kill).flags(ALLOW_BUSY | ALL_SHARDS).doc("Stops the scripts that are running."),
         lua("script|debug (YES|SYNC|NO)", debug).doc("Accepts only NO.").differs("Scripts cannot be debugged."),
     ])
 }

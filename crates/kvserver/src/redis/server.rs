@@ -9,7 +9,7 @@ pub(crate) enum Acl { DelUser, DryRun, GenPass, GetUser, List, Log, SetUser, Use
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[rustfmt::skip]
-pub(crate) enum Cluster { Info, KeySlot, MyId, Nodes, Shards, Slots }
+pub(crate) enum Cluster { CountKeys, GetKeys, MyShardId, Replicas, Info, KeySlot, MyId, Nodes, Shards, Slots }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[rustfmt::skip]
@@ -109,12 +109,16 @@ pub(super) fn rows() -> Vec<Spec> {
     let subcommand = |line, variant| local(line, Local::Cluster(variant)).flags(STALE);
     let cluster = family("cluster", "", 2, [
         container("cluster").doc("Describes the cluster.")
-            .differs("One shard holds all slots. The leader is its master. See [health](operating.md#health-of-the-members)."),
+            .differs("The leader of a [shard](shards.md) is its master. See [health](operating.md#health-of-the-members)."),
+        subcommand("cluster|countkeysinslot slot", Cluster::CountKeys).doc("Counts the keys of a slot.").differs("This and `GETKEYSINSLOT` look at all keys of the shard."),
+        subcommand("cluster|getkeysinslot slot count", Cluster::GetKeys).doc("Returns keys of a slot."),
+        subcommand("cluster|myshardid", Cluster::MyShardId).doc("Returns the ID of this node's shard."),
+        subcommand("cluster|replicas node-id", Cluster::Replicas).flags(ADMIN).doc("Lists the other members of a leader's shard."),
         subcommand("cluster|info", Cluster::Info).doc("Reports whether the cluster has a leader."),
         subcommand("cluster|keyslot key", Cluster::KeySlot).doc("Returns the slot of a key."),
         subcommand("cluster|myid", Cluster::MyId).doc("Returns the ID of this node."),
         subcommand("cluster|nodes", Cluster::Nodes).doc("Lists the members."),
-        subcommand("cluster|shards", Cluster::Shards).doc("Returns the shard with its members."),
+        subcommand("cluster|shards", Cluster::Shards).doc("Returns the shards with their members."),
         subcommand("cluster|slots", Cluster::Slots).doc("Returns the slots with the members that are up."),
     ]);
     let routing = family("cluster", "connection", 2, [
@@ -122,7 +126,7 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("With STALE, lets this node answer reads that may be so many milliseconds old. Without it, they are linearizable.")
             .differs("`STALE` is not in Redis: see [Local reads](reads.md#local-reads)."),
         local("readwrite", Local::ReadOnly).flags(ALWAYS | FAST).doc("Makes reads linearizable again. Every node takes writes."),
-        plain("asking", ok).flags(FAST).doc("Accepted: no key is ever elsewhere."),
+        plain("asking", ok).flags(FAST).doc("Accepted: a slot is never in two shards, so there is no ASK."),
     ]);
     let wait = family("generic", "connection", 2, [
         local("wait replicas timeout", Local::Wait).flags(NOSCRIPT)

@@ -10,6 +10,7 @@ use super::spec::*;
 use super::{AsWords, Draft, Options, Reply, Result, SYNTAX, Words, count, optional, wrong_type};
 use crate::command::since::TYPES_SINCE;
 use crate::keyspace::is_hidden;
+use crate::slots::slot;
 use crate::value::record::{ordinal, split_deadline};
 use crate::value::{Collection, Kind, Value};
 
@@ -90,6 +91,16 @@ fn result<'a>(
             "store" if may_store => destination = Some(words.get(options.value()?)),
             _ => return Err(SYNTAX),
         }
+    }
+    // A hash tag before the star decides the slot of all keys that a pattern names.
+    let is_local = |pattern: &[u8]| match pattern.iter().position(|byte| *byte == b'*') {
+        Some(star) => {
+            [b"0", b"1"].iter().all(|it| slot(&[&pattern[..star], *it].concat()) == slot(words.get(1)))
+        }
+        None => true,
+    };
+    if draft.ownership().is_some() && !shown.iter().copied().chain(by).all(is_local) {
+        return Err("ERR with shards, a pattern of SORT needs the hash tag of the key before its *".into());
     }
     let collection = match draft.get(words.get(1)).map(|item| item.value) {
         None => Collection::new(Kind::List),

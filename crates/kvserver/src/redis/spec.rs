@@ -67,6 +67,12 @@ flags! {
     PATTERNS,
     /// It may reach keys of another database than the selected one.
     OTHER_DATABASE,
+    /// With shards, it is [cut](super::Route::Cut) by slot.
+    CUT,
+    /// With shards, it is executed by [all of them](super::Route::All).
+    ALL_SHARDS,
+    /// With shards, it changes what [they share](super::Route::Shared).
+    SHARED,
     /// It reports why a node is behind, so it does not wait for the newest users.
     DIAGNOSTIC,
     /// `COMMAND`, `HELP` and the manual leave it out.

@@ -35,9 +35,9 @@ pub(super) fn rows() -> Vec<Spec> {
         read("getrange key start end", getrange).key(1, RO | ACCESS).doc("Returns a part of a key's value."),
         read("substr key start end", getrange).key(1, RO | ACCESS).doc("Returns a part of a key's value."),
         write("setrange key offset value", setrange).key(1, RW | UPDATE).flags(DENYOOM).doc("Replaces a part of a key's value."),
-        read("mget key...", mget).keys(1, -1, 1, RO | ACCESS).flags(FAST | LOOKUP)
+        read("mget key...", mget).keys(1, -1, 1, RO | ACCESS).flags(FAST | LOOKUP | CUT)
             .doc("Returns the values of several keys, all of one moment."),
-        write("mset (key value)...", mset).keys(1, -1, 2, OW | UPDATE).flags(DENYOOM).doc("Sets several keys at once."),
+        write("mset (key value)...", mset).keys(1, -1, 2, OW | UPDATE).flags(DENYOOM | CUT).doc("Sets several keys at once."),
         write("msetnx (key value)...", msetnx).keys(1, -1, 2, OW | INSERT).flags(DENYOOM)
             .doc("Sets several keys at once if none of them exists."),
         write("incr key", |draft, words| add(draft, words, 1)).key(1, CHANGES).flags(DENYOOM | FAST)

@@ -9,16 +9,21 @@ use fiber_runtime::sync::{Notify, Spin};
 use fiber_runtime::time;
 use foldhash::HashMap;
 
-use super::lease::{Doubt, number, unexpected};
+use super::lease::{Lease, number, unexpected};
 use super::reply::Answer;
 use super::server::Door;
 use crate::command::program::decode_replies_with;
 use crate::command::reply::Types;
 use crate::command::{Call, KvError, Refusal, Reply, random};
 use crate::redis::blocking::AWAIT;
+use crate::shards::Port;
+use crate::slots::{Elsewhere, ShardId};
 
 /// Pause after a request that has found no leader.
 const PAUSE: Duration = Duration::from_millis(20);
+
+/// Pause while the slot of its keys is frozen.
+const FROZEN_PAUSE: Duration = Duration::from_millis(4);
 
 /// Why a client stops waiting without a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,10 +85,6 @@ impl Blocked {
         self.tickets.lock(|tickets| tickets.values().cloned().collect())
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.tickets.lock(|tickets| tickets.is_empty())
-    }
-
     pub(super) fn deliver(&self, ticket: u64, reply: Bytes) {
         if let Some(mailbox) = self.tickets.lock(|tickets| tickets.get(&ticket).cloned()) {
             mailbox.put(|mail| mail.reply = Some(reply));
@@ -107,12 +108,16 @@ impl Blocked {
 
 /// One blocking command of a client.
 pub(super) struct Wait<'a> {
+    door: &'a Arc<Door>,
+    port: Port,
+    /// That in the shard of its keys.
+    lease: Arc<Lease>,
     ticket: u64,
     pub(super) mailbox: Arc<Mailbox>,
     call: Call,
     until: Option<Instant>,
-    /// The lease under which the leader may have the ticket, or may have served it.
-    held: Doubt<'a>,
+    /// The number of the lease under which the leader may have the ticket, or may have served it.
+    held: Option<u64>,
     /// Its place in the order of all clients, from the first answer on.
     since: u64,
     /// The command is to be executed once more, even if the time is over.
@@ -122,8 +127,14 @@ pub(super) struct Wait<'a> {
 }
 
 impl<'a> Wait<'a> {
-    /// A `patience` of zero is for ever.
-    pub(super) fn new(door: &'a Door, connection: u64, call: Call, patience: Duration) -> Wait<'a> {
+    /// A `timeout` of zero is for ever. `shard` is asked first.
+    pub(super) fn new(
+        door: &'a Arc<Door>,
+        (connection, port): (u64, Port),
+        shard: Option<ShardId>,
+        call: Call,
+        timeout: Duration,
+    ) -> Wait<'a> {
         let (ticket, mailbox) = (
             door.blocked.next.fetch_add(1, Ordering::Relaxed),
             Arc::new(Mailbox { connection, ..Mailbox::default() }),
@@ -132,13 +143,18 @@ impl<'a> Wait<'a> {
         if door.front.is_stopping() {
             mailbox.end(End::Gone);
         }
-        let until = (!patience.is_zero()).then(|| time::now() + patience);
+        let until = (!timeout.is_zero()).then(|| time::now() + timeout);
+        let lease = door.lease_in(shard);
+        lease.waiters.fetch_add(1, Ordering::Relaxed);
         Wait {
+            door,
+            port,
+            lease,
             ticket,
             mailbox,
             call,
             until,
-            held: Doubt { door, lease: None },
+            held: None,
             since: 0,
             must_ask: true,
             is_served: false,
@@ -150,36 +166,49 @@ impl<'a> Wait<'a> {
     /// # Errors
     /// It has ended without a reply, and has taken nothing.
     pub(super) fn run(&mut self, mut idle: impl FnMut()) -> Result<Answer, End> {
-        let (door, mut give_up) = (self.held.door, None);
+        let (door, mut give_up) = (self.door, None);
         let mut trouble = KvError::refused(Refusal::NoLeader);
         loop {
             let (reply, end) = self.mailbox.mail.lock(|mail| (mail.reply.take(), mail.end));
             if let Some(reply) = reply {
-                (self.held.lease, self.must_ask) = (None, true);
+                (self.held, self.must_ask) = (None, true);
                 if let Some(reply) = decode_replies_with(reply, Types::All).ok().and_then(|mut one| one.pop())
                 {
                     return Ok(Ok(reply));
                 }
             }
             let end = end.or(self.until.filter(|until| time::now() >= *until).map(|_| End::Timeout));
-            if let Some(end) =
-                end.filter(|end| self.held.lease.is_none() && (!self.must_ask || *end == End::Gone))
+            if let Some(end) = end.filter(|end| self.held.is_none() && (!self.must_ask || *end == End::Gone))
             {
                 return Err(end);
             }
             let patience = time::now() + door.request_timeout();
             let deadline = if end.is_some() { *give_up.get_or_insert(patience) } else { patience };
             if time::now() >= deadline {
-                return Ok(Err(if self.held.lease.is_some() {
+                return Ok(Err(if self.held.is_some() {
                     unknown("no leader has confirmed the timeout")
                 } else {
                     trouble
                 }));
             }
-            match door.lease(deadline).and_then(|lease| self.step(lease, end, deadline, &mut idle)) {
+            match door
+                .open(&self.lease, deadline)
+                .and_then(|lease| self.step(lease, end, deadline, &mut idle))
+            {
                 Ok(None) => {}
-                Ok(Some(answer)) => return Ok(answer),
-                Err(error @ KvError::Invalid { .. }) if self.held.lease.is_none() => return Ok(Err(error)),
+                Ok(Some(answer)) => match Elsewhere::of(&answer).map(|elsewhere| elsewhere.owner) {
+                    Some(None) => {
+                        idle();
+                        time::sleep(FROZEN_PAUSE);
+                    }
+                    Some(owner) if self.port == Port::Plain => {
+                        let former = std::mem::replace(&mut self.lease, door.lease_in(owner));
+                        self.lease.waiters.fetch_add(1, Ordering::Relaxed);
+                        former.waiters.fetch_sub(1, Ordering::Relaxed);
+                    }
+                    _ => return Ok(answer),
+                },
+                Err(error @ KvError::Invalid { .. }) if self.held.is_none() => return Ok(Err(error)),
                 // Another node has the leader's address for the client.
                 Err(error @ KvError::NotAppended { reason: Refusal::NotLeader, .. })
                     if !door.backend.forwards() && self.since == 0 =>
@@ -202,23 +231,23 @@ impl<'a> Wait<'a> {
         deadline: Instant,
         idle: &mut impl FnMut(),
     ) -> Result<Option<Answer>, KvError> {
-        let door = self.held.door;
-        match self.held.lease {
+        let door = self.door;
+        match self.held {
             None => return self.ask(lease, deadline),
             Some(former) if former != lease => {
                 match self.mailbox.mail.lock(|mail| (mail.reply.is_some(), mail.has_gap)) {
                     (true, _) => {}
                     (false, has_gap) => {
-                        self.held.lease = None;
+                        self.held = None;
                         return Ok(has_gap.then(|| Err(unknown("this node has fallen behind the log"))));
                     }
                 }
             }
             Some(_) if end.is_some() && !self.is_served => {
-                match door.tell("cancel", [lease, self.ticket], Vec::new(), deadline) {
-                    Ok(Reply::Integer(1)) => self.held.lease = None,
+                match door.tell(&self.lease, "cancel", [lease, self.ticket], Vec::new(), deadline) {
+                    Ok(Reply::Integer(1)) => self.held = None,
                     Ok(Reply::Integer(_)) => self.is_served = true,
-                    _ => door.end_lease(Some(lease)),
+                    _ => door.end_lease(&self.lease, Some(lease)),
                 }
             }
             Some(_) => {
@@ -234,19 +263,16 @@ impl<'a> Wait<'a> {
 
     /// Has the leader execute the command, and keep it if it finds nothing.
     fn ask(&mut self, lease: u64, deadline: Instant) -> Result<Option<Answer>, KvError> {
-        let door = self.held.door;
+        let door = self.door;
         self.mailbox.mail.lock(|mail| mail.has_gap = false);
-        (self.held.lease, self.is_served) = (Some(lease), false);
+        (self.held, self.is_served) = (Some(lease), false);
         let start = [AWAIT.into(), number(lease), number(self.ticket), number(self.since)];
-        let answer = match door.ask(
-            self.call.database,
-            start.into_iter().chain(self.call.words.iter().cloned()).collect(),
-            deadline,
-        ) {
+        let words = start.into_iter().chain(self.call.words.iter().cloned()).collect();
+        let answer = match door.ask(&self.lease, Call { database: self.call.database, words }, deadline) {
             Ok(Reply::Array(mut parts)) => match (parts.pop(), parts.pop()) {
                 (Some(Reply::Array(words)), Some(Reply::Integer(since))) => {
                     door.blocked.count.fetch_add(usize::from(self.since == 0), Ordering::Relaxed);
-                    door.need_lease();
+                    self.lease.need();
                     (self.since, self.must_ask) = (since.max(1) as u64, false);
                     self.call.words = words
                         .into_iter()
@@ -259,28 +285,31 @@ impl<'a> Wait<'a> {
             // The ticket may be registered or served all the same.
             failed
             @ (Ok(Reply::Null) | Err(KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. })) => {
-                door.end_lease(Some(lease));
+                door.end_lease(&self.lease, Some(lease));
                 return match failed {
                     Err(error @ KvError::NotAppended { .. }) => Err(error),
                     _ => Ok(None),
                 };
             }
+            elsewhere if Elsewhere::of(&elsewhere).is_some() => elsewhere,
             // The entry of a command may be refused after its ticket was registered.
             refused => {
-                if door.tell("cancel", [lease, self.ticket], Vec::new(), deadline).is_err() {
-                    door.end_lease(Some(lease));
+                if door.tell(&self.lease, "cancel", [lease, self.ticket], Vec::new(), deadline).is_err() {
+                    door.end_lease(&self.lease, Some(lease));
                 }
                 refused
             }
         };
-        self.held.lease = None;
+        self.held = None;
         Ok(Some(answer))
     }
 }
 
 impl Drop for Wait<'_> {
     fn drop(&mut self) {
-        let blocked = &self.held.door.blocked;
+        self.held.into_iter().for_each(|number| self.door.end_lease(&self.lease, Some(number)));
+        self.lease.waiters.fetch_sub(1, Ordering::Relaxed);
+        let blocked = &self.door.blocked;
         blocked.count.fetch_sub(usize::from(self.since > 0), Ordering::Relaxed);
         drop(blocked.tickets.lock(|tickets| tickets.remove(&self.ticket)));
     }

@@ -89,7 +89,7 @@ impl Door {
             table.clients.is_empty().then(|| table.take_keys())
         });
         drop(forgotten);
-        self.need_lease();
+        self.need_leases();
     }
 
     /// Waits until the changes that this node has applied are reported, so that later replies do
@@ -97,7 +97,11 @@ impl Door {
     pub(super) fn await_invalidations(&self) {
         if let Some(link) = &self.link {
             // They are sent all the same, only later.
-            let _ = self.await_delivery(link.notices().published(), time::now() + self.request_timeout());
+            let _ = self.await_delivery(
+                &self.leases.own,
+                link.notices().published(),
+                time::now() + self.request_timeout(),
+            );
         }
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fiber_runtime::time;
 
+use super::lease::Lease;
 use super::server::Door;
 use crate::command::events::{EVENTS_SETTING, Events};
 use crate::keyspace::notices::Notice;
@@ -23,7 +24,7 @@ impl Door {
         while !self.front.is_stopping() || self.front.len() > 0 {
             link.notices().deliver(|notices| {
                 notices.last().into_iter().for_each(|(index, _)| link.announce(*index));
-                self.deliver(notices);
+                self.deliver(&self.leases.own, notices);
             });
             if self.front.is_stopping() {
                 time::sleep(STOP_PAUSE);
@@ -32,14 +33,15 @@ impl Door {
         }
     }
 
-    fn deliver(&self, notices: Vec<(u64, Notice)>) {
+    /// Delivers notices of the shard of `lease`.
+    pub(super) fn deliver(&self, lease: &Lease, notices: Vec<(u64, Notice)>) {
         let (mut changed, mut events) = (BTreeMap::new(), None);
         for (count, (index, notice)) in notices.into_iter().enumerate() {
             if count % TURN_NOTICES == TURN_NOTICES - 1 {
                 fiber_runtime::yield_now();
             }
             match notice {
-                Notice::Message(message) => self.subscriptions.deliver(index, &message),
+                Notice::Message(message) => self.subscriptions.deliver((lease.shard, index), &message),
                 Notice::Served { ticket, reply } => self.blocked.deliver(ticket, reply),
                 Notice::Expired { database, key, has_fields, is_gone } => {
                     let events = *events.get_or_insert_with(|| {
@@ -54,7 +56,7 @@ impl Door {
                         .into_iter()
                         .filter(|it| it.0)
                         .flat_map(|(_, class, event)| events.messages(class, event, database, &key));
-                    messages.for_each(|message| self.subscriptions.deliver(index, &message));
+                    messages.for_each(|message| self.subscriptions.deliver((lease.shard, index), &message));
                 }
                 Notice::Changed { key, author } => {
                     changed
@@ -68,7 +70,7 @@ impl Door {
                         .disconnect("this node has fallen behind the log, and messages are missing");
                     self.invalidate_all();
                     self.blocked.note_gap();
-                    self.end_lease(None);
+                    self.end_lease(lease, None);
                 }
             }
         }

@@ -1,11 +1,16 @@
 //! `Link`: what the listener needs of a replicated node beside its
 //! [`Backend`](crate::command::Backend).
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::reply::Answer;
-use crate::command::{Program, ReadMode};
-use crate::keyspace::notices::Notices;
+use crate::command::{KvError, Program, ReadMode};
+use crate::keyspace::notices::{Notice, Notices};
+use crate::shards::Port;
+use crate::slots::{Routes, ShardId};
+use crate::wire::proto::NoticesRequest;
+use crate::wire::shards::Description;
 
 /// No method waits unless it says so or has a deadline.
 pub(crate) trait Link: Send + Sync {
@@ -38,16 +43,35 @@ pub(crate) trait Link: Send + Sync {
     /// If a script has run here for `least` or longer: whether it is a function.
     fn slow_script(&self, least: Duration) -> Option<bool>;
 
-    /// As [`Backend::run`](crate::command::Backend::run). The notices of its changes name the
-    /// connection.
+    /// As [`Backend::run`](crate::command::Backend::run), for a client of some port. The
+    /// notices of its changes name the connection, if one is given.
     fn run_as(
         &self,
-        connection: u64,
+        client: (Option<u64>, Port),
         programs: &[Program],
         deadline: Instant,
         reply_bytes: usize,
         mode: ReadMode,
     ) -> Vec<Answer>;
+
+    /// `None` in a cluster without shards.
+    fn routes(&self) -> Option<Arc<Routes>>;
+
+    fn cluster_port_offset(&self) -> u16;
+
+    /// What a shard has said about itself less than `age` ago. It may wait for that.
+    fn describe(&self, shard: ShardId, age: Duration) -> Option<Arc<Description>>;
+
+    /// Has one shard execute a program, whatever its keys are. `None` is the node's own.
+    fn run_in(&self, shard: Option<ShardId>, program: Program, deadline: Instant) -> Answer;
+
+    /// Returns notices of another shard, and the last entry that they cover.
+    fn relayed(
+        &self,
+        shard: ShardId,
+        request: &NoticesRequest,
+        deadline: Instant,
+    ) -> Result<(Vec<(u64, Notice)>, u64), KvError>;
 
     /// Answers the first programs from this node's state, if they only read and it is recent
     /// enough.

@@ -20,7 +20,7 @@ use super::connection;
 use super::decode::Limits;
 use super::feed::Feed;
 use super::latency::Latencies;
-use super::lease::Lease;
+use super::lease::Leases;
 use super::local::Client;
 use super::pause::Pause;
 use super::settings::Settings;
@@ -32,6 +32,8 @@ use crate::config::Password;
 use crate::front::{Front, Full, Terms};
 use crate::metrics::{Counter, Gauge, Histogram, Registry};
 use crate::redis::{self, monitor::Monitors};
+use crate::shards::Port;
+use crate::slots::Routes;
 use crate::traces::Traces;
 
 /// Settings of the Redis door.
@@ -120,7 +122,9 @@ pub(super) struct Door {
     pub(super) is_sentinel: AtomicBool,
     /// The memory that the process had taken before it had data or clients.
     pub(super) startup_bytes: u64,
-    pub(super) lease: Lease,
+    /// The listener for plain clients.
+    address: SocketAddr,
+    pub(super) leases: Leases,
     pub(super) blocked: Blocked,
     pub(super) subscriptions: Subscriptions,
     pub(super) caches: Caches,
@@ -138,6 +142,61 @@ pub(super) struct Rate {
 }
 
 impl Door {
+    fn accept(self: &Arc<Self>, listener: TcpListener) {
+        let door = Arc::clone(self);
+        self.front.accept(listener, Client::default, move |stream, it| connection::serve(&door, stream, it));
+    }
+
+    /// `None` in a cluster without shards.
+    pub(super) fn routes(&self) -> Option<Arc<Routes>> {
+        self.link.as_ref()?.routes()
+    }
+
+    /// What `INFO` and `HELLO` call the mode of the listener with a port.
+    pub(super) fn mode_of(&self, port: u16) -> &'static str {
+        if self.port_of(port) == Port::Cluster { "cluster" } else { "standalone" }
+    }
+
+    /// Which listener has a port.
+    pub(super) fn port_of(&self, port: u16) -> Port {
+        if port == self.address.port() { Port::Plain } else { Port::Cluster }
+    }
+
+    /// Once the cluster has shards: opens the cluster port, and follows the map until the server stops.
+    fn follow_shards(self: &Arc<Self>) {
+        /// Pause between two looks at the map, and between two attempts to listen.
+        const PERIOD: Duration = Duration::from_millis(50);
+        const RETRY: Duration = Duration::from_secs(5);
+        let Some(link) = &self.link else { return };
+        while link.routes().is_none() && !self.front.is_stopping() {
+            link.notices().shards.wait_until(time::now() + RETRY);
+        }
+        let offset = link.cluster_port_offset();
+        let mut listens_at = Some(time::now()).filter(|_| offset > 0);
+        while !self.front.is_stopping() {
+            self.follow_map();
+            if listens_at.take_if(|at| time::now() >= *at).is_some() {
+                let port =
+                    self.address.port().checked_add(offset).ok_or(io::Error::other("it is above 65535"));
+                match port.and_then(|port| TcpListener::bind(SocketAddr::new(self.address.ip(), port))) {
+                    Ok(listener) => {
+                        let door = Arc::clone(self);
+                        FiberBuilder::new()
+                            .name("resp-cluster")
+                            .spawn(move || door.accept(listener))
+                            .detach();
+                    }
+                    Err(error) => {
+                        let port = u32::from(self.address.port()) + u32::from(offset);
+                        tracing::error!(%error, port, "cannot listen for cluster clients: see cluster_port_offset");
+                        listens_at = Some(time::now() + RETRY);
+                    }
+                }
+            }
+            self.front.pause(PERIOD);
+        }
+    }
+
     /// The most bytes that keys and values may take; 0 is no limit.
     pub(super) fn max_memory(&self) -> u64 {
         self.backend.max_memory().unwrap_or(self.config.max_memory as u64)
@@ -169,6 +228,7 @@ pub(super) struct Metrics {
     /// Nanoseconds that the node took for them, by the `id` of the command.
     pub(super) times: Vec<Arc<Counter>>,
     pub(super) unknown: Arc<Counter>,
+    pub(super) cross_slot: Arc<Counter>,
     pub(super) protocol_errors: Arc<Counter>,
     pub(super) duration: Arc<Histogram>,
     /// Reads that have found a key, and those that have found none.
@@ -219,6 +279,11 @@ impl Metrics {
             requests: redis::commands().map(|spec| requests(spec.name)).collect(),
             times: redis::commands().map(|spec| times(spec.name)).collect(),
             unknown: requests("unknown"),
+            cross_slot: registry.counter(
+                "kv_cross_slot_commands_total",
+                "Commands and transactions that get CROSSSLOT in a cluster with shards, or would get it.",
+                &[],
+            ),
             protocol_errors: registry.counter(
                 "kv_protocol_errors_total",
                 "Connections of Redis clients that were closed because they broke the protocol.",
@@ -305,7 +370,8 @@ impl Server {
             startup_bytes: super::local::information::kernel_bytes("/proc/self/status", "RssAnon:"),
             latencies: Latencies::default(),
             settings: Settings::default(),
-            lease: Lease::default(),
+            address: listener.local_addr()?,
+            leases: Leases::default(),
             blocked: Blocked::default(),
             subscriptions: Subscriptions::default(),
             caches: Caches::default(),
@@ -374,20 +440,19 @@ impl Server {
 
     /// Serves until [`ServerHandle::shutdown`]. Called in a fiber.
     pub fn serve(self) {
-        let fibers: [(_, fn(&Door)); 4] = [
-            ("sentinel", Door::act_as_sentinel),
-            ("follow-users", Door::follow_users),
-            ("keep-lease", Door::keep_lease),
-            ("deliver-notices", Door::deliver_notices),
+        type Body = fn(&Arc<Door>);
+        let fibers: [(_, Body); 5] = [
+            ("sentinel", |door| door.act_as_sentinel()),
+            ("follow-users", |door| door.follow_users()),
+            ("keep-lease", |door| door.keep_lease(&door.leases.own)),
+            ("deliver-notices", |door| door.deliver_notices()),
+            ("follow-shards", Door::follow_shards),
         ];
         for (name, run) in fibers {
             let door = self.door.clone();
             FiberBuilder::new().name(name).spawn(move || run(&door)).detach();
         }
-        let door = self.door.clone();
-        self.door.front.accept(self.listener, Client::default, move |stream, connection| {
-            connection::serve(&door, stream, connection);
-        });
+        self.door.accept(self.listener);
     }
 }
 
@@ -413,7 +478,10 @@ impl ServerHandle {
         door.pause.end();
         door.blocked.unblock(None, End::Gone);
         door.front.stop(time::now() + grace);
-        door.wake_lease();
-        door.link.iter().for_each(|link| link.notices().wake());
+        door.wake_leases();
+        for notices in door.link.iter().map(|link| link.notices()) {
+            notices.wake();
+            notices.shards.notify_one();
+        }
     }
 }

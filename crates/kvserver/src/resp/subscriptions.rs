@@ -12,10 +12,14 @@ use super::feed::Feed;
 use super::lease::number;
 use crate::command::events::{Message, Topic};
 use crate::command::glob;
+use crate::slots::ShardId;
 
 /// Most names, and about the most bytes of them, in one report to the leader.
 const REPORT_NAMES: usize = 1024;
 const REPORT_BYTES: usize = 256 << 10;
+
+/// An entry of the log of a shard; `None` is the node's own shard.
+pub(super) type Entry = (Option<ShardId>, u64);
 
 #[derive(Default)]
 pub(super) struct Subscriptions(Spin<Table>);
@@ -24,20 +28,26 @@ pub(super) struct Subscriptions(Spin<Table>);
 struct Table {
     /// For each topic and name, by the number of the connection. No inner map is empty.
     names: [BTreeMap<Bytes, BTreeMap<u64, Arc<Subscription>>>; Topic::ALL.len()],
-    /// Those whose count the leader does not have.
-    changed: BTreeSet<(Topic, Bytes)>,
+    /// For each shard with a lease: those whose count its leader does not have.
+    changed: BTreeMap<Option<ShardId>, BTreeSet<(Topic, Bytes)>>,
+}
+
+impl Table {
+    fn note_change(&mut self, topic: Topic, name: &Bytes) {
+        self.changed.values_mut().for_each(|changed| changed.extend([(topic, name.clone())]));
+    }
 }
 
 struct Subscription {
     feed: Arc<Feed>,
-    /// It gets the messages of the entries after this one.
-    after: u64,
+    /// It gets the messages of the entries after these.
+    after: Arc<[Entry]>,
     /// A delivery that began before its end must not follow the confirmation of that.
     has_ended: AtomicBool,
 }
 
 impl Subscriptions {
-    pub(super) fn add(&self, topic: Topic, name: &Bytes, feed: &Arc<Feed>, after: u64) {
+    pub(super) fn add(&self, topic: Topic, name: &Bytes, feed: &Arc<Feed>, after: Arc<[Entry]>) {
         let subscription =
             Arc::new(Subscription { feed: Arc::clone(feed), after, has_ended: AtomicBool::new(false) });
         self.0.lock(|table| {
@@ -45,7 +55,7 @@ impl Subscriptions {
                 .entry(name.clone())
                 .or_default()
                 .insert(feed.connection, subscription);
-            table.changed.insert((topic, name.clone()));
+            table.note_change(topic, name);
         });
     }
 
@@ -56,7 +66,7 @@ impl Subscriptions {
             if names[name].is_empty() {
                 names.remove(name);
             }
-            table.changed.insert((topic, name.clone()));
+            table.note_change(topic, name);
             removed
         });
         // Relaxed: it is read under the lock of the feed, which the confirmation takes afterwards.
@@ -68,15 +78,22 @@ impl Subscriptions {
         self.0.lock(|table| table.names[topic as usize].len())
     }
 
-    /// Whether the leader needs to know nothing.
-    pub(super) fn is_idle(&self) -> bool {
-        self.0.lock(|table| table.changed.is_empty() && table.names.iter().all(BTreeMap::is_empty))
+    /// Whether the leader of a shard needs to know nothing.
+    pub(super) fn is_idle(&self, shard: Option<ShardId>) -> bool {
+        self.0.lock(|Table { names, changed }| {
+            changed.get(&shard).is_none_or(BTreeSet::is_empty) && names.iter().all(BTreeMap::is_empty)
+        })
+    }
+
+    /// Ends the reports to a shard.
+    pub(super) fn forget(&self, shard: Option<ShardId>) {
+        drop(self.0.lock(|table| table.changed.remove(&shard)));
     }
 
     /// Makes the next reports tell all counts.
-    pub(super) fn report_all(&self) {
+    pub(super) fn report_all(&self, shard: Option<ShardId>) {
         self.0.lock(|Table { names, changed }| {
-            changed.extend(
+            changed.entry(shard).or_default().extend(
                 Topic::ALL
                     .into_iter()
                     .flat_map(|topic| names[topic as usize].keys().map(move |name| (topic, name.clone()))),
@@ -85,12 +102,12 @@ impl Subscriptions {
     }
 
     /// Returns some counts that have changed, as the words of `PRESENCE RENEW`.
-    pub(super) fn take_changes(&self) -> Vec<Bytes> {
+    pub(super) fn take_changes(&self, shard: Option<ShardId>) -> Vec<Bytes> {
         let (mut changes, mut bytes) = (Vec::new(), 0);
         self.0.lock(|table| {
             while changes.len() < REPORT_NAMES
                 && bytes < REPORT_BYTES
-                && let Some((topic, name)) = table.changed.pop_first()
+                && let Some((topic, name)) = table.changed.get_mut(&shard).and_then(BTreeSet::pop_first)
             {
                 bytes += name.len();
                 changes.push((topic, table.names[topic as usize].get(&name).map_or(0, BTreeMap::len), name));
@@ -102,12 +119,12 @@ impl Subscriptions {
             .collect()
     }
 
-    /// Gives the message of entry `index` to its subscribers.
-    pub(super) fn deliver(&self, index: u64, Message { is_sharded, channel, payload }: &Message) {
+    /// Gives the message of an entry to its subscribers.
+    pub(super) fn deliver(&self, entry: Entry, Message { is_sharded, channel, payload }: &Message) {
         if *is_sharded {
-            return self.send(index, (Topic::Shard, channel), &[b"smessage", channel, payload]);
+            return self.send(entry, (Topic::Shard, channel), &[b"smessage", channel, payload]);
         }
-        self.send(index, (Topic::Channel, channel), &[b"message", channel, payload]);
+        self.send(entry, (Topic::Channel, channel), &[b"message", channel, payload]);
         let patterns: Vec<Bytes> =
             self.0.lock(|table| table.names[Topic::Pattern as usize].keys().cloned().collect());
         let take_turn = |_| {
@@ -115,17 +132,20 @@ impl Subscriptions {
             true
         };
         for pattern in patterns.iter().filter(|pattern| glob::matches_within(pattern, channel, take_turn)) {
-            self.send(index, (Topic::Pattern, pattern), &[b"pmessage", pattern, channel, payload]);
+            self.send(entry, (Topic::Pattern, pattern), &[b"pmessage", pattern, channel, payload]);
         }
     }
 
-    fn send(&self, index: u64, (topic, name): (Topic, &Bytes), parts: &[&[u8]]) {
+    fn send(&self, (shard, index): Entry, (topic, name): (Topic, &Bytes), parts: &[&[u8]]) {
         let all = self.0.lock(|table| {
             table.names[topic as usize].get(name).map(|all| all.values().cloned().collect::<Vec<_>>())
         });
         let mut encoded = [None, None];
-        for Subscription { feed, has_ended, .. } in
-            all.iter().flatten().filter(|it| index > it.after).map(Arc::as_ref)
+        for Subscription { feed, has_ended, .. } in all
+            .iter()
+            .flatten()
+            .filter(|it| it.after.iter().all(|after| after.0 != shard || after.1 < index))
+            .map(Arc::as_ref)
         {
             let version = feed.version();
             let bytes = encoded[usize::from(version == Version::Three)].get_or_insert_with(|| {

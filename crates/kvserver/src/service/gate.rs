@@ -50,6 +50,9 @@ const FOR_USERS: &[(&str, &str, Needs)] = &[
     ("moon.kv.KvMembers", "List", Needs::Password),
     ("moon.kv.KvMembers", "Change", Needs::Rights(Rights::check_member_change)),
     ("moon.kv.KvMembers", "Transfer", Needs::Rights(Rights::check_transfer)),
+    ("moon.kv.KvShards", "Describe", Needs::Password),
+    ("moon.kv.KvShards", "List", Needs::Password),
+    ("moon.kv.KvShards", "Change", Needs::Rights(Rights::check_shard_change)),
     ("moon.kv.KvBackup", "Dump", Needs::Rights(Rights::check_backup)),
 ];
 
@@ -153,7 +156,7 @@ fn admit(node: &dyn Host, users: &Directory, claim: &Claim) -> Result<Rights, St
 
 /// Logs an administrative call with its caller. A change that a follower forwards is logged there,
 /// and again by the leader with that node as the caller.
-pub(super) fn audit(cx: &CallContext, action: std::fmt::Arguments<'_>) {
+pub(crate) fn audit(cx: &CallContext, action: std::fmt::Arguments<'_>) {
     tracing::info!(caller = %Caller(cx), "{action}");
 }
 

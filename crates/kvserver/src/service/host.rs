@@ -32,7 +32,10 @@ pub(crate) trait Host: Backend + fmt::Debug {
     /// Executes the first requests of a batch.
     fn execute_requests(&self, batch: &[Request], options: ExecuteOptions) -> Vec<Answer<Request>>;
 
-    /// Executes the first programs of a batch.
+    /// Executes the first programs of a clerk's batch, in whichever shards have their keys.
+    fn route_programs(&self, batch: &[Program], options: ExecuteOptions) -> Vec<Answer<Program>>;
+
+    /// Executes the first programs of another node's batch in this shard.
     fn execute_programs(&self, batch: &[Program], options: ExecuteOptions) -> Vec<Answer<Program>>;
 
     /// An index that no answer of this node has gone beyond so far.

@@ -32,8 +32,9 @@ impl proto::KvProgram for KvService {
         let origin = cx.metadata().get(ORIGIN).and_then(|text| Origin::parse(str::from_utf8(text).ok()?));
         let options =
             ExecuteOptions { origin: origin.unwrap_or_default(), ..options(&*self.node, cx, &request) };
-        let answers = self.traced(&request, programs.iter().map(redis::name_of_program), || {
-            self.node.execute_programs(&programs, options)
+        let answers = self.traced(&request, programs.iter().map(redis::name_of_program), || match origin {
+            Some(_) => self.node.execute_programs(&programs, options),
+            None => self.node.route_programs(&programs, options),
         });
         let types = if cx.metadata().get(TYPED).is_some() { Types::All } else { Types::Flat };
         let mut answers = encode_answers(&answers, types);

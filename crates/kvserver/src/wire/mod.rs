@@ -4,6 +4,7 @@
 pub(crate) mod login;
 pub(crate) mod programs;
 pub(crate) mod requests;
+pub(crate) mod shards;
 
 use std::time::{Duration, Instant};
 

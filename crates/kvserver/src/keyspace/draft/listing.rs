@@ -71,7 +71,7 @@ impl Draft<'_> {
             let was_there = !is_emptied && self.stored(self.database, key).is_some();
             count + u64::from(item.is_some()) - u64::from(was_there)
         });
-        all - self.reserved(self.database).len() as u64
+        (all - self.reserved(self.database).len() as u64).saturating_sub(self.foreign_keys())
     }
 
     /// The keys with a prefix that `is_wanted` chooses, in ascending order; `None` if they are too
@@ -110,7 +110,8 @@ impl Draft<'_> {
         found.dedup();
         found.retain(|key| {
             self.pass_key();
-            let is_shown = !is_hidden(self.database, key) || prefix.starts_with(RESERVED);
+            let is_shown =
+                if is_hidden(self.database, key) { prefix.starts_with(RESERVED) } else { self.serves(key) };
             is_shown && self.get(key).is_some() && (!self.is_old() || is_wanted(key))
         });
         Some(found)
@@ -175,6 +176,6 @@ impl Draft<'_> {
 
     /// Whether a key exists for clients.
     fn is_shown(&self, key: &Bytes) -> bool {
-        !is_hidden(self.database, key) && self.get(key).is_some()
+        !is_hidden(self.database, key) && self.serves(key) && self.get(key).is_some()
     }
 }

@@ -14,11 +14,12 @@ use crate::command::{KvError, Program, ReadMode, Reply};
 use crate::legacy;
 use crate::redis::monitor::Line;
 use crate::redis::spec::{BLOCKING, LOOKUP, NOT_QUEUED};
-use crate::redis::{self, Local, Run, Spec, blocking};
+use crate::redis::{self, Local, Route, Run, Spec, blocking};
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::encode::{Output, Version};
 use crate::resp::local::{self, Context, Replies, Taken};
 use crate::resp::reply::{self, Answer, Transaction};
+use crate::shards::Port;
 use crate::traces::{Traces, names};
 
 /// Replies are sent when so many bytes of them wait, though the batch goes on.
@@ -161,7 +162,7 @@ impl Serving<'_> {
     /// Whether a request may change how those before it are executed, if they are not by then.
     fn changes_execution(&self, words: Arguments<'_>) -> bool {
         let is = |name: &[u8]| words.len() > 0 && words.get(0).eq_ignore_ascii_case(name);
-        is(b"readonly") || (self.session.tracking.is_some() && is(b"client"))
+        is(b"readonly") || is(b"cluster") || (self.session.tracking.is_some() && is(b"client"))
     }
 
     /// Has the node execute the first of some programs.
@@ -173,11 +174,23 @@ impl Serving<'_> {
             return answers;
         }
         self.session.note_leaders_reply();
-        match link.filter(|_| self.session.tracking.as_ref().is_some_and(|it| it.no_loop)) {
-            _ if !backend.takes_programs() => legacy::run(backend, programs, deadline, REPLY_BYTES, mode),
-            Some(link) => link.run_as(self.connection.id, programs, deadline, REPLY_BYTES, mode),
-            None => backend.run(programs, deadline, REPLY_BYTES, mode),
+        if backend.takes_programs() {
+            self.run_programs(programs, deadline, mode)
+        } else {
+            legacy::run(backend, programs, deadline, REPLY_BYTES, mode)
         }
+    }
+
+    fn run_programs(&self, programs: &[Program], deadline: Instant, mode: ReadMode) -> Vec<Answer> {
+        let author = self.session.tracking.as_ref().filter(|it| it.no_loop).map(|_| self.connection.id);
+        match &self.door.link {
+            Some(link) => link.run_as((author, self.port()), programs, deadline, REPLY_BYTES, mode),
+            None => self.door.backend.run(programs, deadline, REPLY_BYTES, mode),
+        }
+    }
+
+    pub(super) fn port(&self) -> Port {
+        self.door.port_of(self.connection.local.port())
     }
 
     /// Has the node execute requests, and encodes their replies and those in between.
@@ -209,7 +222,7 @@ impl Serving<'_> {
     fn run_one(&self, program: Program) -> Result<Reply, KvError> {
         let start = time::now();
         let deadline = start + self.door.request_timeout();
-        let answer = self.door.backend.run(&[program], deadline, REPLY_BYTES, self.session.read_mode).pop();
+        let answer = self.run_programs(&[program], deadline, self.session.read_mode).pop();
         self.door.metrics.duration.observe_many(time::now().saturating_duration_since(start), 1);
         let answer = answer.expect("each program has an answer");
         if let Err(error) = &answer {
@@ -337,6 +350,9 @@ impl Serving<'_> {
             Run::Read(_) | Run::Write(_) => {
                 self.session.note_reads(self.door, self.connection.id, spec, words);
                 let call = local::call(database, words);
+                if !spec.has_one_key_at_most() && spec.route(database, &words) == Route::Refused {
+                    self.door.metrics.cross_slot.increment();
+                }
                 if let Some(patience) =
                     spec.has(BLOCKING).then(|| blocking::patience(spec, &call.words)).flatten()
                 {
@@ -369,6 +385,9 @@ impl Serving<'_> {
             Run::Exec => match self.session.take_transaction(self.door, self.connection) {
                 Ok(Taken { program, parts, mut shown }) => {
                     let is_watched = !program.watched().is_empty();
+                    if Route::of(&program, self.port() == Port::Plain) == Route::Refused {
+                        self.door.metrics.cross_slot.increment();
+                    }
                     planned.programs.push(program);
                     // If it is not executed, the connection returns to the database before. A
                     // monitoring client is shown its own commands behind the reply.

@@ -2,6 +2,7 @@
 //! it, and the leader counts it before its client sees the confirmation.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use fiber_runtime::time;
@@ -20,25 +21,24 @@ impl Serving<'_> {
             return Ok(());
         }
         let (door, deadline) = (self.door, time::now() + self.door.request_timeout());
-        let after = match door.renew(deadline) {
-            Ok(index) => index,
-            Err(error) => {
-                self.output.error(&self.moved(words, &error).unwrap_or_else(|| reply::error_text(&error)));
-                return Ok(());
-            }
-        };
+        let renewed = door.in_all_shards(deadline, |lease, deadline| door.renew(lease, deadline));
+        if let (_, Err(error)) = &renewed[0] {
+            self.output.error(&self.moved(words, error).unwrap_or_else(|| reply::error_text(error)));
+            return Ok(());
+        }
+        let after: Arc<[_]> = renewed.into_iter().filter_map(|(shard, it)| Some((shard, it.ok()?))).collect();
         let feed = self.feed()?;
         self.send()?;
         self.hold_pushes(true);
         for name in words.tail(1).map(Bytes::copy_from_slice) {
             if self.connection.data.change_subscriptions(|all| all[topic as usize].insert(name.clone())) {
-                door.subscriptions.add(topic, &name, &feed, after);
+                door.subscriptions.add(topic, &name, &feed, Arc::clone(&after));
             }
             self.confirm(spec, topic, Some(&name));
         }
-        door.need_lease();
+        door.need_leases();
         // Messages arrive either way, and a later renewal reports it.
-        let _ = door.report_subscribers(deadline);
+        door.in_all_shards(deadline, |lease, deadline| door.report_subscribers(lease, deadline));
         self.push_confirmations();
         Ok(())
     }
@@ -54,7 +54,9 @@ impl Serving<'_> {
         if was_subscribed {
             // Messages that were published before come first, unless there is no leader to say
             // which.
-            let _ = door.renew(deadline).and_then(|index| door.await_delivery(index, deadline));
+            door.in_all_shards(deadline, |lease, deadline| {
+                door.renew(lease, deadline).and_then(|index| door.await_delivery(lease, index, deadline))
+            });
         }
         self.send()?;
         self.hold_pushes(false);
@@ -73,7 +75,7 @@ impl Serving<'_> {
         }
         self.hold_pushes(self.session.tracking.is_some());
         if was_subscribed {
-            let _ = door.report_subscribers(deadline);
+            door.in_all_shards(deadline, |lease, deadline| door.report_subscribers(lease, deadline));
         }
         self.push_confirmations();
         Ok(())

@@ -11,10 +11,11 @@ use fiber_runtime::{FiberBuilder, JoinHandle};
 
 use super::{BATCH_BYTES, Gone, MIN_READ, Serving};
 use crate::command::Reply;
-use crate::redis::{self, Run, Spec};
+use crate::redis::{self, CROSS_SLOT, Route, Run, Spec};
 use crate::resp::blocked::{End, Mailbox, Wait};
 use crate::resp::decode::Arguments;
 use crate::resp::{local, reply};
+use crate::shards::Port;
 use crate::stream::Stream;
 
 /// Reads on while a client is blocked, to notice when it leaves: no element must go to it then.
@@ -75,8 +76,13 @@ impl Serving<'_> {
         self.end_backlog()?;
         self.hold_pushes(false);
         let (call, stream, mut reader) = (local::call(self.session.database, words), self.stream, None);
+        let shard = match self.door.routes().map(|routes| (spec.route(call.database, &words), routes)) {
+            Some((Route::Slot(slot), routes)) if self.port() == Port::Plain => routes.owner(slot),
+            Some((Route::Refused, _)) => return Ok(self.output.error(CROSS_SLOT)),
+            _ => None,
+        };
         self.connection.data.note_blocked(Some(call.words.clone()));
-        let mut wait = Wait::new(self.door, self.connection.id, call, patience);
+        let mut wait = Wait::new(self.door, (self.connection.id, self.port()), shard, call, patience);
         let mailbox = Arc::clone(&wait.mailbox);
         let outcome = wait.run(|| {
             reader.get_or_insert_with(|| Reader::start(stream, Arc::clone(&mailbox)));

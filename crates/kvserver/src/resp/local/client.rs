@@ -164,8 +164,9 @@ pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
     out.integer(if version == Version::Three { 3 } else { 2 });
     out.bulk(b"id");
     out.count(context.connection.id);
-    // Every node takes every command, so to a client each of them is a master without slots.
-    for (key, value) in [("mode", "standalone"), ("role", "master")] {
+    // Every node takes every command of its port, so to a client each of them is a master.
+    for (key, value) in [("mode", context.door.mode_of(context.connection.local.port())), ("role", "master")]
+    {
         out.bulk(key.as_bytes());
         out.bulk(value.as_bytes());
     }

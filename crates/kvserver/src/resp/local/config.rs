@@ -15,6 +15,7 @@ use crate::redis::{Config, wrong_arguments};
 use crate::resp::decode::Arguments;
 use crate::resp::server::Door;
 use crate::resp::{reply, settings};
+use crate::shards::Port;
 
 const MEMORY: &str = "maxmemory";
 
@@ -70,7 +71,11 @@ fn all(context: &Context<'_>) -> Vec<(&'static str, String)> {
         ("timeout", config.idle_timeout.map_or(0, |timeout| timeout.as_secs()).to_string()),
         (EVENTS_SETTING, Events(context.door.backend.setting(EVENTS_SETTING).unwrap_or(0) as u16).letters()),
         ("proto-max-bulk-len", config.limits.bulk_bytes.to_string()),
-        ("cluster-enabled", "no".into()),
+        (
+            "cluster-enabled",
+            if context.door.port_of(context.connection.local.port()) == Port::Cluster { "yes" } else { "no" }
+                .into(),
+        ),
         ("daemonize", "no".into()),
         ("bind", context.connection.local.ip().to_string()),
         ("port", context.connection.local.port().to_string()),

@@ -15,6 +15,7 @@ use crate::redis;
 use crate::resp::decode::Arguments;
 use crate::resp::server::Door;
 use crate::script::digest;
+use crate::shards::Port;
 
 pub(super) fn time(context: &mut Context<'_>) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -70,7 +71,7 @@ const SECTIONS: &[(&str, Section)] = &[
     ("CPU", cpu_section),
     ("Commandstats", commands_section),
     ("Errorstats", errors_section),
-    ("Cluster", |_, put| put("cluster_enabled", &0)),
+    ("Cluster", |it, put| put("cluster_enabled", &u8::from(it.door.port_of(it.port) == Port::Cluster))),
     ("Keyspace", keyspace_section),
 ];
 
@@ -81,7 +82,7 @@ fn server_section(source: &Source<'_>, put: Put<'_>) {
     let status = source.door.backend.status();
     let uptime = status.uptime_ms / 1000;
     put("redis_version", &COMPATIBLE_REDIS);
-    put("redis_mode", &"standalone");
+    put("redis_mode", &source.door.mode_of(source.port));
     put("moon_version", &env!("CARGO_PKG_VERSION"));
     put("os", &std::env::consts::OS);
     put("arch_bits", &usize::BITS);

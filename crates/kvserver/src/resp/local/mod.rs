@@ -15,6 +15,8 @@ pub(super) mod information;
 
 mod latency;
 
+mod layout;
+
 mod sentinel;
 
 mod tools;
@@ -225,7 +227,7 @@ impl Session {
             {
                 names.iter().for_each(|name| door.subscriptions.remove(topic, name, connection.id));
             }
-            door.wake_lease();
+            door.wake_leases();
         }
         if self.tracking.take().is_some() {
             door.track(connection.id, None);

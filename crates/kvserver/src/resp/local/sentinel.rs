@@ -7,7 +7,7 @@ use std::time::Duration;
 use fiber_runtime::time;
 
 use super::Context;
-use super::cluster::{Endpoint, node_name};
+use super::layout::{Endpoint, node_name};
 use crate::command::events::Message;
 use crate::command::{Health, NodeStatus, Reply};
 use crate::redis::Sentinel;
@@ -178,7 +178,9 @@ impl Door {
         let [old, Some(new)] = old_and_new.map(place) else { return };
         // The former leader may have been removed.
         let payload = format!("{name} {} {new}", old.as_ref().unwrap_or(&new)).into();
-        self.subscriptions
-            .deliver(u64::MAX, &Message { is_sharded: false, channel: "+switch-master".into(), payload });
+        self.subscriptions.deliver(
+            (None, u64::MAX),
+            &Message { is_sharded: false, channel: "+switch-master".into(), payload },
+        );
     }
 }

@@ -1,0 +1,111 @@
+//! The slots that a draft serves. A command for another one is stopped, and the keys of other slots
+//! are not listed. The executor's draft has the [`Ownership`] at the place of its entry in the log.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::Draft;
+use crate::command::effect::{self, Effect};
+use crate::command::stop::Stop;
+use crate::keyspace::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, is_hidden};
+use crate::slots::{self, Elsewhere, Map, Ownership, Phase, Routes, slot};
+
+/// A revision that leaves its shard has the shard's id from this bit on. Otherwise equal indices of
+/// two logs would be equal revisions.
+pub(crate) const SHARD_BIT: u32 = 48;
+
+/// Reads a record, unless this thread has read the same one last.
+macro_rules! parsed {
+    ($kind:ty, $bytes:expr) => {{
+        thread_local!(static LAST: RefCell<Option<(Bytes, Arc<$kind>)>> = const { RefCell::new(None) });
+        LAST.with_borrow_mut(|last| {
+            let bytes: Bytes = $bytes;
+            last.take_if(|(known, _)| *known != bytes);
+            let read = || (Bytes::copy_from_slice(&bytes), Arc::new(slots::decode(&bytes).unwrap_or_default()));
+            Arc::clone(&last.get_or_insert_with(read).1)
+        })
+    }};
+}
+
+impl Draft<'_> {
+    fn record(&self, key: &'static [u8]) -> Option<Bytes> {
+        self.get_from(RESERVED_DATABASE, &Bytes::from_static(key))?.value.into_string()
+    }
+
+    /// A record that cannot be read serves no slot.
+    pub(crate) fn load_ownership(&mut self) {
+        let may_exist = self.writer.is_some() || self.contents.database(RESERVED_DATABASE).versions() > 0;
+        let record = may_exist.then(|| self.record(OWNERSHIP)).flatten();
+        (self.ownership, self.has_changed_ownership) = (record.map(|it| parsed!(Ownership, it)), false);
+    }
+
+    /// `None` in a cluster without shards.
+    pub(crate) fn ownership(&self) -> Option<&Arc<Ownership>> {
+        self.ownership.as_ref()
+    }
+
+    pub(crate) fn map(&self) -> Arc<Map> {
+        self.record(MAP).map_or_else(Arc::default, |it| parsed!(Map, it))
+    }
+
+    pub(crate) fn routes(&self) -> Option<Routes> {
+        Some(Routes { own: self.ownership.clone()?, map: self.map() })
+    }
+
+    pub(crate) fn set_ownership(&mut self, ownership: Ownership) {
+        let (key, value) = (Bytes::from_static(OWNERSHIP), slots::encode(&ownership));
+        self.apply(Effect::Set { database: RESERVED_DATABASE, key, value, deadline: 0 });
+        (self.ownership, self.has_changed_ownership) = (Some(Arc::new(ownership)), true);
+    }
+
+    /// Whether a command may use a key. Stops the entry if not.
+    pub(crate) fn admit(&self, database: u8, key: &[u8]) -> bool {
+        let Some(own) = self.ownership.as_ref().filter(|_| !is_hidden(database, key)) else { return true };
+        let slot = slot(key);
+        if own.serves(slot) {
+            self.last_slot.set(Some(slot));
+            return true;
+        }
+        let owner = self.routes().and_then(|routes| routes.owner(slot)).filter(|owner| *owner != own.shard);
+        self.stop(Stop::Elsewhere(Elsewhere { slot, owner }));
+        false
+    }
+
+    /// The same for a command on all keys: it waits while some are frozen.
+    pub(crate) fn admit_all(&self) -> bool {
+        let frozen = self.ownership.as_ref().and_then(|own| own.moving(Phase::Frozen)?.slots.iter().next());
+        frozen.inspect(|slot| self.stop(Stop::Elsewhere(Elsewhere { slot: *slot, owner: None }))).is_none()
+    }
+
+    /// The slot of the last key that the entry was admitted to.
+    pub(crate) fn last_slot(&self) -> Option<u16> {
+        self.last_slot.get()
+    }
+
+    /// Whether a key that exists is of a slot that is served here.
+    pub(crate) fn serves(&self, key: &[u8]) -> bool {
+        self.ownership.as_ref().is_none_or(|own| !own.hides_keys() || own.serves(slot(key)))
+    }
+
+    /// About how many keys of the database are of other shards.
+    pub(super) fn foreign_keys(&self) -> u64 {
+        self.ownership.as_ref().and_then(|own| own.foreign).map_or(0, |keys| keys[usize::from(self.database)])
+    }
+
+    /// An index of the log as clients see it.
+    pub(crate) fn shown_revision(&self, index: u64) -> u64 {
+        index | self.ownership.as_ref().map_or(0, |own| u64::from(own.shard) << SHARD_BIT)
+    }
+
+    /// Begins the entry anew, with a time that is at least `time`.
+    pub(crate) fn advance_time(&mut self, time: u64) {
+        self.time = self.time.max(time);
+        self.now = self.now.max(time);
+        let writer = self.writer.as_mut().expect("only the executor makes entries");
+        writer.entry.clear();
+        effect::put_header(writer.entry, Some(self.time));
+        writer.start = writer.entry.len();
+    }
+}

@@ -1,0 +1,67 @@
+//! What the state machine of a shard does beside applying entries. None of it changes the state: the
+//! leader has checked the slots of each entry.
+
+use std::sync::Arc;
+
+use super::KvMachine;
+use crate::keyspace::Draft;
+use crate::keyspace::notices::Notice;
+use crate::keyspace::tap::Tapped;
+use crate::slots::{Routes, slot};
+
+#[derive(Debug, Default)]
+pub(super) struct Shard {
+    /// Those before the present entry. `None` in a cluster without shards.
+    pub(super) routes: Option<Arc<Routes>>,
+    /// The present entry has changed the ownership or a shared key.
+    pub(super) has_changed: bool,
+    /// Readers do not have `routes` yet.
+    is_unpublished: bool,
+    /// Set while this node exports slots.
+    pub(super) tapped: Option<Tapped>,
+}
+
+impl Shard {
+    /// Whether a key is on its way in or out. Its owner tells clients about it.
+    pub(super) fn is_foreign(&self, key: &[u8]) -> bool {
+        self.routes.as_ref().is_some_and(|it| it.own.foreign.is_some() && !it.own.slots.contains(slot(key)))
+    }
+}
+
+impl KvMachine {
+    pub(super) fn load_routes(&mut self) {
+        let counts = Default::default();
+        let mut draft = Draft::for_entry(&self.contents, &counts, self.index, self.time);
+        draft.load_ownership();
+        self.shard.routes = draft.routes().map(Arc::new);
+    }
+
+    /// Takes over what entry `index` has changed about the shards.
+    pub(super) fn follow_routes(&mut self, index: u64) {
+        let former = self.shard.routes.take();
+        self.load_routes();
+        (self.shard.has_changed, self.shard.is_unpublished) = (false, true);
+        let Some((former, new)) = former.zip(self.shard.routes.as_ref()) else { return };
+        if new.own.slots.len() < former.own.slots.len() && self.store.notices.wants_changes() {
+            // Further changes of these keys do not pass this log.
+            self.notices.push((index, Notice::Flushed));
+        }
+    }
+
+    /// Whether a client may want to know that a key has expired.
+    pub(super) fn wants_expiry(&self, key: &[u8]) -> bool {
+        (self.store.notices.is_wanted() || self.shard.routes.is_some()) && !self.shard.is_foreign(key)
+    }
+
+    /// Follows a publication.
+    pub(super) fn publish_shard(&mut self) {
+        let store = &self.store;
+        if std::mem::take(&mut self.shard.is_unpublished) {
+            store.set_routes(&self.shard.routes);
+        }
+        if self.shard.routes.is_some() {
+            store.tap.publish(&mut self.shard.tapped, || store.view().pin_one());
+            store.notices.relay.publish(self.index, &self.notices, |author| store.receipts.author(author));
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! The node as a member of a shard.
+//!
+//! - `remote`: the way to the leaders of the other shards.
+//! - `wishes`: what operators ask for and see.
+//! - `service`: `KvShards`.
+
+mod remote;
+mod service;
+mod wishes;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Node;
+use crate::command::{Backend as _, Program};
+use crate::group::{Answer, Group, Terms};
+use crate::metrics::Text;
+use crate::service::{ExecuteOptions, Forwarding};
+use crate::shards::{Chore, Host, KnownScripts, Port, Shards};
+use crate::slots::{FIRST_SHARD, Ownership, ShardId};
+use crate::wire::shards::Description;
+pub(super) use remote::Remotes;
+pub(super) use service::ShardsService;
+
+/// Pause between two looks whether the map has the members of all shards.
+const MEMBERS_PERIOD: Duration = Duration::from_secs(1);
+
+/// A node, and how far the requests of one caller may go in its own shard.
+pub(super) struct Member<'a>(pub(super) &'a Node, pub(super) Forwarding);
+
+impl Host for Member<'_> {
+    fn group(&self) -> &Group {
+        &self.0.group
+    }
+
+    fn known_scripts(&self) -> &KnownScripts {
+        &self.0.known_scripts
+    }
+
+    fn run_here(&self, batch: &[Program], terms: Terms) -> Vec<Answer<Program>> {
+        let Terms { deadline, reply_bytes, read_mode, origin } = terms;
+        self.0.execute_first(
+            batch,
+            ExecuteOptions { deadline, reply_bytes, read_mode, origin, forwarding: self.1 },
+        )
+    }
+
+    fn run_there(&self, shard: ShardId, batch: &[Program], terms: Terms) -> Vec<Answer<Program>> {
+        self.0.run_remote(shard, batch, terms)
+    }
+
+    fn perform_there(&self, shard: ShardId, chore: &Chore) -> Result<(), String> {
+        self.0.perform_remote(shard, chore)
+    }
+}
+
+/// What a node of another shard names in its calls. It is not 0.
+pub(super) fn identity(cluster: u64, shard: ShardId) -> u64 {
+    (cluster << 16 | u64::from(shard)) | 1 << 63
+}
+
+impl Node {
+    /// Executes the first programs of a client's batch, in whichever shards have their keys.
+    pub(super) fn route_programs(
+        &self,
+        batch: &[Program],
+        options: ExecuteOptions,
+        port: Port,
+    ) -> Vec<Answer<Program>> {
+        Shards(&Member(self, options.forwarding)).run(batch, options.terms(), port)
+    }
+
+    /// Calls `work` with the shards as the node's own fibers reach them.
+    pub(super) fn with_shards<T>(&self, work: impl FnOnce(Shards<'_>) -> T) -> T {
+        work(Shards(&Member(self, Forwarding::ThroughOthers)))
+    }
+
+    pub(super) fn description(&self) -> Description {
+        Description {
+            name: self.config.settings.cluster.clone(),
+            port_offset: self.config.settings.later().cluster_port_offset,
+            used_memory: self.group.store.view().memory_bytes(),
+            max_memory: self.group.memory_limit(),
+            ownership: self.group.store.routes().map(|routes| Ownership::clone(&routes.own)),
+            ..Description::of(self.status(), &self.health())
+        }
+    }
+
+    /// About how many keys of each database are of other shards.
+    pub(super) fn foreign_keys(&self) -> impl Iterator<Item = u64> + use<> {
+        self.group.store.routes().and_then(|routes| routes.own.foreign).into_iter().flatten()
+    }
+
+    pub(super) fn write_shard(&self, text: &mut Text<'_>) {
+        let Some(routes) = self.group.store.routes() else { return };
+        let (load, is_moving) = (&self.group.load, routes.own.is_moving() || routes.own.foreign.is_some());
+        let (slot, share) = load.busiest();
+        text.gauge("kv_shard_id", "The shard of this node.", u64::from(routes.own.shard));
+        text.gauge("kv_shard_slots", "Slots that the shard owns.", routes.own.slots.len());
+        text.gauge("kv_shard_moving", "1 while slots move to or from the shard.", u64::from(is_moving));
+        text.counter(
+            "kv_shard_writes_total",
+            "Writes of clients that this node executed as the leader.",
+            load.writes(),
+        );
+        text.gauge(
+            "kv_shard_busiest_slot",
+            "The slot with most of the last 7,000 such writes.",
+            u64::from(slot),
+        );
+        text.gauge("kv_shard_busiest_slot_share", "Its share of them, from 0 to 1.", share);
+    }
+}
+
+/// As the leader of shard 0, records the members of all shards in the map, until the node stops.
+pub(super) fn record_members(node: &Arc<Node>) {
+    while !node.is_stopping() {
+        node.pause(MEMBERS_PERIOD);
+        let routes = node.group.store.routes().filter(|it| it.own.shard == FIRST_SHARD && node.group.leads());
+        let Some(routes) = routes else { continue };
+        for (id, description) in node.describe_all(&routes.map, MEMBERS_PERIOD) {
+            let places = description.filter(|it| it.leader == Some(it.node)).map(|it| it.places());
+            let Some(places) = places.filter(|it| !it.is_empty() && *it != routes.map.shards[&id].nodes)
+            else {
+                continue;
+            };
+            let record = |map: &mut crate::slots::Map| {
+                map.shards.entry(id).and_modify(|shard| shard.nodes.clone_from(&places));
+                Ok(())
+            };
+            // The next look tries again.
+            let _ = node.with_shards(|shards| shards.change_map(record));
+        }
+    }
+}

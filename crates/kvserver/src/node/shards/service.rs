@@ -1,0 +1,82 @@
+//! The serving side of `KvShards`.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fiber_rpc::{CallContext, Code, Status};
+use fiber_runtime::time;
+use serde::Serialize;
+
+use crate::command::Program;
+use crate::command::program::encode_answers;
+use crate::command::reply::Types;
+use crate::node::Node;
+use crate::service::gate::audit;
+use crate::slots;
+use crate::wire::proto::{
+    KvShards, NoticesRequest, NoticesResponse, ReceiptsRequest, ReceiptsResponse, ShardsRequest,
+    ShardsResponse,
+};
+
+/// The longest wait of a call.
+const MAX_WAIT: Duration = Duration::from_secs(30);
+
+/// A question may take so long to arrive. It must still reach back to the time that it means.
+const TRANSIT: Duration = Duration::from_millis(100);
+
+pub(in crate::node) struct ShardsService(pub(in crate::node) Arc<Node>);
+
+fn answer(value: &impl Serialize) -> Result<ShardsResponse, Status> {
+    Ok(ShardsResponse { json: slots::encode(value) })
+}
+
+fn deadline(cx: &CallContext) -> Instant {
+    let latest = time::now() + MAX_WAIT;
+    cx.deadline().map_or(latest, |deadline| deadline.min(latest))
+}
+
+impl KvShards for ShardsService {
+    fn describe(&self, _: &CallContext, _: ShardsRequest) -> Result<ShardsResponse, Status> {
+        answer(&self.0.description())
+    }
+
+    fn list(&self, _: &CallContext, _: ShardsRequest) -> Result<ShardsResponse, Status> {
+        answer(&self.0.report_shards(true))
+    }
+
+    fn change(&self, cx: &CallContext, request: ShardsRequest) -> Result<ShardsResponse, Status> {
+        let wish = slots::decode(&request.json).map_err(Status::invalid_argument)?;
+        if !request.dry_run {
+            audit(cx, format_args!("change of the shards: {wish:?}"));
+        }
+        answer(&self.0.grant(&wish, request.dry_run)?)
+    }
+
+    fn perform(&self, _: &CallContext, request: ShardsRequest) -> Result<ShardsResponse, Status> {
+        let chore = slots::decode(&request.json).map_err(Status::invalid_argument)?;
+        let result = self.0.with_shards(|shards| shards.perform(&chore));
+        answer(&result.map_err(|problem| Status::new(Code::Unavailable, problem))?)
+    }
+
+    fn receipts(&self, cx: &CallContext, request: ReceiptsRequest) -> Result<ReceiptsResponse, Status> {
+        let (node, ReceiptsRequest { ticket, term, length, age_ms }) = (&*self.0, request);
+        let age = Duration::from_millis(age_ms) + TRANSIT + node.group.round_trip() * 6;
+        let answers = time::now().checked_sub(age).and_then(|sent| {
+            let receipts = || node.group.store.receipts.of_remote(ticket, sent);
+            node.settle::<Program>(receipts, length as usize, term, deadline(cx))
+        });
+        Ok(ReceiptsResponse {
+            answers: answers.map(|it| encode_answers(&it, Types::All)).unwrap_or_default(),
+        })
+    }
+
+    fn notices(&self, cx: &CallContext, request: NoticesRequest) -> Result<NoticesResponse, Status> {
+        if !self.0.group.leads() {
+            return Err(Status::not_executed(Code::Unavailable, "not the leader"));
+        }
+        let end = deadline(cx).min(time::now() + Duration::from_millis(request.wait_ms).min(MAX_WAIT));
+        let (notices, until) =
+            self.0.group.store.notices.relay.read(request.after, request.wants_changes, end);
+        Ok(NoticesResponse { notices: notices.into(), until })
+    }
+}

@@ -1,0 +1,110 @@
+//! `Route`: where a sharded cluster executes a program. It follows from the rows of its commands.
+
+use super::spec::{ALL_SHARDS, CUT, SHARED};
+use super::{AsWords, Spec, find};
+use crate::command::{Program, Read, Request, Write};
+use crate::keyspace::is_hidden;
+use crate::slots::slot;
+
+/// The error for [`Route::Refused`]. Client libraries know it, because Redis sends the same.
+pub(crate) const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Route {
+    /// It names no key.
+    Any,
+    /// At the owner of this slot.
+    Slot(u16),
+    /// One command with keys of several slots, each of which can be executed alone.
+    Cut,
+    /// One command about all keys or all scripts.
+    All,
+    /// At shard 0: it changes what all shards have a copy of.
+    Shared,
+    /// It needs several slots at one moment, also if they are in one shard now: a move must not
+    /// change what works.
+    Refused,
+}
+
+impl Route {
+    /// With `is_whole`, a command about all keys means those of all shards.
+    pub(crate) fn of(program: &Program, is_whole: bool) -> Route {
+        let (calls, watched) = (program.calls(), program.watched());
+        let is_single = match program {
+            Program::Limited { program, .. } => matches!(**program, Program::Single(_)),
+            other => matches!(other, Program::Single(_)),
+        };
+        let compares = if let Program::Choice(choice) = program { choice.compares() } else { &[] };
+        // The revision 0 marks a `WATCH` that has failed.
+        let watched =
+            watched.iter().filter(|it| it.revision != 0).map(|it| Route::of_key(it.database, &it.key));
+        let compares = compares.iter().map(|it| Route::of_key(it.database, &it.key));
+        let calls = calls.iter().map(|call| {
+            let words = &call.words[..];
+            match find(&words).map_or(Route::Any, |spec| spec.route(call.database, &words)) {
+                Route::All if !is_whole => Route::Any,
+                Route::Cut if !is_whole => Route::Refused,
+                Route::All | Route::Cut if !is_single => Route::Refused,
+                // Each shard has a copy.
+                Route::Shared if is_single && words[0].eq_ignore_ascii_case(b"get") => Route::Any,
+                route => route,
+            }
+        });
+        calls.chain(watched).chain(compares).fold(Route::Any, Route::with)
+    }
+
+    /// The same for the request of a clerk.
+    pub(crate) fn of_request(request: &Request) -> Route {
+        let keys = |keys: &mut dyn Iterator<Item = &bytes::Bytes>| {
+            keys.map(|key| Route::Slot(slot(key))).fold(Route::Any, Route::with)
+        };
+        match request {
+            Request::Read(Read::Get { key } | Read::Length { key }) => Route::Slot(slot(key)),
+            Request::Read(Read::MultiGet { keys: all } | Read::Exists { keys: all }) => {
+                keys(&mut all.iter()).cut()
+            }
+            Request::Read(Read::Count | Read::Scan { .. }) => Route::All,
+            Request::Write(command) => match &command.write {
+                Write::Put { key, .. }
+                | Write::Append { key, .. }
+                | Write::CompareAndSwap { key, .. }
+                | Write::PutIf { key, .. }
+                | Write::Increment { key, .. }
+                | Write::Take { key } => Route::Slot(slot(key)),
+                Write::Delete { keys: all } => keys(&mut all.iter()).cut(),
+                Write::PutMany { pairs, .. } => keys(&mut pairs.iter().map(|(key, _)| key)),
+                Write::OpenSession => Route::Any,
+                Write::Choose(choice) => Route::of(&Program::Choice(choice.clone()), true),
+            },
+        }
+    }
+
+    fn of_key(database: u8, key: &[u8]) -> Route {
+        if is_hidden(database, key) { Route::Shared } else { Route::Slot(slot(key)) }
+    }
+
+    /// That of two things which are executed as one.
+    fn with(self, other: Route) -> Route {
+        match (self, other) {
+            (Route::Any, route) | (route, Route::Any) => route,
+            _ if self == other => self,
+            _ => Route::Refused,
+        }
+    }
+
+    fn cut(self) -> Route {
+        if self == Route::Refused { Route::Cut } else { self }
+    }
+}
+
+impl Spec {
+    /// The route of a request for which this row was found.
+    pub(crate) fn route(&self, database: u8, words: &impl AsWords) -> Route {
+        if self.has(SHARED | ALL_SHARDS) {
+            return if self.has(SHARED) { Route::Shared } else { Route::All };
+        }
+        let keys = self.all_keys_of(words).map(|(place, _)| Route::of_key(database, words.word(place)));
+        let route = keys.fold(Route::Any, Route::with);
+        if self.has(CUT) && self.fits(words.count()) { route.cut() } else { route }
+    }
+}

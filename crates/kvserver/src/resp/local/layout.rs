@@ -1,0 +1,189 @@
+//! `Layout`: the shards with their slots, and where clients reach their nodes. A cluster without
+//! shards is one shard with all slots.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Client;
+use crate::command::{Member, NodeStatus};
+use crate::front::Connection;
+use crate::resp::server::Door;
+use crate::shards::at_once;
+use crate::slots::{FIRST_SHARD, Move, Ownership, Phase, ShardId, Slots};
+use crate::wire::shards::Description;
+
+/// What another shard has said about its leader is used for so long.
+const AGE: Duration = Duration::from_millis(200);
+
+/// One shard, as cluster clients see it.
+pub(super) struct Layout {
+    pub(super) id: ShardId,
+    pub(super) slots: Slots,
+    /// The master first. The ports are those for cluster clients.
+    pub(super) nodes: Vec<Endpoint>,
+    /// The id of this node, if it is a member.
+    pub(super) own: Option<u64>,
+    pub(super) description: Arc<Description>,
+}
+
+impl Layout {
+    /// All shards of which a node is known. Each slot is in one of them at most, also during a move.
+    pub(super) fn all(door: &Door, connection: &Connection<Client>) -> Vec<Layout> {
+        let Some(routes) = door.routes() else {
+            let own = Arc::new(Description::of(door.backend.status(), &door.backend.health()));
+            return vec![Layout::new(connection, FIRST_SHARD, Slots::all(), own, true)];
+        };
+        let all = at_once(&routes.map.shards, |(id, shard)| {
+            Some(Layout { slots: shard.slots.clone(), ..Layout::of(door, connection, *id)? })
+        });
+        let mut all: Vec<Layout> =
+            all.into_iter().flatten().filter(|shard| !shard.nodes.is_empty()).collect();
+        // The map shows a move a moment after its decision.
+        let decided = |own: &Ownership| -> Option<Move> {
+            let last = own.moving(Phase::Owned).or(own.moving(Phase::Released));
+            last.filter(|last| last.number == routes.map.finished + 1).cloned()
+        };
+        if let Some(last) = all.iter().find_map(|shard| decided(shard.description.ownership.as_ref()?)) {
+            for Layout { id, slots, .. } in &mut all {
+                *slots = if *id == last.to { slots.with(&last.slots) } else { slots.without(&last.slots) };
+            }
+        }
+        all
+    }
+
+    /// One shard of a cluster with shards, without its slots.
+    pub(super) fn of(door: &Door, connection: &Connection<Client>, id: ShardId) -> Option<Layout> {
+        let description = door.link.as_ref()?.describe(id, AGE)?;
+        let offset = description.port_offset;
+        let mut layout =
+            Layout::new(connection, id, Slots::default(), description, door.routes()?.own.shard == id);
+        layout
+            .nodes
+            .iter_mut()
+            .for_each(|node| node.port = node.port.checked_add(offset).unwrap_or(node.port));
+        Some(layout)
+    }
+
+    fn new(
+        connection: &Connection<Client>,
+        id: ShardId,
+        slots: Slots,
+        description: Arc<Description>,
+        is_own: bool,
+    ) -> Layout {
+        let own = is_own.then_some(description.node);
+        let nodes = Endpoint::of(
+            connection,
+            &description.members,
+            own,
+            description.leader.or(Some(description.node)),
+        );
+        Layout { id, slots, nodes, own, description }
+    }
+
+    pub(super) fn is_down(&self, node: &Endpoint) -> bool {
+        self.description.down.contains(&node.id)
+    }
+
+    pub(super) fn name(&self, node: &Endpoint) -> String {
+        name_in(self.id, node.id)
+    }
+}
+
+/// The id of a node in the 40 digits of Redis Cluster.
+pub(super) fn name_in(shard: ShardId, id: u64) -> String {
+    format!("{shard:08x}{id:032x}")
+}
+
+/// The same for Sentinel clients, which see one shard.
+pub(super) fn node_name(id: u64) -> String {
+    name_in(FIRST_SHARD, id)
+}
+
+/// Where clients reach a node.
+#[derive(Debug)]
+pub(super) struct Endpoint {
+    pub(super) id: u64,
+    /// An IP address or a name.
+    pub(super) host: String,
+    pub(super) port: u16,
+}
+
+impl Endpoint {
+    /// The nodes that serve Redis clients, the master first. The master is the leader; while no
+    /// leader is known it is this node, which answers with an error that clients repeat the command
+    /// on.
+    pub(super) fn list(connection: &Connection<Client>, status: &NodeStatus) -> Vec<Endpoint> {
+        Endpoint::of(connection, &status.members, Some(status.id), status.leader_id)
+    }
+
+    /// The same for the members of any shard, among which this node may be.
+    fn of(
+        connection: &Connection<Client>,
+        members: &[Member],
+        own: Option<u64>,
+        leader: Option<u64>,
+    ) -> Vec<Endpoint> {
+        let mut nodes: Vec<Endpoint> = members
+            .iter()
+            .filter_map(|member| {
+                let (host, port) = match member.resp.parse::<SocketAddr>() {
+                    Ok(address) => {
+                        let is_this_node = Some(member.id) == own;
+                        let host = told_host(address.ip(), member, is_this_node, connection.local.ip());
+                        (host, address.port())
+                    }
+                    Err(_) => {
+                        let (name, port) = member.resp.rsplit_once(':')?;
+                        (name.to_owned(), port.parse().ok()?)
+                    }
+                };
+                Some(Endpoint { id: member.id, host, port })
+            })
+            .collect();
+        let place = |id| nodes.iter().position(|node| node.id == id);
+        if let Some(master) = leader.and_then(place).or_else(|| place(own?)) {
+            nodes[..=master].rotate_right(1);
+        }
+        nodes
+    }
+}
+
+/// The host to tell for a node that listens on `listens_on`. A client cannot connect to 0.0.0.0 or
+/// ::. It is told the address that it reached (`reached`), or for a node on another machine that
+/// machine's address between the nodes.
+fn told_host(listens_on: IpAddr, member: &Member, is_this_node: bool, reached: IpAddr) -> String {
+    if !listens_on.is_unspecified() {
+        return listens_on.to_string();
+    }
+    let (host, _) = member.rpc.rsplit_once(':').unwrap_or_default();
+    let between_nodes = host.trim_matches(['[', ']']);
+    let is_elsewhere = match between_nodes.parse::<IpAddr>() {
+        Ok(ip) => !ip.is_unspecified() && !ip.is_loopback(),
+        Err(_) => !between_nodes.is_empty() && between_nodes != "localhost",
+    };
+    if is_elsewhere && !is_this_node { between_nodes.to_owned() } else { reached.to_canonical().to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unspecified_addresses_are_replaced_by_one_that_clients_can_reach() {
+        let ip = |text: &str| text.parse::<IpAddr>().unwrap();
+        let told = |listens_on, rpc: &str, is_this_node, reached| {
+            let member = Member { rpc: rpc.into(), ..Member::default() };
+            told_host(ip(listens_on), &member, is_this_node, ip(reached))
+        };
+        assert_eq!(told("10.0.0.7", "10.0.0.1:1", true, "10.0.0.9"), "10.0.0.7");
+        assert_eq!(told("0.0.0.0", "10.0.0.1:1", true, "10.0.0.9"), "10.0.0.9");
+        assert_eq!(told("::", "[::1]:1", true, "::ffff:10.0.0.9"), "10.0.0.9");
+        assert_eq!(told("0.0.0.0", "10.0.0.2:1", false, "10.0.0.9"), "10.0.0.2", "another machine");
+        assert_eq!(told("0.0.0.0", "db2.example:1", false, "10.0.0.9"), "db2.example", "another machine");
+        for rpc in ["127.0.1.1:1", "0.0.0.0:1", "[::]:1", "localhost:1"] {
+            assert_eq!(told("0.0.0.0", rpc, false, "10.0.0.9"), "10.0.0.9", "the same machine");
+        }
+    }
+}

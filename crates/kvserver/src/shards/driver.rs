@@ -1,0 +1,219 @@
+//! The driver: the leader of shard 0 does the [tasks](Map::task) of the map. It keeps nothing in
+//! memory, so the next leader goes on wherever this one has stopped.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fiber_runtime::time;
+
+use super::{Chore, Shards, at_once, command, unexpected};
+use crate::command::Reply;
+use crate::slots::{self, Decision, FIRST_SHARD, Map, Move, Ownership, Phase, Routes, ShardId, Step, Task};
+
+/// Pause between two looks for work.
+const PERIOD: Duration = Duration::from_millis(50);
+
+/// The same in a cluster without shards.
+const IDLE_PERIOD: Duration = Duration::from_millis(500);
+
+/// The longest pause after a task has failed. A change of the map ends it.
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
+
+/// Time for bringing a copy up to date in the background. It is tried again.
+const COPY_TIME: Duration = Duration::from_secs(2);
+
+/// A source that is frozen for so long asks the target for the decision itself.
+const FROZEN_TIME: Duration = Duration::from_secs(1);
+
+impl Shards<'_> {
+    /// Calls `work` while this node leads a shard, until it stops. `work` returns whether there is more
+    /// to do at once.
+    fn as_leader(self, mut work: impl FnMut(&Arc<Routes>) -> bool) {
+        let group = self.0.group();
+        while !group.stop.has_begun() {
+            match self.routes() {
+                None => group.stop.sleep(IDLE_PERIOD),
+                Some(routes) if group.leads() && work(&routes) => {}
+                Some(_) => group.stop.sleep(PERIOD),
+            }
+        }
+    }
+
+    /// Moves slots until the node stops.
+    pub(crate) fn drive(self) {
+        // The version of the map at the last failure, the pause after it, and its end.
+        let mut failed: Option<(u64, Duration, Instant)> = None;
+        self.as_leader(|routes| {
+            let task = routes.map.task().filter(|_| routes.own.shard == FIRST_SHARD);
+            let Some(task) = task else { return false };
+            // Only a new move is expensive, and the others may hold up clients.
+            let is_start = matches!(task, Task::Start(_));
+            if is_start
+                && failed.is_some_and(|(goal, _, end)| goal == goal_of(&routes.map) && time::now() < end)
+            {
+                return false;
+            }
+            let Err(problem) = self.do_task(&task) else {
+                failed = failed.filter(|_| !is_start);
+                return true;
+            };
+            tracing::warn!(problem, "slots cannot be moved now; it is tried again");
+            let pause =
+                failed.map_or(PERIOD, |(_, pause, _)| pause * (1 + u32::from(is_start))).min(MAX_BACKOFF);
+            failed = Some((goal_of(&routes.map), pause, time::now() + pause));
+            // If that fails, too, the log has it.
+            let _ = self.change_map(|map| Ok(map.problem.clone_from(&problem)));
+            false
+        });
+    }
+
+    fn do_task(self, task: &Task) -> Result<(), String> {
+        match task {
+            Task::Start(new) => {
+                for shard in [new.from, new.to] {
+                    self.copy_shared(shard, self.deadline())?;
+                }
+                let start = |map: &mut Map| {
+                    Ok(map.moving =
+                        map.moving.take().or((map.task().as_ref() == Some(task)).then(|| new.clone())))
+                };
+                if self.change_map(start)?.moving.as_ref() != Some(new) {
+                    return Ok(());
+                }
+                tracing::info!(number = new.number, from = new.from, to = new.to, slots = %new.slots, "moving slots");
+                let exported = self.perform_in(new.from, &Chore::Export(new.clone()));
+                match self.finish(new)? {
+                    Decision::Owned(_) => Ok(()),
+                    Decision::Aborted => exported.and(Err(format!("move {} was aborted", new.number))),
+                }
+            }
+            Task::Settle(open) => self.finish(open).map(drop),
+            Task::Clean(shard, number) => {
+                self.perform_in(*shard, &Chore::Clean(*number))?;
+                let clean = |map: &mut Map| {
+                    map.unclean.take_if(|_| map.finished == *number);
+                    if map.task().is_none() {
+                        map.problem.clear();
+                    }
+                    Ok(())
+                };
+                self.change_map(clean).map(drop)
+            }
+            Task::Retire(shard) => {
+                // The others must not send anything to it when its operator sees that it is gone.
+                at_once(self.ids(false), |shard| {
+                    self.copy_shared(shard, self.0.group().call_deadline(COPY_TIME))
+                });
+                let retire = |map: &mut Map| {
+                    if map.task().as_ref() == Some(task) {
+                        map.shards.remove(shard);
+                        map.problem.clear();
+                    }
+                    Ok(())
+                };
+                self.change_map(retire).map(|_| tracing::info!(shard, "a shard has left the cluster"))
+            }
+        }
+    }
+
+    fn perform_in(self, shard: ShardId, chore: &Chore) -> Result<(), String> {
+        if self.is_own(shard) { self.perform(chore) } else { self.0.perform_there(shard, chore) }
+    }
+
+    /// Ends a move, and records how.
+    fn finish(self, ended: &Move) -> Result<Decision, String> {
+        let decision = self.settle(ended)?;
+        let record = |map: &mut Map| {
+            map.finish(ended, &decision);
+            if decision != Decision::Aborted {
+                map.problem.clear();
+            }
+            Ok(())
+        };
+        self.change_map(record).map(|_| decision)
+    }
+
+    /// Aborts a move unless its target owns the slots, and tells the source which it is.
+    pub(super) fn settle(self, open: &Move) -> Result<Decision, String> {
+        let target = self.step(open.to, &Step::Abort(open.clone()))?;
+        self.end(open, &target)
+    }
+
+    /// Tells the source what `target` has decided.
+    pub(super) fn end(self, open: &Move, target: &Ownership) -> Result<Decision, String> {
+        let decision = target.decision().ok_or("the target has not decided")?;
+        self.step(open.from, &Step::End(open.clone(), decision.clone())).map(|_| decision)
+    }
+
+    /// Has a shard commit a step. Returns its ownership after that.
+    pub(super) fn step(self, shard: ShardId, step: &Step) -> Result<Ownership, String> {
+        record(&self.call(shard, command("shardstep", [slots::encode(step)]), self.deadline())?)
+    }
+
+    /// Changes the map in shard 0, and returns it. `change` is called again if another change has
+    /// come between, or if its own has an unknown outcome.
+    pub(crate) fn change_map(
+        self,
+        mut change: impl FnMut(&mut Map) -> Result<(), String>,
+    ) -> Result<Map, String> {
+        let deadline = self.deadline();
+        loop {
+            let former: Map = record(&self.call(FIRST_SHARD, command("shardmap", []), deadline)?)?;
+            let mut map = former.clone();
+            change(&mut map)?;
+            if map == former {
+                return Ok(map);
+            }
+            map.version += 1;
+            if self.call(FIRST_SHARD, command("shardmap", [slots::encode(&map)]), deadline)?
+                == Reply::Integer(1)
+            {
+                return Ok(map);
+            }
+        }
+    }
+
+    /// Until the node stops: as the leader of shard 0, brings all copies up to date. Whoever has
+    /// changed the original may have died before it has done so.
+    pub(crate) fn keep_copies(self) {
+        let mut copied: BTreeMap<ShardId, Arc<Routes>> = BTreeMap::new();
+        self.as_leader(|routes| {
+            copied.retain(|_, known| Arc::ptr_eq(known, routes));
+            let behind = self.ids(false).into_iter().filter(|shard| !copied.contains_key(shard));
+            let behind: Vec<ShardId> = behind.filter(|_| routes.own.shard == FIRST_SHARD).collect();
+            let copy =
+                |shard| self.copy_shared(shard, self.0.group().call_deadline(COPY_TIME)).map(|()| shard);
+            copied
+                .extend(at_once(behind, copy).into_iter().flatten().map(|shard| (shard, Arc::clone(routes))));
+            false
+        });
+    }
+
+    /// Until the node stops: ends a move whose export has died after the freeze, also without shard 0.
+    pub(crate) fn watch_freezes(self) {
+        let mut since: Option<(u64, Instant)> = None;
+        self.as_leader(|routes| {
+            let Some(frozen) = routes.own.moving(Phase::Frozen) else { return false };
+            since.take_if(|(number, _)| *number != frozen.number);
+            let (_, since) = *since.get_or_insert((frozen.number, time::now()));
+            #[cfg(test)]
+            if super::tests::THAWS_BY_TIMER.get() {
+                return self.step(frozen.from, &Step::End(frozen.clone(), Decision::Aborted)).is_ok();
+            }
+            time::now() >= since + FROZEN_TIME + self.0.group().round_trip() * 12
+                && self.settle(frozen).is_ok()
+        });
+    }
+}
+
+/// Differs after an operator has changed the goal.
+fn goal_of(map: &Map) -> u64 {
+    xxhash_rust::xxh3::xxh3_64(&slots::encode(
+        &map.shards.values().map(|shard| &shard.goal).collect::<Vec<_>>(),
+    ))
+}
+
+pub(super) fn record<T: serde::de::DeserializeOwned>(reply: &Reply) -> Result<T, String> {
+    if let Reply::Bulk(bytes) = reply { slots::decode(bytes) } else { Err(unexpected(reply)) }
+}

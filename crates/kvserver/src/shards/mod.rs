@@ -1,0 +1,166 @@
+//! Several Raft groups as one store. Each shard is a [`Group`] in processes of its own, and
+//! [`slots`](crate::slots) has the rules.
+//!
+//! ```text
+//!   client ──► router ──► the shard that the map names ──► reply
+//!                 ▲                 └── Elsewhere: another shard, or this one a moment later
+//!                 └─────────────────────────┘
+//!
+//!   kvctl ──► goal in the map ──► driver (leader of shard 0) ──► export (source) ──► target
+//! ```
+//!
+//! - `router`: sends each program to the owner of its slot. `spread`: commands that need several.
+//! - `shared`: users, functions, scripts, settings and the map, of which each shard has a copy.
+//! - `driver`: moves slots until the goal is reached. `export`: the source's part of one move.
+
+mod driver;
+mod export;
+mod router;
+mod shared;
+mod spread;
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use fiber_runtime::time;
+use serde::{Deserialize, Serialize};
+
+use crate::command::{Call, KvError, Origin, Program, ReadMode, Reply};
+use crate::group::{Answer, Group, Terms};
+use crate::keyspace::RESERVED_DATABASE;
+use crate::slots::{Move, Routes, ShardId};
+pub(crate) use router::Port;
+pub(crate) use shared::KnownScripts;
+
+/// Time for one command between shards, with its retries. It covers an election.
+const CALL_TIME: Duration = Duration::from_secs(5);
+
+/// Pause before such a retry.
+const RETRY_PAUSE: Duration = Duration::from_millis(5);
+
+/// Most bytes of effects in one word.
+const WORD_BYTES: usize = 1 << 20;
+
+/// What the shards need of a node.
+pub(crate) trait Host: Sync {
+    fn group(&self) -> &Group;
+
+    fn known_scripts(&self) -> &KnownScripts;
+
+    /// Has the node's own shard execute the first programs of a batch, at least one.
+    fn run_here(&self, batch: &[Program], terms: Terms) -> Vec<Answer<Program>>;
+
+    /// The same for another shard.
+    fn run_there(&self, shard: ShardId, batch: &[Program], terms: Terms) -> Vec<Answer<Program>>;
+
+    /// Has the leader of another shard [perform](Shards::perform) a chore, once.
+    fn perform_there(&self, shard: ShardId, chore: &Chore) -> Result<(), String>;
+}
+
+/// Work that passes over all keys of a shard.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Chore {
+    /// Copies the keys of a move to its target, and ends the move.
+    Export(Move),
+    /// Removes the foreign keys that the move with this number has left.
+    Clean(u64),
+}
+
+/// All shards, as one node reaches them.
+#[derive(Clone, Copy)]
+pub(crate) struct Shards<'a>(pub(crate) &'a dyn Host);
+
+impl Shards<'_> {
+    fn routes(self) -> Option<Arc<Routes>> {
+        self.0.group().store.routes()
+    }
+
+    fn is_own(self, shard: ShardId) -> bool {
+        self.routes().is_none_or(|routes| routes.own.shard == shard)
+    }
+
+    /// Has a shard execute the first programs of a batch, at least one.
+    pub(crate) fn run_in(self, shard: ShardId, batch: &[Program], terms: Terms) -> Vec<Answer<Program>> {
+        if self.is_own(shard) { self.0.run_here(batch, terms) } else { self.0.run_there(shard, batch, terms) }
+    }
+
+    /// Has a shard execute [commands that may be repeated](crate::redis::is_between_shards), until all
+    /// are answered. Returns the last reply.
+    ///
+    /// # Errors
+    /// One of them has failed, or there is no answer until `deadline`.
+    fn call_all(self, shard: ShardId, mut batch: &[Program], deadline: Instant) -> Result<Reply, String> {
+        loop {
+            for answer in self.run_in(shard, batch, terms_until(deadline)) {
+                match answer {
+                    Ok(Reply::Error(error)) => return Err(error.trim_start_matches("ERR ").to_owned()),
+                    Ok(reply) if batch.len() == 1 => return Ok(reply),
+                    Ok(_) => batch = &batch[1..],
+                    Err(error)
+                        if matches!(error, KvError::Invalid { .. })
+                            || time::now() + RETRY_PAUSE >= deadline
+                            || self.0.group().stop.has_begun() =>
+                    {
+                        return Err(format!("shard {shard}: {error}"));
+                    }
+                    Err(_) => break,
+                }
+            }
+            time::sleep(RETRY_PAUSE);
+        }
+    }
+
+    /// The same for one command.
+    fn call(self, shard: ShardId, command: Program, deadline: Instant) -> Result<Reply, String> {
+        self.call_all(shard, &[command], deadline)
+    }
+
+    fn deadline(self) -> Instant {
+        self.0.group().call_deadline(CALL_TIME)
+    }
+}
+
+/// The terms of a node's own programs.
+pub(crate) fn terms_until(deadline: Instant) -> Terms {
+    Terms { deadline, reply_bytes: usize::MAX, read_mode: ReadMode::Configured, origin: Origin::default() }
+}
+
+/// One of the commands of `redis/shards.rs`.
+pub(crate) fn command(name: &'static str, arguments: impl IntoIterator<Item = Bytes>) -> Program {
+    let words = [Bytes::from(name)].into_iter().chain(arguments).collect();
+    Program::Single(Call { database: RESERVED_DATABASE, words })
+}
+
+pub(crate) fn word(number: impl Into<u64>) -> Bytes {
+    number.into().cast_signed().to_string().into()
+}
+
+/// Encoded effects as words.
+fn words(effects: Bytes) -> impl Iterator<Item = Bytes> {
+    (0..effects.len())
+        .step_by(WORD_BYTES)
+        .map(move |at| effects.slice(at..effects.len().min(at + WORD_BYTES)))
+}
+
+fn unexpected(reply: &Reply) -> String {
+    format!("a shard has given an unexpected reply of {} bytes", reply.bytes())
+}
+
+/// Calls `work` for all items at the same time, on fibers of this worker.
+pub(crate) fn at_once<T, R>(items: impl IntoIterator<Item = T>, work: impl Fn(T) -> R) -> Vec<R> {
+    let (mut items, work) = (items.into_iter().peekable(), &work);
+    let Some(first) = items.next() else { return Vec::new() };
+    if items.peek().is_none() {
+        return vec![work(first)];
+    }
+    fiber_runtime::scope(|scope| {
+        let others: Vec<_> = items.map(|item| scope.spawn_local(move || work(item))).collect();
+        let first = work(first);
+        let others = others.into_iter().map(|fiber| fiber.join().expect("only its scope cancels it"));
+        [first].into_iter().chain(others).collect()
+    })
+}

@@ -1,0 +1,238 @@
+//! The router: sends each program of a batch to the owner of its slot, and answers in order.
+//!
+//! The programs for one shard keep their order, and so do those of one slot while it moves. Different
+//! shards work at the same time. A program is sent again only after [`Elsewhere`].
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use fiber_runtime::time;
+
+use super::{Shards, at_once};
+use crate::command::program::MAX_PROGRAMS;
+use crate::command::{KvError, Program, Refusal, Reply};
+use crate::group::{Answer, Operation, Terms};
+use crate::redis::{CROSS_SLOT, Route};
+use crate::slots::{Elsewhere, Routes, ShardId};
+
+/// The first and the longest pause while a slot is frozen.
+const PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(16)];
+
+const NOT_LOCAL: &str = "ERR Script attempted to access a non local key in a cluster node";
+
+/// The listener of a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Port {
+    /// The node answers for all shards.
+    Plain,
+    /// The node answers for its own shard, and with [`Elsewhere`] for the slots of others.
+    Cluster,
+}
+
+/// Pauses that grow, until a deadline.
+pub(super) struct Backoff(Duration, Terms);
+
+impl Backoff {
+    pub(super) fn new(terms: Terms) -> Backoff {
+        Backoff(PAUSES[0], terms)
+    }
+
+    /// # Errors
+    /// No time is left for another attempt.
+    pub(super) fn pause(&mut self) -> Result<(), KvError> {
+        if time::now() + 2 * self.0 >= self.1.deadline {
+            return Err(KvError::refused(Refusal::DeadlineExceeded));
+        }
+        time::sleep(self.0);
+        self.0 = (self.0 * 3 / 2).min(PAUSES[1]);
+        Ok(())
+    }
+}
+
+impl Shards<'_> {
+    /// Executes the first programs of a batch, at least one: see
+    /// [`Backend::run`](crate::command::Backend::run).
+    pub(crate) fn run(self, batch: &[Program], terms: Terms, port: Port) -> Vec<Answer<Program>> {
+        let mut backoff = Backoff::new(terms);
+        while self.routes().is_none() {
+            let mut answers = self.0.run_here(batch, terms);
+            // The leader is a shard already, and this node is about to learn it.
+            if answers.pop_if(|last| Elsewhere::of(last).is_some()).is_none() || !answers.is_empty() {
+                return answers;
+            }
+            if let Err(error) = backoff.pause() {
+                return vec![Err(error)];
+            }
+        }
+        let mut routes =
+            batch.iter().take(MAX_PROGRAMS).map(|program| Route::of(program, port == Port::Plain));
+        let slots: Vec<Option<u16>> = match routes.next() {
+            None => return Vec::new(),
+            Some(Route::Refused) => return vec![Ok(Reply::Error(CROSS_SLOT.into()))],
+            Some(Route::Cut) => return vec![self.cut(&batch[0], terms)],
+            Some(Route::All) => return vec![self.everywhere(&batch[0], terms)],
+            Some(Route::Shared) => return vec![self.change_shared(&batch[0], terms, port)],
+            // A message that is published after a write must not overtake it.
+            Some(Route::Any) => vec![None; 1 + routes.take_while(|route| *route == Route::Any).count()],
+            Some(Route::Slot(first)) => {
+                let others =
+                    routes.map_while(|route| if let Route::Slot(slot) = route { Some(slot) } else { None });
+                [first].into_iter().chain(others).map(Some).collect()
+            }
+        };
+        self.scatter(&batch[..slots.len()], slots, terms, port)
+    }
+
+    /// Executes programs at the owners of their slots. Returns all answers, or those up to a place
+    /// after which nothing has had an effect.
+    pub(super) fn scatter(
+        self,
+        batch: &[Program],
+        slots: Vec<Option<u16>>,
+        terms: Terms,
+        port: Port,
+    ) -> Vec<Answer<Program>> {
+        let answers = vec![None; batch.len()];
+        let mut work = Scattered { batch, slots, answers, hints: BTreeMap::new(), bytes: 0, port };
+        let (mut backoff, mut redirections) = (Backoff::new(terms), 0);
+        while let Some(routes) = self.routes() {
+            let groups = work.open_by_shard(&routes);
+            if groups.is_empty() {
+                break;
+            }
+            let run = |(shard, places): (ShardId, Vec<usize>)| {
+                let (first, last) = (places[0], places[places.len() - 1]);
+                self.bring_scripts(shard, &batch[..=last], &places, terms);
+                let answers = if last - first + 1 == places.len() {
+                    self.run_in(shard, &batch[first..=last], terms)
+                } else {
+                    self.run_in(shard, &places.iter().map(|it| batch[*it].clone()).collect::<Vec<_>>(), terms)
+                };
+                (shard, places, answers)
+            };
+            let mut must_wait = false;
+            for (shard, places, answers) in at_once(groups, run) {
+                self.0.known_scripts().note_misses(shard, &answers);
+                if let Some(Elsewhere { owner, .. }) = work.note(&routes, shard, &places, answers) {
+                    redirections += 1;
+                    must_wait |= owner.is_none()
+                        || (port == Port::Plain && redirections > 2 * routes.map.shards.len());
+                }
+            }
+            if work.bytes >= terms.reply_bytes {
+                work.shorten();
+            }
+            let limit = self.0.group().config.bounds.reply_bytes;
+            if work.bytes > limit {
+                let message =
+                    format!("the replies exceed max_client_backlog_bytes ({limit}): ask for less at a time");
+                work.fail(&KvError::Invalid { message });
+            } else if must_wait && let Err(error) = backoff.pause() {
+                work.fail(&error);
+            }
+        }
+        let starting = || Err(KvError::refused(Refusal::Starting));
+        work.answers.into_iter().map(|answer| answer.unwrap_or_else(starting)).collect()
+    }
+}
+
+/// Programs on their way.
+struct Scattered<'a> {
+    batch: &'a [Program],
+    /// A script without keys gets the slot that it turns out to need.
+    slots: Vec<Option<u16>>,
+    answers: Vec<Option<Answer<Program>>>,
+    /// The owners that shards have named.
+    hints: BTreeMap<u16, ShardId>,
+    /// Of the answers.
+    bytes: usize,
+    port: Port,
+}
+
+impl Scattered<'_> {
+    /// The places of the programs without an answer, by the shard to ask.
+    fn open_by_shard(&self, routes: &Routes) -> BTreeMap<ShardId, Vec<usize>> {
+        let mut groups: BTreeMap<ShardId, Vec<usize>> = BTreeMap::new();
+        for place in (0..self.answers.len()).filter(|place| self.answers[*place].is_none()) {
+            let owner = self.slots[place].filter(|_| self.port == Port::Plain).and_then(|slot| {
+                let hint = self.hints.get(&slot).filter(|hint| routes.map.shards.contains_key(hint));
+                hint.copied().or_else(|| routes.owner(slot))
+            });
+            groups.entry(owner.unwrap_or(routes.own.shard)).or_default().push(place);
+        }
+        groups
+    }
+
+    /// Takes the answers of a shard. Returns the last one if its program is to be sent again.
+    fn note(
+        &mut self,
+        routes: &Routes,
+        shard: ShardId,
+        places: &[usize],
+        answers: Vec<Answer<Program>>,
+    ) -> Option<Elsewhere> {
+        let mut has_failed = false;
+        let mut places = places.iter().copied();
+        for (answer, place) in answers.into_iter().zip(places.by_ref()) {
+            if let Some(elsewhere) = Elsewhere::of(&answer) {
+                return self.redirect(routes, shard, place, elsewhere);
+            }
+            has_failed |= matches!(answer, Err(KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. }));
+            self.bytes += Program::answer_bytes(&answer);
+            self.answers[place] = Some(answer);
+        }
+        for place in places.filter(|_| has_failed) {
+            self.answers[place] = Some(Err(KvError::refused(Refusal::Skipped)));
+        }
+        None
+    }
+
+    fn redirect(
+        &mut self,
+        routes: &Routes,
+        shard: ShardId,
+        place: usize,
+        elsewhere: Elsewhere,
+    ) -> Option<Elsewhere> {
+        let Elsewhere { slot, owner: Some(owner) } = elsewhere else { return Some(elsewhere) };
+        if *self.slots[place].get_or_insert(slot) != slot {
+            // Its own slot is served by `shard`, or that would have been named.
+            self.answers[place] = Some(Ok(Reply::Error(NOT_LOCAL.into())));
+            return None;
+        }
+        if self.port == Port::Plain {
+            // Programs without keys that follow must not overtake this one.
+            if self.slots.get(place + 1) == Some(&None) {
+                self.answers.truncate(place + 1);
+            }
+            self.hints.insert(slot, owner);
+            return Some(elsewhere);
+        }
+        // The client's map is old, so many of its programs are for that owner.
+        for (answer, other) in self.answers.iter_mut().zip(&self.slots).skip(place) {
+            let is_there =
+                |other: &u16| *other == slot || (routes.owner(*other) == Some(owner) && owner != shard);
+            *answer = other
+                .filter(is_there)
+                .map(|slot| Err(Elsewhere { slot, owner: Some(owner) }.error()))
+                .or(answer.take());
+        }
+        None
+    }
+
+    /// Gives up the programs from the first open one on, except those before a write that has an
+    /// answer.
+    fn shorten(&mut self) {
+        let first_open = self.answers.iter().position(Option::is_none).unwrap_or(self.answers.len());
+        let has_written = |place: &usize| self.answers[*place].is_some() && self.batch[*place].needs().writes;
+        let last_write = (first_open..self.answers.len()).rfind(has_written);
+        self.answers.truncate(last_write.map_or(first_open, |place| place + 1).max(1));
+    }
+
+    fn fail(&mut self, error: &KvError) {
+        self.answers
+            .iter_mut()
+            .filter(|answer| answer.is_none())
+            .for_each(|it| *it = Some(Err(error.clone())));
+    }
+}

@@ -1,0 +1,139 @@
+//! What all shards share: users, functions, scripts, settings and the map. Shard 0 has the original.
+//! Each other shard has a copy in its own log, so it goes on without shard 0.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use bytes::Bytes;
+use fiber_runtime::sync::Spin;
+
+use super::spread::in_part;
+use super::{Port, Shards, at_once, command, unexpected, word, words};
+use crate::command::{Call, Program, Reply};
+use crate::group::{Answer, Operation, Terms};
+use crate::slots::{FIRST_SHARD, ShardId};
+use crate::{redis, script};
+
+/// Beyond so many, all of [`KnownScripts`] are forgotten.
+const MAX_KNOWN: usize = 16 << 10;
+
+/// The scripts that shards are known to have, by their digests.
+#[derive(Default)]
+pub(crate) struct KnownScripts(Spin<BTreeSet<(ShardId, [u8; 40])>>);
+
+impl KnownScripts {
+    /// Forgets those of a shard that has answered `NOSCRIPT`.
+    pub(super) fn note_misses(&self, shard: ShardId, answers: &[Answer<Program>]) {
+        let is_miss = |reply: &Reply| matches!(reply, Reply::Error(error) if error.starts_with("NOSCRIPT"));
+        let has_miss =
+            |reply: &Reply| is_miss(reply) || matches!(reply, Reply::Array(all) if all.iter().any(is_miss));
+        if answers.iter().flatten().any(has_miss) {
+            self.0.lock(|known| known.retain(|(other, _)| *other != shard));
+        }
+    }
+}
+
+/// The second word of a command with one of these names.
+fn argument<'a>(call: &'a Call, names: [&str; 2]) -> Option<&'a Bytes> {
+    let [name, argument, ..] = &call.words[..] else { return None };
+    names.iter().any(|it| name.eq_ignore_ascii_case(it.as_bytes())).then_some(argument)
+}
+
+impl Shards<'_> {
+    /// Executes a program in shard 0, and answers when all shards have what it has changed.
+    pub(super) fn change_shared(self, program: &Program, terms: Terms, port: Port) -> Answer<Program> {
+        let batch = std::slice::from_ref(program);
+        let reply = self.run_in(FIRST_SHARD, batch, terms).remove(0)?;
+        let name = |call: &Call| redis::find(&&call.words[..]).map_or("", |spec| spec.name);
+        let (first, has_failed) =
+            (program.calls().first().map_or("", name), matches!(reply, Reply::Error(_)));
+        // Cluster clients send it to each shard, and the first one has deleted it for all.
+        if port == Port::Cluster
+            && first == "function|delete"
+            && reply == Reply::Error(redis::NO_LIBRARY.into())
+        {
+            return Ok(Reply::OK);
+        }
+        // A shard that lacks a script gets it when it is needed.
+        if has_failed || !program.needs().writes || (first == "script|load" && program.calls().len() == 1) {
+            return Ok(reply);
+        }
+        let flushes = program.calls().iter().find(|call| name(call) == "script|flush");
+        let copy = |shard| {
+            // Each shard has its own texts of `EVAL`.
+            flushes.map_or(Ok(Reply::OK), |call| {
+                self.call(shard, Program::Single(call.clone()), terms.deadline)
+            })?;
+            self.copy_shared(shard, terms.deadline)
+        };
+        let others = self.ids(false).into_iter().filter(|shard| *shard != FIRST_SHARD);
+        at_once(others, copy).into_iter().collect::<Result<(), _>>().map_err(in_part)?;
+        Ok(reply)
+    }
+
+    /// Brings the copy of a shard up to date.
+    pub(crate) fn copy_shared(self, shard: ShardId, deadline: Instant) -> Result<(), String> {
+        while shard != FIRST_SHARD {
+            let listed = self.call(shard, command("shardlist", []), deadline)?;
+            let Reply::Array(parts) = &listed else { return Err(unexpected(&listed)) };
+            let [Reply::Integer(former), pairs @ ..] = &parts[..] else { return Err(unexpected(&listed)) };
+            let pairs =
+                pairs.iter().filter_map(|it| if let Reply::Bulk(it) = it { Some(it.clone()) } else { None });
+            let reply = self.call(FIRST_SHARD, command("sharddiff", pairs), deadline)?;
+            let Reply::Array(parts) = &reply else { return Err(unexpected(&reply)) };
+            let [Reply::Integer(revision), Reply::Bulk(effects), Reply::Integer(is_all)] = &parts[..] else {
+                return Err(unexpected(&reply));
+            };
+            let arguments =
+                [word(*former as u64), word(*revision as u64)].into_iter().chain(words(effects.clone()));
+            if self.call(shard, command("shardcopy", arguments), deadline)? == Reply::Integer(1)
+                && *is_all == 1
+            {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives a shard the texts for the `EVALSHA` at some places of a batch. A client sends a text
+    /// once, whatever the slots of its keys are.
+    pub(super) fn bring_scripts(self, shard: ShardId, batch: &[Program], places: &[usize], terms: Terms) {
+        let known = &self.0.known_scripts().0;
+        for call in places.iter().flat_map(|place| batch[*place].calls()) {
+            let digest =
+                argument(call, ["evalsha", "evalsha_ro"]).and_then(|it| <[u8; 40]>::try_from(&it[..]).ok());
+            let Some(mut digest) = digest else { continue };
+            digest.make_ascii_lowercase();
+            if !known.lock(|known| known.contains(&(shard, digest)))
+                && self.bring_script(shard, &digest, batch, terms)
+            {
+                known.lock(|known| {
+                    if known.len() >= MAX_KNOWN {
+                        known.clear();
+                    }
+                    known.insert((shard, digest));
+                });
+            }
+        }
+    }
+
+    /// Returns whether the shard has the text now. If not, the client gets `NOSCRIPT`.
+    fn bring_script(self, shard: ShardId, digest: &[u8], batch: &[Program], terms: Terms) -> bool {
+        let name = Bytes::copy_from_slice(digest);
+        let ask = |shard| match self.run_in(shard, &[command("shardscript", [name.clone()])], terms).remove(0)
+        {
+            Ok(Reply::Bulk(text)) => Some(text),
+            _ => None,
+        };
+        if ask(shard).is_some() {
+            return true;
+        }
+        let mut texts =
+            batch.iter().flat_map(Program::calls).filter_map(|call| argument(call, ["eval", "eval_ro"]));
+        let text = texts.find(|text| script::digest(text).as_bytes() == digest).cloned();
+        let text = text.or_else(|| self.ids(false).into_iter().filter(|other| *other != shard).find_map(ask));
+        text.is_some_and(|text| {
+            self.call(shard, command("shardscript", [name.clone(), text]), terms.deadline).is_ok()
+        })
+    }
+}

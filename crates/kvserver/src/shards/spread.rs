@@ -1,0 +1,177 @@
+//! Commands of the plain port that need several shards. Each key is linearizable, and the whole is
+//! not atomic.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::router::Backoff;
+use super::{Port, Shards, at_once, command};
+use crate::command::position::position;
+use crate::command::{Call, KvError, Program, Reply, cursor, random};
+use crate::group::{Answer, Terms};
+use crate::redis::spec::LUA;
+use crate::redis::{self, Spec};
+use crate::slots::{Elsewhere, SLOTS, ShardId, Slots, slot};
+
+fn row(program: &Program) -> (&Call, &'static Spec) {
+    let call = &program.calls()[0];
+    (call, redis::find(&&call.words[..]).expect("its route is that of its row"))
+}
+
+/// The answer to a write of which some parts may have had their effect.
+pub(super) fn in_part(problem: impl std::fmt::Display) -> KvError {
+    KvError::OutcomeUnknown { reason: format!("not all shards have executed the command: {problem}") }
+}
+
+impl Shards<'_> {
+    /// Executes `MGET`, `MSET`, `DEL` or one of their relatives as one command for each slot.
+    pub(super) fn cut(self, program: &Program, terms: Terms) -> Answer<Program> {
+        let (Call { database, words }, spec) = row(program);
+        let width = if spec.name == "mset" { 2 } else { 1 };
+        if !(words.len() - 1).is_multiple_of(width) {
+            return Ok(redis::wrong_arguments(spec.name).into());
+        }
+        // The words for each slot, and the places of its keys among all.
+        let mut parts: BTreeMap<u16, (Vec<Bytes>, Vec<usize>)> = BTreeMap::new();
+        for (place, arguments) in words[1..].chunks(width).enumerate() {
+            let part =
+                parts.entry(slot(&arguments[0])).or_insert_with(|| (vec![words[0].clone()], Vec::new()));
+            part.0.extend_from_slice(arguments);
+            part.1.push(place);
+        }
+        let slots = parts.keys().copied().map(Some).collect();
+        let (batch, places): (Vec<_>, Vec<_>) = parts
+            .into_values()
+            .map(|(words, places)| (Program::Single(Call { database: *database, words }), places))
+            .unzip();
+        let answers = self.scatter(&batch, slots, Terms { reply_bytes: usize::MAX, ..terms }, Port::Plain);
+        let has_failed = |answer: &&Answer<Program>| matches!(answer, Err(_) | Ok(Reply::Error(_)));
+        if let Some(failure) = answers.iter().find(has_failed) {
+            let may_have_effect = |it| !has_failed(&it) || matches!(it, Err(KvError::OutcomeUnknown { .. }));
+            return match failure {
+                _ if !spec.writes() || !answers.iter().any(may_have_effect) => failure.clone(),
+                Ok(Reply::Error(error)) => Err(in_part(error)),
+                Ok(_) => unreachable!("it has failed"),
+                Err(error) => Err(in_part(error)),
+            };
+        }
+        let replies = answers.into_iter().flatten();
+        if spec.name != "mget" {
+            return Ok(replies.reduce(sum).expect("it has keys"));
+        }
+        let mut values = vec![Reply::Null; words.len() - 1];
+        for (reply, places) in replies.zip(places) {
+            places.into_iter().zip(items(reply)).for_each(|(place, value)| values[place] = value);
+        }
+        Ok(Reply::Array(values))
+    }
+
+    /// Executes a command about all keys, or about all scripts, in every shard.
+    pub(super) fn everywhere(self, program: &Program, terms: Terms) -> Answer<Program> {
+        let (call, spec) = row(program);
+        let replies = if spec.has(LUA) {
+            let run = |shard| self.run_in(shard, std::slice::from_ref(program), terms).remove(0);
+            at_once(self.ids(false), run).into_iter().collect::<Result<_, _>>()?
+        } else {
+            self.for_all_slots(call, spec.writes(), terms)?
+        };
+        let is_error = |reply: &Reply| matches!(reply, Reply::Error(_));
+        Ok(match spec.name {
+            "script|kill" | "function|kill" if !replies.iter().all(is_error) => Reply::OK,
+            _ if replies.iter().any(is_error) => replies.into_iter().find(is_error).expect("there is one"),
+            "scan" => merge_pages(replies),
+            "randomkey" => {
+                let mut keys: Vec<Reply> = replies.into_iter().filter(|it| *it != Reply::Null).collect();
+                if keys.is_empty() { Reply::Null } else { keys.swap_remove(random::below(keys.len())) }
+            }
+            "script|exists" => {
+                let either =
+                    |(one, other): (Reply, Reply)| if one == Reply::Integer(0) { other } else { one };
+                let known = replies.into_iter().map(items);
+                Reply::Array(
+                    known
+                        .reduce(|all, more| all.into_iter().zip(more).map(either).collect())
+                        .unwrap_or_default(),
+                )
+            }
+            _ => replies.into_iter().reduce(sum).expect("there is a shard"),
+        })
+    }
+
+    /// The ids of the shards; with `has_slots`, of those that may have slots.
+    pub(super) fn ids(self, has_slots: bool) -> Vec<ShardId> {
+        let routes = self.routes().into_iter().flat_map(|routes| {
+            let shards = routes.map.shards.iter();
+            let shards = shards.filter(|(_, it)| !has_slots || !it.slots.is_empty() || !it.goal.is_empty());
+            let target = routes.map.moving.as_ref().map(|moving| moving.to);
+            let own = Some(routes.own.shard).filter(|_| routes.map.shards.is_empty());
+            shards.map(|(id, _)| *id).chain(target).chain(own).collect::<std::collections::BTreeSet<_>>()
+        });
+        routes.collect()
+    }
+
+    /// Executes a command in all shards until it has met each slot: a read exactly once, a flush at
+    /// least once. A slot that moves meanwhile may be met twice or never.
+    fn for_all_slots(self, call: &Call, writes: bool, terms: Terms) -> Result<Vec<Reply>, KvError> {
+        let calls = vec![command("shardslots", []).calls()[0].clone(), call.clone()];
+        let program = [Program::Transaction { watched: Vec::new(), calls }];
+        let (mut backoff, mut met) = (Backoff::new(terms), Slots::default());
+        loop {
+            let (mut replies, mut count, mut failure) = (Vec::new(), 0, None);
+            for answer in at_once(self.ids(true), |shard| self.run_in(shard, &program, terms).remove(0)) {
+                match answer.map(|reply| <[Reply; 2]>::try_from(items(reply))) {
+                    Ok(Ok([Reply::Bulk(slots), reply])) if !matches!(reply, Reply::Error(_)) => {
+                        let slots: Slots = String::from_utf8_lossy(&slots).parse().unwrap_or_default();
+                        (met, count) = (met.with(&slots), count + slots.len());
+                        replies.push(reply);
+                    }
+                    Ok(Ok([_, error])) => return Ok(vec![error]),
+                    Ok(Err(error)) => return Ok(error),
+                    Err(error) if Elsewhere::of_error(&error).is_some() => {}
+                    Err(error) => failure = Some(error),
+                }
+            }
+            if met.len() == usize::from(SLOTS) && (writes || count == usize::from(SLOTS)) {
+                return Ok(replies);
+            }
+            if let Err(error) = failure.map_or_else(|| backoff.pause(), Err) {
+                return Err(if writes && !met.is_empty() { in_part(error) } else { error });
+            }
+            if !writes {
+                met = Slots::default();
+            }
+        }
+    }
+}
+
+/// The items of an array; another reply is the only one.
+fn items(reply: Reply) -> Vec<Reply> {
+    if let Reply::Array(items) = reply { items } else { vec![reply] }
+}
+
+/// Adds counts, and joins lists.
+fn sum(one: Reply, other: Reply) -> Reply {
+    match (one, other) {
+        (Reply::Integer(one), Reply::Integer(other)) => Reply::Integer(one + other),
+        (Reply::Array(mut one), Reply::Array(other)) => {
+            one.extend(other);
+            Reply::Array(one)
+        }
+        (one, _) => one,
+    }
+}
+
+/// All shards scan in the same order of positions. So the page ends where the shortest of theirs
+/// does, and its cursor holds wherever the slots go.
+fn merge_pages(pages: Vec<Reply>) -> Reply {
+    let (mut next, mut keys) = (None::<u64>, Vec::new());
+    for page in pages {
+        let Ok([Reply::Bulk(text), found]) = <[Reply; 2]>::try_from(items(page)) else { continue };
+        let end = redis::parse_integer(&text).and_then(|it| cursor::position(it as u64)).filter(|it| *it > 0);
+        next = next.into_iter().chain(end).min();
+        keys.extend(items(found));
+    }
+    keys.retain(|key| matches!(key, Reply::Bulk(key) if next.is_none_or(|next| position(key) < next)));
+    Reply::Array(vec![Reply::text(next.map_or(0, cursor::from_position).to_string()), Reply::Array(keys)])
+}

@@ -1,0 +1,199 @@
+//! `Map`: all shards with their slots, and the slots that each is to have. An operator changes the
+//! goal, and the leader of shard 0 does the [next task](Map::task) until the goal is reached.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Decision, FIRST_SHARD, Move, SLOTS, ShardId, Slots};
+
+/// Most slots of one move. Each move passes over all keys of its source, and an aborted one is lost
+/// work.
+const MOVE_SLOTS: usize = 2048;
+
+/// Most shards at a time.
+const MAX_SHARDS: usize = 256;
+
+/// Ids are not used again. A revision that leaves its shard has room for this one.
+const MAX_ID: ShardId = 4095;
+
+/// # Invariants
+/// Each slot is in the `slots` of one shard, and in the `goal` of one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Map {
+    /// Rises with each change.
+    pub(crate) version: u64,
+    pub(crate) shards: BTreeMap<ShardId, Shard>,
+    /// The highest id so far.
+    pub(crate) last_id: ShardId,
+    /// The map shows the moves up to this one.
+    pub(crate) finished: u64,
+    /// The move after it, which may have been decided.
+    pub(crate) moving: Option<Move>,
+    /// The shard that the finished move has left with foreign keys.
+    pub(crate) unclean: Option<ShardId>,
+    /// Why the last attempt has failed, for people.
+    pub(crate) problem: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Shard {
+    /// The key `cluster` of its conf file.
+    pub(crate) name: String,
+    /// The peer ports of its members, as `host:port`.
+    pub(crate) nodes: Vec<String>,
+    pub(crate) slots: Slots,
+    pub(crate) goal: Slots,
+    /// It leaves the map when it has no slot.
+    pub(crate) is_leaving: bool,
+}
+
+/// What an operator asks for. Each may be repeated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Wish {
+    Enable,
+    /// Some peer ports of an empty cluster.
+    Add(Vec<String>),
+    Remove(ShardId),
+    Rebalance,
+    Move(Slots, ShardId),
+}
+
+/// What the leader of shard 0 has to do next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Task {
+    /// Records the move, and has its source copy the keys.
+    Start(Move),
+    /// Has the target decide, and tells the source.
+    Settle(Move),
+    /// Has a shard remove the foreign keys of a move.
+    Clean(ShardId, u64),
+    /// Takes a shard without slots out of the map.
+    Retire(ShardId),
+}
+
+impl Map {
+    /// The map of a cluster that becomes shard 0.
+    pub(crate) fn first(name: String, nodes: Vec<String>) -> Map {
+        let first = Shard { name, nodes, slots: Slots::all(), goal: Slots::all(), is_leaving: false };
+        Map { shards: [(FIRST_SHARD, first)].into(), ..Map::default() }
+    }
+
+    pub(crate) fn owner(&self, slot: u16) -> Option<ShardId> {
+        self.shards.iter().find(|(_, shard)| shard.slots.contains(slot)).map(|(id, _)| *id)
+    }
+
+    /// How many slots are not where the goal has them.
+    pub(crate) fn slots_to_move(&self) -> usize {
+        self.shards.values().map(|shard| shard.goal.without(&shard.slots).len()).sum()
+    }
+
+    /// Adds a shard without slots, and returns its id.
+    pub(crate) fn add(&mut self, name: String, nodes: Vec<String>) -> Result<ShardId, String> {
+        if self.shards.len() >= MAX_SHARDS || self.last_id >= MAX_ID {
+            return Err(format!(
+                "a cluster has at most {MAX_SHARDS} shards at a time, and {MAX_ID} in its life"
+            ));
+        }
+        self.last_id += 1;
+        self.shards.insert(self.last_id, Shard { name, nodes, ..Shard::default() });
+        Ok(self.last_id)
+    }
+
+    /// Gives the goal of a shard to those with the fewest slots.
+    pub(crate) fn remove(&mut self, id: ShardId) -> Result<(), String> {
+        if id == FIRST_SHARD {
+            return Err(
+                "shard 0 keeps the map, the users and the functions, and cannot be removed".to_owned()
+            );
+        }
+        match self.shards.get_mut(&id) {
+            Some(shard) => shard.is_leaving = true,
+            None if id <= self.last_id => return Ok(()),
+            None => return Err(format!("there is no shard {id}")),
+        }
+        let free = std::mem::take(&mut self.shards.get_mut(&id).expect("it is there").goal);
+        self.distribute(free);
+        Ok(())
+    }
+
+    /// Gives all shards that stay equally many slots, and moves as few as possible.
+    pub(crate) fn rebalance(&mut self) {
+        let mut staying: Vec<&mut Shard> = self.shards.values_mut().filter(|it| !it.is_leaving).collect();
+        let (share, larger) = (usize::from(SLOTS) / staying.len(), usize::from(SLOTS) % staying.len());
+        staying.sort_by_key(|shard| std::cmp::Reverse(shard.goal.len()));
+        let mut free = Slots::default();
+        for (place, shard) in staying.into_iter().enumerate() {
+            let surplus: Slots = shard.goal.iter().skip(share + usize::from(place < larger)).collect();
+            (shard.goal, free) = (shard.goal.without(&surplus), free.with(&surplus));
+        }
+        self.distribute(free);
+    }
+
+    /// Adds slots to the smallest goals, in runs.
+    fn distribute(&mut self, free: Slots) {
+        let mut staying: Vec<_> =
+            self.shards.values_mut().filter(|it| !it.is_leaving).map(|it| (it.goal.len(), 0, it)).collect();
+        for _ in 0..free.len() {
+            staying.iter_mut().min_by_key(|(own, more, _)| own + more).expect("shard 0 stays").1 += 1;
+        }
+        let mut free = free.iter();
+        for (_, more, shard) in staying {
+            shard.goal = shard.goal.with(&free.by_ref().take(more).collect());
+        }
+    }
+
+    /// Makes a shard the goal of some slots.
+    pub(crate) fn assign(&mut self, slots: &Slots, to: ShardId) -> Result<(), String> {
+        match self.shards.get(&to) {
+            None => return Err(format!("there is no shard {to}")),
+            Some(shard) if shard.is_leaving => return Err(format!("shard {to} is being removed")),
+            Some(_) => {}
+        }
+        for (id, shard) in &mut self.shards {
+            shard.goal = if *id == to { shard.goal.with(slots) } else { shard.goal.without(slots) };
+        }
+        Ok(())
+    }
+
+    /// `None` if the goal is reached.
+    pub(crate) fn task(&self) -> Option<Task> {
+        if let Some(moving) = &self.moving {
+            return Some(Task::Settle(moving.clone()));
+        }
+        if let Some(shard) = self.unclean {
+            return Some(Task::Clean(shard, self.finished));
+        }
+        let pairs = self.shards.iter().flat_map(|from| self.shards.iter().map(move |to| (from, to)));
+        let moves =
+            pairs.filter(|((from, _), (to, _))| from != to).filter_map(|((from, source), (to, target))| {
+                let slots = source.slots.within(&target.goal);
+                (!slots.is_empty()).then_some((*from, *to, slots))
+            });
+        let moves: Vec<_> = moves.collect();
+        // In turns, so that a shard that is full does not hold up the others.
+        let chosen = moves.get(self.finished as usize % moves.len().max(1)).map(|(from, to, slots)| {
+            let slots = slots.iter().rev().take(MOVE_SLOTS).collect();
+            Task::Start(Move { number: self.finished + 1, from: *from, to: *to, slots })
+        });
+        let empty = self.shards.iter().find(|(_, shard)| shard.is_leaving && shard.slots.is_empty());
+        empty.map(|(id, _)| Task::Retire(*id)).or(chosen)
+    }
+
+    /// Shows the end of a move, unless it does already.
+    pub(crate) fn finish(&mut self, ended: &Move, decision: &Decision) {
+        if ended.number <= self.finished {
+            return;
+        }
+        let is_owned = matches!(decision, Decision::Owned(_));
+        for (id, shard) in self.shards.iter_mut().filter(|_| is_owned) {
+            shard.slots = if *id == ended.to {
+                shard.slots.with(&ended.slots)
+            } else {
+                shard.slots.without(&ended.slots)
+            };
+        }
+        (self.finished, self.moving) = (ended.number, None);
+        self.unclean = Some(if is_owned { ended.from } else { ended.to });
+    }
+}

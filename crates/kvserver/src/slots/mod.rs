@@ -1,0 +1,63 @@
+//! The rules of sharding, as pure functions: which slot a key has, which shard owns it, and how it
+//! moves. `shards/` gathers the facts and carries the steps out.
+//!
+//! - `set`: the slot of a key, and sets of slots.
+//! - `ownership`: what the log of one shard says about its slots. Only this decides who serves a key.
+//! - `map`: all shards, and the goal of their slots. Shard 0 has the original. It is only a hint.
+//!
+//! Both records are JSON in [reserved keys](crate::keyspace::reserved), so logs and snapshots need
+//! no other format for them.
+
+mod map;
+mod ownership;
+mod set;
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+pub(crate) use crate::command::elsewhere::{Elsewhere, ShardId};
+pub(crate) use map::{Map, Shard, Task, Wish};
+pub(crate) use ownership::{Decision, Move, Ownership, Phase, Step};
+pub(crate) use set::{SLOTS, Slots, slot};
+
+/// The shard that was the whole cluster before. It keeps the map, the users and the functions.
+pub(crate) const FIRST_SHARD: ShardId = 0;
+
+/// What a state knows about the owners of all slots.
+#[derive(Clone, Debug)]
+pub(crate) struct Routes {
+    pub(crate) own: Arc<Ownership>,
+    /// Empty in a new shard, until it has got its copy.
+    pub(crate) map: Arc<Map>,
+}
+
+impl Routes {
+    /// The shard to ask for a slot. `None` if the map is too old to name one.
+    ///
+    /// A shard has the newest map before it takes part in a move. So it names an owner that is not
+    /// older than itself, and no two shards point at each other.
+    pub(crate) fn owner(&self, slot: u16) -> Option<ShardId> {
+        match &self.own.last {
+            _ if self.own.slots.contains(slot) => Some(self.own.shard),
+            Some((last, Phase::Released)) if last.number > self.map.finished && last.slots.contains(slot) => {
+                Some(last.to)
+            }
+            _ => self.map.owner(slot).filter(|owner| *owner != self.own.shard),
+        }
+    }
+}
+
+/// The stored form of a record.
+pub(crate) fn encode(record: &impl Serialize) -> bytes::Bytes {
+    serde_json::to_vec(record).expect("the records have only numbers and texts").into()
+}
+
+/// Reads what [`encode`] wrote.
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    serde_json::from_slice(bytes).map_err(|error| format!("a record of the shards cannot be read: {error}"))
+}

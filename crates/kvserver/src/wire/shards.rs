@@ -1,0 +1,137 @@
+//! The calling side of `KvShards`, and what its JSON holds.
+
+use std::time::Instant;
+
+use fiber_rpc::{CallError, Caller, Code, Status};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::proto::{KvShardsClient, ShardsRequest, ShardsResponse};
+use crate::command::{Health, Member, NodeStatus};
+use crate::slots::{self, Ownership, ShardId, Slots, Wish};
+
+/// What one node says about its shard, or about its cluster before that is one.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Description {
+    /// The key `cluster` of its conf file.
+    pub(crate) name: String,
+    /// The node that answers.
+    pub(crate) node: u64,
+    pub(crate) leader: Option<u64>,
+    pub(crate) term: u64,
+    pub(crate) members: Vec<Member>,
+    /// The members that are not up.
+    pub(crate) down: Vec<u64>,
+    /// The index that the log of each member has reached.
+    pub(crate) offsets: Vec<(u64, u64)>,
+    /// Its setting `cluster_port_offset`.
+    pub(crate) port_offset: u16,
+    /// Without foreign ones.
+    pub(crate) keys: u64,
+    pub(crate) used_memory: u64,
+    pub(crate) max_memory: u64,
+    /// `None` if it is no shard.
+    pub(crate) ownership: Option<Ownership>,
+}
+
+impl Description {
+    /// What any backend knows. It has no name and no ownership.
+    pub(crate) fn of(status: NodeStatus, health: &Health) -> Description {
+        Description {
+            node: status.id,
+            leader: status.leader_id,
+            term: status.term,
+            members: status.members,
+            down: health.members.iter().filter(|it| !it.is_up).map(|it| it.id).collect(),
+            offsets: health.members.iter().map(|it| (it.id, it.match_index)).collect(),
+            keys: status.keys,
+            ..Description::default()
+        }
+    }
+
+    /// The peer port of the leader.
+    pub(crate) fn leader_place(&self) -> Option<&str> {
+        self.members.iter().find(|member| Some(member.id) == self.leader).map(|member| &*member.rpc)
+    }
+
+    /// The peer ports of all members.
+    pub(crate) fn places(&self) -> Vec<String> {
+        self.members.iter().map(|member| member.rpc.clone()).filter(|place| !place.is_empty()).collect()
+    }
+}
+
+/// All shards: `kvctl shard list --json`, and `/shards`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Report {
+    /// If not, the cluster is listed as shard 0.
+    pub(crate) enabled: bool,
+    /// That of the map.
+    pub(crate) version: u64,
+    pub(crate) slots_to_move: usize,
+    /// Whether the goal is reached: no slot moves, no shard leaves, and no foreign key is left.
+    pub(crate) is_settled: bool,
+    /// Why the last attempt has failed.
+    pub(crate) problem: String,
+    #[serde(rename = "move")]
+    pub(crate) moving: Option<Progress>,
+    pub(crate) shards: Vec<Listed>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Progress {
+    pub(crate) number: u64,
+    pub(crate) from: ShardId,
+    pub(crate) to: ShardId,
+    pub(crate) slots: Slots,
+    /// How many the target has got.
+    pub(crate) keys: u64,
+}
+
+/// One shard of a [`Report`]. The options are `None` if none of its nodes answers.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Listed {
+    pub(crate) id: ShardId,
+    pub(crate) cluster: String,
+    pub(crate) nodes: Vec<String>,
+    pub(crate) leader: Option<String>,
+    pub(crate) slots: Slots,
+    pub(crate) slot_count: usize,
+    /// The slots that it is to have.
+    pub(crate) goal: Slots,
+    pub(crate) is_leaving: bool,
+    pub(crate) keys: Option<u64>,
+    pub(crate) used_memory: Option<u64>,
+    pub(crate) max_memory: Option<u64>,
+}
+
+fn read<T: DeserializeOwned>(response: ShardsResponse) -> Result<T, CallError> {
+    slots::decode(&response.json).map_err(|problem| CallError::Remote(Status::new(Code::Internal, problem)))
+}
+
+pub(crate) fn describe(caller: impl Caller, deadline: Instant) -> Result<Description, CallError> {
+    read(KvShardsClient::new(caller).describe(&ShardsRequest::default(), deadline)?)
+}
+
+/// The map is that of shard 0 if it answers, and otherwise the node's copy.
+#[cfg_attr(not(test), expect(dead_code, reason = "kvctl calls it"))]
+pub(crate) fn list(caller: impl Caller, deadline: Instant) -> Result<Report, CallError> {
+    read(KvShardsClient::new(caller).list(&ShardsRequest::default(), deadline)?)
+}
+
+/// A wish that cannot be granted is refused with `InvalidArgument`; `Unavailable` may pass.
+#[cfg_attr(not(test), expect(dead_code, reason = "kvctl calls it"))]
+pub(crate) fn change(
+    caller: impl Caller,
+    wish: &Wish,
+    dry_run: bool,
+    deadline: Instant,
+) -> Result<Report, CallError> {
+    read(
+        KvShardsClient::new(caller)
+            .change(&ShardsRequest { json: slots::encode(wish), dry_run }, deadline)?,
+    )
+}
