@@ -67,7 +67,7 @@ measure() { # name command...
     local file=$results/$step/$1.$((++run)) status=0 why left=$((last - SECONDS))
     shift
     if [ $left -le 0 ]; then
-        [ -n "$late" ] || note "This machine is too slow or too busy for the rest of this step: the time was over."
+        [ -n "$late" ] || note "This machine is too slow or too busy for the rest of this step: it timed out."
         late=yes
         return
     fi

@@ -57,14 +57,14 @@ fn rpc_bench_measures_every_load_of_the_targets() {
     let mut processor_time = 0.0;
     for row in rows.iter().chain(report["tables"][1]["rows"].as_array().expect("there are rows")) {
         let value = row["cells"][0]["runs"][0].as_f64();
-        // The number of dropped calls may be zero. So may processor time, because the kernel
+        // The number of dropped calls may be zero. So may CPU time, because the kernel
         // updates that of a running thread only at its ticks.
-        let is_time = row["what"].as_str().unwrap().contains("processor time");
+        let is_time = row["what"].as_str().unwrap().contains("CPU time");
         processor_time += value.filter(|_| is_time).unwrap_or(0.0);
         let may_be_zero = row["unit"] == "calls" || is_time;
         assert!(value > Some(0.0) || may_be_zero && value == Some(0.0), "{row}");
     }
-    assert!(processor_time > 0.0, "no run of any load took processor time: {report}");
+    assert!(processor_time > 0.0, "no run of any load took CPU time: {report}");
     assert_eq!(loads[5]["what"], "16 x 4, 1 MiB");
 }
 

@@ -1,4 +1,4 @@
-//! Drives an echo server: a number of connections, each with one message under way, from one thread
+//! Drives an echo server: a number of connections, each with one message in flight, from one thread
 //! with epoll.
 //!
 //! This program is no contestant: it drives every server, so that only the servers differ.
@@ -82,7 +82,7 @@ enum Limit {
 
 struct Connection {
     stream: TcpStream,
-    /// When the message under way was sent.
+    /// When the message in flight was sent.
     sent: Instant,
     /// Bytes of its answer that have arrived.
     back: usize,
@@ -178,7 +178,7 @@ impl Connection {
     }
 
     /// Whether the answer is complete. Events are edge-triggered, so this reads until the answer is
-    /// complete (no more than that is under way) or no bytes are left.
+    /// complete (no more than that is in flight) or no bytes are left.
     fn receive(&mut self, back: &mut [u8]) -> io::Result<bool> {
         while self.back < back.len() {
             match self.stream.read(&mut back[self.back..]) {

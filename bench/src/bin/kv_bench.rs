@@ -35,7 +35,7 @@ struct Arguments {
     /// What the clients do.
     #[arg(long, value_enum, default_value_t = Operation::Put)]
     operation: Operation,
-    /// Clients, each with one request under way.
+    /// Clients, each with one request in flight.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     clients: u64,
     /// Requests a second that are due at fixed times, whatever the server does. Without it each
@@ -310,7 +310,7 @@ impl Pace {
     }
 }
 
-/// Drives one connection for its clients: as many requests under way as there are clients, a new
+/// Drives one connection for its clients: as many requests in flight as there are clients, a new
 /// one for each reply, or when it is due.
 fn drive(run: &Run, index: u64, clients: u64, tally: &mut Tally) -> Result<(), Box<dyn Error>> {
     let arguments = &run.arguments;

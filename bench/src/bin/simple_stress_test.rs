@@ -1,4 +1,4 @@
-//! What is the result of the processor stress test of KVstorageBaseRaft-cpp on this machine?
+//! What is the result of the CPU stress test of KVstorageBaseRaft-cpp on this machine?
 //!
 //! Four threads run a thousand operations each. One operation draws about three thousand numbers
 //! from a Mersenne Twister, fills and sums a vector of a thousand integers, and sleeps 10 us. There
@@ -15,7 +15,7 @@ use moon_bench::latency::{Latencies, Summary};
 use moon_bench::random::MersenneTwister;
 use serde::Serialize;
 
-/// Runs the processor stress test of KVstorageBaseRaft-cpp: random numbers, vectors and short
+/// Runs the CPU stress test of KVstorageBaseRaft-cpp: random numbers, vectors and short
 /// sleeps on threads.
 #[derive(Parser)]
 #[command(version)]

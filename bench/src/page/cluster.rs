@@ -112,10 +112,10 @@ fn by_clients(servers: &[Groups; 2], clients: &[u64]) -> String {
         line(redis, clients, "redis-server, get", "get", 3, rate),
     ];
     let waits = vec![
-        line(kvserver, clients, "put, half of them", "put", 0, wait("p50_us")),
-        line(kvserver, clients, "put, 99 %", "put", 1, wait("p99_us")),
-        line(kvserver, clients, "get, half of them", "get", 2, wait("p50_us")),
-        line(kvserver, clients, "get, 99 %", "get", 3, wait("p99_us")),
+        line(kvserver, clients, "put, p50", "put", 0, wait("p50_us")),
+        line(kvserver, clients, "put, p99", "put", 1, wait("p99_us")),
+        line(kvserver, clients, "get, p50", "get", 2, wait("p50_us")),
+        line(kvserver, clients, "get, p99", "get", 3, wait("p99_us")),
     ];
     let mut rows = Vec::new();
     for count in clients {
@@ -225,6 +225,6 @@ fn resources(nodes: &[Value]) -> String {
             ]
         })
         .collect();
-    let head = ["node", "memory, MB", "processor time, s", "syncs", "written to the log, MB"];
+    let head = ["node", "memory, MB", "CPU time, s", "syncs", "written to the log, MB"];
     format!("<h3>The nodes after all of this</h3>\n{}", table(head, &rows))
 }

@@ -26,10 +26,10 @@ pub(super) fn processor(results: &Results) -> Section {
         shown.push(Bar { label: name.to_owned(), series, runs });
     }
     let headline = median(&shown[0].runs)
-        .map(|rate| (Figure(rate).to_string(), "operations/s of the processor test, on threads".to_owned()));
+        .map(|rate| (Figure(rate).to_string(), "operations/s of the CPU test, on threads".to_owned()));
     Section {
         name: "processor",
-        title: "Processor",
+        title: "CPU",
         method: "One operation draws 3,000 random numbers, fills and sums a vector of 1,000 integers, and sleeps \
                  10 µs. Threads and fibers do the same work. The figures show how fast this machine computes and \
                  how late its timers are, and nothing about the store.",
@@ -152,7 +152,7 @@ pub(super) fn iomanager(results: &Results) -> Section {
         title: "Fibers, sockets and calls",
         method: "The scheduler and its epoll loop, called IoManager in KVstorageBaseRaft-cpp: switches and wake-ups of fibers, \
                  timers, an echo server with up to 1,000 connections, and RPC over kept and new connections. Server \
-                 and load have a processor each. A call of RPC is named by the calls at once, the connections, and the \
+                 and load have a CPU each. A call of RPC is named by the calls at once, the connections, and the \
                  size of its payload. Medians, with the lowest and the highest round.",
         headlines,
         body: match tables.is_empty() {
@@ -224,7 +224,7 @@ pub(super) fn profile(results: &Results) -> Section {
     Section {
         name: "profile",
         title: "Profile",
-        method: "Where the three nodes spend processor time while clients put and get values. The width of a function \
+        method: "Where the three nodes spend CPU time while clients put and get values. The width of a function \
                  is its share of the time, and it stands on the function that called it. Select one to enlarge it, and \
                  the lowest to see all again.",
         headlines: Vec::new(),

@@ -91,7 +91,7 @@ fn plots(samples: &[Sample], steps: &[(String, f64, f64)], start: f64, length: f
         later.megabytes_since(earlier) / (later.time - earlier.time).max(0.001)
     };
     let kinds = [
-        ("Processors, % busy", between(&|earlier, later| later.busy_since(earlier))),
+        ("CPU, % busy", between(&|earlier, later| later.busy_since(earlier))),
         ("Memory in use, GB", samples.iter().map(|one| (place(one.time), one.used_gigabytes())).collect()),
         ("Written to disks, MB/s", between(&speed)),
     ];
@@ -133,8 +133,7 @@ fn of_steps(samples: &[Sample], steps: &[(String, f64, f64)]) -> String {
             most(|sample| sample.sockets),
         ]
     });
-    let head =
-        ["step", "seconds", "processors, % busy", "most memory, GB", "written, MB", "most TCP sockets"];
+    let head = ["step", "seconds", "CPU, % busy", "most memory, GB", "written, MB", "most TCP sockets"];
     table(head, &rows.collect::<Vec<_>>())
 }
 

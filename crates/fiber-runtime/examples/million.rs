@@ -20,7 +20,7 @@ Starts COUNT fibers, each parked on a channel, wakes them all and joins them.
 Usage: million [OPTIONS] [COUNT]
 
   COUNT             how many fibers (default 1000000)
-  --workers N       worker threads (default: one a processor)
+  --workers N       worker threads (default: one for each CPU)
   --stack KIB       stack of each fiber in KiB; only what is touched costs memory (default 16)
   -h, --help        this text
 

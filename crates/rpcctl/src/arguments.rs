@@ -39,7 +39,7 @@ pub(crate) struct Target {
     /// Send a name and a value beside the arguments; may be repeated
     #[arg(short, long, value_name = "NAME=VALUE", global = true, value_parser = pair)]
     pub(crate) metadata: Vec<(String, String)>,
-    /// Use TLS, and trust the authorities in this PEM file
+    /// Use TLS, and trust the CA certificates in this PEM file
     #[arg(long, value_name = "FILE", global = true)]
     pub(crate) tls_ca: Option<PathBuf>,
     /// The name in the server's certificate, if it is not the address

@@ -1,10 +1,11 @@
-//! Documents: links and paths lead somewhere, and a script runs every command.
+//! Documents: links and paths lead somewhere, terms are those of the field, quoted messages exist,
+//! and a script runs every command.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{Source, WRITTEN, assert_none, files, workspace};
+use super::{Source, WRITTEN, assert_none, files, sources, workspace};
 
 fn documents() -> Vec<Source> {
     let found = files("", "md");
@@ -80,6 +81,46 @@ fn paths_in_documents_exist() {
         }
     }
     assert_none(&complaints);
+}
+
+/// Descriptions that readers do not search for, each with its term.
+const TERMS: [(&str, &str); 8] = [
+    ("slowest hundredth", "p99 latency"),
+    ("keys that end", "keys that expire"),
+    ("key that ends", "key that expires"),
+    ("the time was over", "timed out"),
+    ("port for other nodes", "peer port"),
+    ("processor time", "CPU time"),
+    ("of the authorit", "CA certificate"),
+    ("under way", "in flight, in progress"),
+];
+
+#[test]
+fn documents_use_the_terms_of_the_field() {
+    let mut complaints = Vec::new();
+    for document in documents() {
+        let text = document.text.to_lowercase().replace('\n', " ");
+        for (description, term) in TERMS.iter().filter(|(description, _)| text.contains(description)) {
+            complaints.push(format!("{}: write {term:?}, not {description:?}", document.path));
+        }
+    }
+    assert_none(&complaints);
+}
+
+#[test]
+fn messages_of_the_troubleshooting_page_exist() {
+    let of_the_system = ["Connection refused", "No route to host"];
+    let product = sources().into_iter().filter(|it| it.path.contains("/src/") && !it.path.contains("tests"));
+    let lines = product.flat_map(|source| joined(source.text.lines().map(str::trim).enumerate()));
+    let code: String = lines.map(|(_, line)| line).filter(|line| !line.starts_with("//")).collect();
+    let page = fs::read_to_string(workspace().join("docs/troubleshooting.md")).unwrap();
+    let cells = page.lines().filter_map(|line| line.strip_prefix("| `")?.split("` |").next());
+    // Three dots stand for an operand.
+    let parts = cells.flat_map(|cell| cell.split("`, `")).flat_map(|message| message.split("..."));
+    let parts: Vec<&str> = parts.map(|part| part.trim_matches([' ', '"'])).collect();
+    assert!(parts.len() > 30, "found only {} messages", parts.len());
+    let missing = parts.into_iter().filter(|part| !code.contains(part) && !of_the_system.contains(part));
+    assert_none(&missing.map(|part| format!("no program says {part:?}")).collect::<Vec<_>>());
 }
 
 /// Programs whose commands in documents are checked, beside scripts of this repository.

@@ -12,12 +12,12 @@ use moon_bench::contest::programs::{
 };
 use moon_bench::contest::table::{Better, Row, Table, Target};
 
-const MESSAGE: &str = "64-byte messages, closed loop, one message under way per connection; one worker each";
+const MESSAGE: &str = "64-byte messages, closed loop, one message in flight per connection; one worker each";
 
 /// Connections of the table's rows.
 const CONNECTIONS: [u64; 3] = [1, 100, 1000];
 
-/// Rates, waits and processor time at 1, 100 and 1000 connections, and the hooks against the native
+/// Rates, waits and CPU time at 1, 100 and 1000 connections, and the hooks against the native
 /// sockets.
 pub(crate) fn measure(session: &Session) -> Table {
     let mut rows = Vec::new();
@@ -80,7 +80,7 @@ pub(crate) fn hog(session: &Session) -> Table {
         rows.extend(measured);
     }
     let notes = vec![
-        "1000 connections, 64 bytes; two workers, which share the two processors with the generator.".to_owned(),
+        "1000 connections, 64 bytes; two workers, which share the two CPUs with the generator.".to_owned(),
         "tokio moves started tasks to the free worker; may steals them, too. Ours stay with their worker (what a fiber's"
             .to_owned(),
         "stack holds need not be `Send`), so that those that share it with the hog wait for it.".to_owned(),
@@ -89,21 +89,17 @@ pub(crate) fn hog(session: &Session) -> Table {
 }
 
 fn place(message: &str) -> String {
-    format!(
-        "{message}. Server on processor {}, generator on processor {}.",
-        last_processor(),
-        first_processor()
-    )
+    format!("{message}. Server on CPU {}, generator on CPU {}.", last_processor(), first_processor())
 }
 
-/// Rate, waits and processor time at this many connections.
+/// Rate, waits and CPU time at this many connections.
 fn at(session: &Session, connections: u64, rounds: u32) -> Vec<Row> {
     let target = Target::Share(Contestant::Epoll, 0.97);
     let mut rows = vec![
         Row::new(format!("echo, {connections} connections"), "req/s", Better::Higher, Some(target)),
         Row::new("  p50", "us", Better::Lower, None),
         Row::new("  p99", "us", Better::Lower, None),
-        Row::new("  processor time of the server, each", "us", Better::Lower, None),
+        Row::new("  CPU time of the server, each", "us", Better::Lower, None),
     ];
     let load = session.load(connections, if session.quick { 150 } else { 1000 });
     for contestant in session.turns(SERVERS, rounds) {
@@ -116,7 +112,7 @@ fn at(session: &Session, connections: u64, rounds: u32) -> Vec<Row> {
     rows
 }
 
-/// Runs a contestant's server under load, and adds its own processor time per request to the
+/// Runs a contestant's server under load, and adds its own CPU time per request to the
 /// generator's results.
 fn exchange(
     session: &Session,

@@ -43,7 +43,7 @@ struct Arguments {
     /// Threads of this program, the workers that run the fibers.
     #[arg(value_parser = clap::value_parser!(u64).range(1..=256))]
     threads: u64,
-    /// Fibers, each a client with one operation under way.
+    /// Fibers, each a client with one operation in flight.
     #[arg(value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     fibers: u64,
     /// Operations of each fiber.

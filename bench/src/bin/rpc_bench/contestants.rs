@@ -79,9 +79,5 @@ pub(crate) fn observed(
 
 /// Describes the processors on which they run.
 pub(crate) fn place() -> String {
-    format!(
-        "Server on processor {}, client on processor {}; one worker each.",
-        last_processor(),
-        first_processor()
-    )
+    format!("Server on CPU {}, client on CPU {}; one worker each.", last_processor(), first_processor())
 }

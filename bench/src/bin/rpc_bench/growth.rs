@@ -28,8 +28,8 @@ fn payload(session: &Session) -> Table {
         let mut rows = [
             ("p50", Row::new(format!("a call with {}", size(*bytes)), "us", Better::Lower, None)),
             ("p99", Row::new("  p99", "us", Better::Lower, None)),
-            ("client", Row::new("  processor time of the client", "us", Better::Lower, None)),
-            ("server", Row::new("  processor time of the server", "us", Better::Lower, None)),
+            ("client", Row::new("  CPU time of the client", "us", Better::Lower, None)),
+            ("server", Row::new("  CPU time of the server", "us", Better::Lower, None)),
             ("server_resident", Row::new("  resident memory of the server", "MB", Better::Lower, None)),
         ];
         // As many calls as take about the time of the other measurements, and at least ten.
@@ -83,8 +83,8 @@ fn compression(session: &Session) -> Table {
         for how in ["none", "lz4", "zstd"] {
             let mut rows = [
                 ("p50", Row::new(format!("{}, {how}", size(*bytes)), "us", Better::Lower, None)),
-                ("client", Row::new("  processor time of the client", "us", Better::Lower, None)),
-                ("server", Row::new("  processor time of the server", "us", Better::Lower, None)),
+                ("client", Row::new("  CPU time of the client", "us", Better::Lower, None)),
+                ("server", Row::new("  CPU time of the server", "us", Better::Lower, None)),
             ];
             let ask = format!("drive payload={bytes} content=text compression={how}");
             let calls = (session.millis * 2_000_000 / (bytes + 10_000) / 10).clamp(10, 20_000);

@@ -57,7 +57,7 @@ const TARGETS: [(Load, f64); 6] = [
 pub(crate) fn measure(session: &Session) -> Table {
     let mut table = Table::new("Calls, closed loop: calls at once x connections, payload");
     table.notes.push(place());
-    table.notes.push("Processor time is that of the whole process, per call.".to_owned());
+    table.notes.push("CPU time is that of the whole process, per call.".to_owned());
     for (load, times) in TARGETS {
         let target = Target::Times(times, [Contestant::Tarpc, Contestant::TarpcMulti]);
         table.rows.extend(row(session, load, session.rounds, ALL, Some(target)));
@@ -65,7 +65,7 @@ pub(crate) fn measure(session: &Session) -> Table {
     table
 }
 
-/// Rate, waits and processor time under this load.
+/// Rate, waits and CPU time under this load.
 pub(crate) fn row(
     session: &Session,
     load: Load,
@@ -77,8 +77,8 @@ pub(crate) fn row(
         ("rate", Row::new(load.name(), "calls/s", Better::Higher, target)),
         ("p50", Row::new("  p50", "us", Better::Lower, None)),
         ("p99", Row::new("  p99", "us", Better::Lower, None)),
-        ("client", Row::new("  processor time of the client", "us", Better::Lower, None)),
-        ("server", Row::new("  processor time of the server", "us", Better::Lower, None)),
+        ("client", Row::new("  CPU time of the client", "us", Better::Lower, None)),
+        ("server", Row::new("  CPU time of the server", "us", Better::Lower, None)),
         ("server_resident", Row::new("  resident memory of the server", "MB", Better::Lower, None)),
     ];
     // With `--quick` the length is a number of calls, not a time, in which a busy machine might

@@ -10,7 +10,7 @@ use crate::Session;
 use crate::contestants::{ALL, exchange, place};
 
 const CONNECTIONS: u64 = 10;
-/// Calls that may be under way while the highest rate is measured.
+/// Calls that may be in flight while the highest rate is measured.
 const SATURATED: u64 = 256;
 /// Calls that are due in one measurement, at least. A rival that stalls has a rate near zero, at
 /// which no contestant would have a result.
@@ -26,7 +26,7 @@ pub(crate) fn measure(session: &Session) -> Table {
         Table::new("Waits at a fixed rate: calls begin when they are due, whatever the earlier ones do");
     table.notes.push(format!("64 B, {CONNECTIONS} connections, a fiber or task per call. {}", place()));
     table.notes.push(format!(
-        "The highest rate is what {SATURATED} calls under way give. A wait counts from the time at which its call was due."
+        "The highest throughput is what {SATURATED} calls in flight give. A wait counts from the time at which its call was due."
     ));
     let highest = highest(session);
     let rates: Vec<(Contestant, f64)> = highest
@@ -71,8 +71,8 @@ fn waits(session: &Session, what: &str, rate: impl Fn(Contestant) -> Option<f64>
         ("p50", Row::new("  p50", "us", Better::Lower, None)),
         ("p99", Row::new("  p99", "us", Better::Lower, None)),
         ("p999", Row::new("  p99.9", "us", Better::Lower, None)),
-        ("server", Row::new("  processor time of the server", "us", Better::Lower, None)),
-        ("dropped", Row::new("  not begun, 20,000 being under way", "calls", Better::Lower, None)),
+        ("server", Row::new("  CPU time of the server", "us", Better::Lower, None)),
+        ("dropped", Row::new("  not begun, with 20,000 in flight", "calls", Better::Lower, None)),
     ];
     for contestant in session.turns(ALL, session.rounds) {
         let Some(rate) = rate(contestant) else { continue };

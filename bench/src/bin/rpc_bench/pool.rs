@@ -28,8 +28,8 @@ pub(crate) fn measure(session: &Session) -> Table {
                 ("took", Row::new(format!("{callers} at once, {how}"), "ms", Better::Lower, None)),
                 ("p50", Row::new("  p50", "us", Better::Lower, None)),
                 ("p99", Row::new("  p99", "us", Better::Lower, None)),
-                ("client", Row::new("  processor time of the client, each", "us", Better::Lower, None)),
-                ("server", Row::new("  processor time of the server, each", "us", Better::Lower, None)),
+                ("client", Row::new("  CPU time of the client, each", "us", Better::Lower, None)),
+                ("server", Row::new("  CPU time of the server, each", "us", Better::Lower, None)),
                 ("accepted", Row::new("  connections", "", Better::Lower, target)),
             ];
             for contestant in session.turns(ONCE, session.rounds) {

@@ -1,4 +1,4 @@
-//! Several operations as one: batches, transactions, and keys that end.
+//! Several operations as one: batches, transactions, and keys with a TTL.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -58,7 +58,7 @@ impl Operation {
         Operation::of("SET", [key.into(), value.into()])
     }
 
-    /// For [`Operation::put`]: the key ends after this time, in milliseconds and at least one.
+    /// For [`Operation::put`]: the key expires after this time, in milliseconds and at least one.
     ///
     /// # Panics
     /// For another operation.
@@ -89,12 +89,12 @@ impl Operation {
         Operation::of("PEXPIRE", [key.into(), milliseconds(time)])
     }
 
-    /// Makes a key last. Gives 1, or 0 if it does not exist or does not end.
+    /// Removes the TTL of a key. Gives 1, or 0 if it does not exist or has no expiry.
     pub fn persist(key: impl Into<Bytes>) -> Operation {
         Operation::of("PERSIST", [key.into()])
     }
 
-    /// Gives the milliseconds until a key ends: -1 if it does not end, -2 if it does not exist.
+    /// Gives the TTL of a key in milliseconds: -1 without expiry, -2 if it does not exist.
     pub fn time_to_live(key: impl Into<Bytes>) -> Operation {
         Operation::of("PTTL", [key.into()])
     }
@@ -194,14 +194,14 @@ pub struct TransactionOutcome {
     pub replies: Vec<Reply>,
 }
 
-/// How long a key lasts.
+/// The TTL of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lifetime {
     /// There is no such key.
     Missing,
-    /// It does not end.
+    /// It has no expiry.
     Endless,
-    /// It ends after this time.
+    /// It expires after this time.
     Left(Duration),
 }
 
@@ -248,7 +248,7 @@ impl Clerk {
         Ok(self.transact(Transaction { then: operations, ..Transaction::default() })?.replies)
     }
 
-    /// Sets a key that ends after `time`, and gives the store's revision.
+    /// Sets a key that expires after `time`, and gives the store's revision.
     ///
     /// # Errors
     /// See [`ClerkError`].
@@ -270,7 +270,7 @@ impl Clerk {
         self.is_one(Operation::expire(key, time))
     }
 
-    /// Makes a key last. False if it does not exist or does not end.
+    /// Removes the TTL of a key. False if it does not exist or has no expiry.
     ///
     /// # Errors
     /// See [`ClerkError`].
@@ -285,7 +285,7 @@ impl Clerk {
         }
     }
 
-    /// How long a key lasts.
+    /// The TTL of a key.
     ///
     /// # Errors
     /// [`ClerkError::NotAppended`] when the deadline passed.
