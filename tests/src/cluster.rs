@@ -10,6 +10,7 @@ use std::fs::{self, File, TryLockError};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
@@ -27,6 +28,9 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The number of clusters that run at the same time.
 const CLUSTERS_AT_A_TIME: usize = 3;
+
+/// The `cluster_port_offset` of [`Cluster::start_shards`].
+pub const CLUSTER_PORT_OFFSET: u16 = 1;
 
 /// How much of each log is shown when a test fails.
 const SHOWN_LOG_BYTES: usize = 6000;
@@ -106,7 +110,7 @@ pub struct Cluster {
     /// The proxy from the first node to the second.
     proxies: BTreeMap<(usize, usize), Proxy>,
     folder: TempDir,
-    _turn: File,
+    _turn: Arc<File>,
 }
 
 impl Cluster {
@@ -123,16 +127,44 @@ impl Cluster {
         cluster
     }
 
+    /// Starts the nodes of several clusters that can be shards. They take one turn together.
+    ///
+    /// # Panics
+    /// As [`Cluster::prepare`].
+    pub fn start_shards(count: usize, options: &Options) -> Vec<Cluster> {
+        program("kvserver"); // Built before the turn begins.
+        let turn = Arc::new(take_turn());
+        let start = |shard| {
+            let options = options.clone().set("cluster", format!("shard{shard}"));
+            let mut cluster = Cluster::prepare_in(
+                &options.set("cluster_port_offset", CLUSTER_PORT_OFFSET),
+                Arc::clone(&turn),
+            );
+            (0..cluster.len()).for_each(|node| cluster.start_node(node));
+            cluster
+        };
+        (0..count).map(start).collect()
+    }
+
     /// Writes the conf file without starting a node.
     ///
     /// # Panics
     /// If there is no temporary folder or no free port.
     pub fn prepare(options: &Options) -> Cluster {
         program("kvserver"); // Built before the turn begins.
-        let turn = take_turn();
+        Cluster::prepare_in(options, Arc::new(take_turn()))
+    }
+
+    fn prepare_in(options: &Options, turn: Arc<File>) -> Cluster {
+        let with_cluster_port = || loop {
+            let (plain, next) = (free_address(), free_address());
+            if next.port() == plain.port() + CLUSTER_PORT_OFFSET {
+                return plain;
+            }
+        };
         let folder = tempfile::Builder::new().prefix("moon-cluster-").tempdir().expect("a temporary folder");
         let addresses: Vec<Addresses> = (0..options.nodes)
-            .map(|_| Addresses { rpc: free_address(), resp: free_address(), http: free_address() })
+            .map(|_| Addresses { rpc: free_address(), resp: with_cluster_port(), http: free_address() })
             .collect();
         let mut proxies = BTreeMap::new();
         if options.proxied {

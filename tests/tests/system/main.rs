@@ -19,4 +19,5 @@ mod redis_rows;
 mod redis_scripts;
 mod redis_waiting;
 mod secrets;
+mod shards;
 mod sim_kv;

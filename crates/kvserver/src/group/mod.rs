@@ -43,6 +43,8 @@ mod scripts;
 mod versions;
 
 #[cfg(test)]
+pub(crate) mod testing;
+#[cfg(test)]
 mod tests;
 
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
