@@ -125,6 +125,18 @@ impl Registry {
         })
     }
 
+    /// The counter of this name and these labels; 0 if there is none.
+    pub(crate) fn count(&self, name: &str, labels: &[(&str, &str)]) -> u64 {
+        let labels = text::labels(labels);
+        self.families.lock(|families| {
+            let family = families.iter().find(|family| family.name == name);
+            match family.and_then(|family| family.series.iter().find(|(known, _)| *known == labels)) {
+                Some((_, Series::Counter(counter))) => counter.get(),
+                _ => 0,
+            }
+        })
+    }
+
     /// All counters and gauges of this name together.
     pub fn sum(&self, name: &str) -> u64 {
         self.fold(name, |series| match series {

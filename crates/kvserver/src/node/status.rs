@@ -122,6 +122,15 @@ impl Node {
         let mut text = Text::new(out);
         text.family("kv_build_info", "1, with the version of the program.", "gauge");
         text.sample("kv_build_info", &labels(&[("version", &status.version)]), 1);
+        if let Some(number) = self.group.replica.get().map(|replica| replica.cluster()).filter(|it| *it != 0)
+        {
+            text.family("kv_cluster_info", "1, with the number of the cluster.", "gauge");
+            text.sample("kv_cluster_info", &labels(&[("number", &format!("{number:016x}"))]), 1);
+        }
+        let reads = crate::redis::commands().filter(|spec| spec.is_in("read"));
+        let reads: u64 =
+            reads.map(|spec| self.metrics.count("kv_requests_total", &[("command", spec.name)])).sum();
+        text.counter("kv_reads_total", "Requests of Redis clients in the ACL category @read.", reads);
         let is_leader = u64::from(status.role == Role::Leader);
         text.gauge("kv_raft_is_leader", "1 if this node leads.", is_leader);
         let has_leader = u64::from(status.leader_id.is_some());

@@ -27,3 +27,18 @@ fn alerts_and_dashboard_name_metrics_that_nodes_have() {
         assert!(unknown.is_empty(), "{file} names metrics that no node has: {unknown:?}");
     }
 }
+
+#[test]
+fn metrics_name_the_cluster_and_count_reads() {
+    let (place, ports) = Place::with_listeners("");
+    let _node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    place.wait_until_served();
+    for command in ["SET a 1", "GET a", "HLEN h", "PING"] {
+        redis(ports.resp, command);
+    }
+    let page = http_get(ports.http, "/metrics");
+    assert!(page.lines().any(|line| line == "kv_reads_total 2"), "{page}");
+    let number =
+        page.lines().find_map(|line| line.strip_prefix("kv_cluster_info{number=\"")?.strip_suffix("\"} 1"));
+    assert!(number.is_some_and(|it| it.len() == 16 && u64::from_str_radix(it, 16).unwrap() > 0), "{page}");
+}
