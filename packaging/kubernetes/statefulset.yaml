@@ -5,6 +5,7 @@ metadata:
   labels:
     app.kubernetes.io/name: kvserver
 spec:
+  # Each pod is a member of one Raft group. Read docs/kubernetes.md before you change their number.
   replicas: 3
   serviceName: kvserver
   # A new cluster forms when all of its nodes run.
@@ -17,6 +18,8 @@ spec:
       labels:
         app.kubernetes.io/name: kvserver
     spec:
+      # Their variables would be read as keys of the conf file.
+      enableServiceLinks: false
       # Time for running requests, the hand-over and the last write of the log.
       terminationGracePeriodSeconds: 30
       securityContext:
@@ -26,6 +29,13 @@ spec:
         fsGroup: 65532
         seccompProfile:
           type: RuntimeDefault
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: kvserver
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -38,8 +48,28 @@ spec:
       containers:
         - name: kvserver
           image: kvserver
-          args: [--id, $(NODE), -f, /etc/kvserver/kv.conf]
+          args:
+            - --id=$(NODE)
+            - --file=/etc/kvserver/kv.conf
+            # Pods 0 to 2 found the cluster. Further ones describe themselves, and wait for `kvctl member add`.
+            - --join-from=3
+            - --set=node$(NODE)ip=kvserver-$(NODE).kvserver.$(NAMESPACE).svc
+            - --set=node$(NODE)port=21920
+            - --set=node$(NODE)resp=21930
+            - --set=node$(NODE)http=21940
+            - --set=node$(NODE)listen=0.0.0.0
           env:
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+            # Cluster and Sentinel clients get these names, so they must resolve in all namespaces.
+            - name: KVSERVER_NODE0IP
+              value: kvserver-0.kvserver.$(NAMESPACE).svc
+            - name: KVSERVER_NODE1IP
+              value: kvserver-1.kvserver.$(NAMESPACE).svc
+            - name: KVSERVER_NODE2IP
+              value: kvserver-2.kvserver.$(NAMESPACE).svc
             # The second one is for kvctl in this container.
             - name: KVSERVER_CLUSTER_SECRET_FILE
               value: /cluster/secret

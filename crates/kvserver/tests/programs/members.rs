@@ -111,3 +111,17 @@ fn no_write_fails_while_all_members_change() {
         assert_eq!(clerk.get(key).unwrap().as_deref(), Some(number.to_string().as_bytes()), "{key}");
     }
 }
+
+#[test]
+fn with_the_same_flags_low_ids_found_a_cluster_and_high_ones_join_it() {
+    let both = Place::new(2, "");
+    let conf = std::fs::read_to_string(both.conf()).unwrap();
+    let lines: Vec<&str> = conf.lines().collect();
+    let one = Place::new(0, &(lines[..2].join("\n") + "\n"));
+    let _founder = Guard::start(&mut one.kvserver(&["--id", "0", "--join-from", "1"]));
+    one.wait_until_served();
+    let _newcomer = Guard::start(&mut both.kvserver(&["--id", "1", "--join-from", "1"]));
+    let address = lines[3].replace("node1port=", "127.0.0.1:");
+    let add = || both.kvctl(&["member", "add", "1", &address, "--timeout-ms", "30000"]).status.success();
+    wait_until("node 1 votes", add);
+}

@@ -64,6 +64,10 @@ struct NodeArguments {
     /// without data
     #[arg(long, requires = "id")]
     join: bool,
+    /// The same as --join if the node's id is this or higher; for nodes that share their flags, as
+    /// the pods of a StatefulSet do
+    #[arg(long, value_name = "ID")]
+    join_from: Option<u64>,
     /// Let the node vote at once if it has no data: for a new cluster that begins without some of
     /// its nodes, or after most nodes have lost their data. In the second case acknowledged writes
     /// may be lost
@@ -264,7 +268,7 @@ fn run_node(arguments: &NodeArguments) -> Result<(), String> {
     }
     let mut options = node::Options::default();
     options.stop_with_stdin = arguments.stop_with_stdin;
-    options.joins = arguments.join;
+    options.joins = arguments.join || arguments.join_from.is_some_and(|first| id >= first);
     options.votes_without_data = arguments.vote_without_data;
     let settings = arguments.settings.clone();
     node::run_reloading(config, id, options, move || settings.load()).map_err(|error| error.to_string())
