@@ -71,6 +71,8 @@ impl Network {
     pub(crate) fn start_node(self: &Arc<Self>, id: NodeId) -> Arc<Group> {
         let mut config = ReplicaConfig::new(id, (0..3).map(NodeId).collect(), "/data");
         config.core.seed = random_u64();
+        // A crash copies the files, and a segment is filled with zeros.
+        (config.segment_bytes, config.fill_bytes) = (128 << 10, 16 << 10);
         let Network { application, started, ahead_ms, .. } = **self;
         let member = |id| {
             let mut member = Member::new(NodeId(id)).with(Standing::Voter);

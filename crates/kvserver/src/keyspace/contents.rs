@@ -297,8 +297,7 @@ impl Store {
         Store { current, changes, notices, receipts, tap, routes }
     }
 
-    /// What the published state knows of the shards; `None` if the cluster has none. It is another
-    /// `Arc` after each change of a shared key.
+    /// What the published state knows of the shards; `None` if the cluster has none.
     pub(crate) fn routes(&self) -> Option<Arc<Routes>> {
         self.routes.get()
     }

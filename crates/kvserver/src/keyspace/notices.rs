@@ -52,6 +52,8 @@ pub(crate) struct Notices {
     pub(crate) caches: AtomicUsize,
     /// Rises after a publication that may have changed the users.
     pub(crate) user_changes: AtomicU64,
+    /// Rises with each change of a key that all shards have a copy of.
+    pub(crate) shared_changes: AtomicU64,
     /// Each with the index of its entry, and the bytes of all.
     queue: Spin<(Vec<(u64, Notice)>, usize)>,
     news: Notify,

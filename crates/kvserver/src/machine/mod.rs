@@ -44,7 +44,7 @@ use crate::keyspace::notices::Notice;
 use crate::keyspace::page::{self, HeldValue};
 use crate::keyspace::pins::Horizon;
 use crate::keyspace::sessions::SessionTable;
-use crate::keyspace::{USERS, hashes, is_hidden, reserved};
+use crate::keyspace::{USERS, hashes, is_hidden};
 use ahead::Ahead;
 use garbage::{Garbage, Version};
 use shard::Shard;
@@ -180,6 +180,7 @@ impl KvMachine {
         store.replace(Arc::clone(&self.contents));
         store.changes().restart(self.index);
         store.set_routes(&self.shard.routes);
+        store.notices.shared_changes.fetch_add(1, Ordering::SeqCst);
         store.notices.relay.restart(self.index);
         store.notices.user_changes.fetch_add(1, Ordering::SeqCst);
         store.notices.publish(self.index, &mut vec![(self.index, Notice::Gap)]);
@@ -541,7 +542,7 @@ impl KvMachine {
     fn put(&mut self, database: u8, key: &[u8], version: page::Version, due: u64) -> u64 {
         if is_hidden(database, key) {
             self.has_changed_users |= key == USERS;
-            self.shard.has_changed |= key == reserved::OWNERSHIP || reserved::is_shared(key);
+            self.note_reserved(key);
         } else if self.store.notices.wants_changes() && !self.shard.is_foreign(key) {
             let notice = Notice::Changed { key: Bytes::copy_from_slice(key), author: self.author };
             self.notices.push((version.0, notice));

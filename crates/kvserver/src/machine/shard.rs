@@ -2,10 +2,12 @@
 //! leader has checked the slots of each entry.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::KvMachine;
 use crate::keyspace::Draft;
 use crate::keyspace::notices::Notice;
+use crate::keyspace::reserved::{MAP, OWNERSHIP, is_shared};
 use crate::keyspace::tap::Tapped;
 use crate::slots::{Routes, slot};
 
@@ -13,7 +15,7 @@ use crate::slots::{Routes, slot};
 pub(super) struct Shard {
     /// Those before the present entry. `None` in a cluster without shards.
     pub(super) routes: Option<Arc<Routes>>,
-    /// The present entry has changed the ownership or a shared key.
+    /// The present entry has changed the ownership or the map.
     pub(super) has_changed: bool,
     /// Readers do not have `routes` yet.
     is_unpublished: bool,
@@ -34,6 +36,12 @@ impl KvMachine {
         let mut draft = Draft::for_entry(&self.contents, &counts, self.index, self.time);
         draft.load_ownership();
         self.shard.routes = draft.routes().map(Arc::new);
+    }
+
+    /// Notes that the present entry changes a reserved key.
+    pub(super) fn note_reserved(&mut self, key: &[u8]) {
+        self.shard.has_changed |= key == OWNERSHIP || key == MAP;
+        self.store.notices.shared_changes.fetch_add(u64::from(is_shared(key)), Ordering::SeqCst);
     }
 
     /// Takes over what entry `index` has changed about the shards.

@@ -396,7 +396,9 @@ impl Backend for Node {
     }
 
     fn refusal_to_queue(&self) -> Option<&'static str> {
-        (self.group.is_beyond_memory() && self.group.leads()).then_some(OUT_OF_MEMORY)
+        // With shards, the transaction may be for another one.
+        let is_full = self.group.is_beyond_memory() && self.group.leads();
+        (is_full && self.group.store.routes().is_none()).then_some(OUT_OF_MEMORY)
     }
 
     fn set_max_memory(&self, bytes: u64) {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
@@ -58,7 +59,9 @@ impl Shards<'_> {
                 failed = failed.filter(|_| !is_start);
                 return true;
             };
-            tracing::warn!(problem, "slots cannot be moved now; it is tried again");
+            if problem != routes.map.problem {
+                tracing::warn!(problem, "slots cannot be moved now; it is retried");
+            }
             let pause =
                 failed.map_or(PERIOD, |(_, pause, _)| pause * (1 + u32::from(is_start))).min(MAX_BACKOFF);
             failed = Some((goal_of(&routes.map), pause, time::now() + pause));
@@ -177,15 +180,20 @@ impl Shards<'_> {
     /// Until the node stops: as the leader of shard 0, brings all copies up to date. Whoever has
     /// changed the original may have died before it has done so.
     pub(crate) fn keep_copies(self) {
-        let mut copied: BTreeMap<ShardId, Arc<Routes>> = BTreeMap::new();
+        let (group, mut copied) = (self.0.group(), BTreeMap::<ShardId, u64>::new());
+        let copy = |shard| self.copy_shared(shard, group.call_deadline(COPY_TIME)).map(|()| shard);
         self.as_leader(|routes| {
-            copied.retain(|_, known| Arc::ptr_eq(known, routes));
-            let behind = self.ids(false).into_iter().filter(|shard| !copied.contains_key(shard));
-            let behind: Vec<ShardId> = behind.filter(|_| routes.own.shard == FIRST_SHARD).collect();
-            let copy =
-                |shard| self.copy_shared(shard, self.0.group().call_deadline(COPY_TIME)).map(|()| shard);
-            copied
-                .extend(at_once(behind, copy).into_iter().flatten().map(|shard| (shard, Arc::clone(routes))));
+            let own = routes.own.shard;
+            if own == FIRST_SHARD {
+                let changes = group.store.notices.shared_changes.load(Ordering::SeqCst);
+                let behind = self.ids(false).into_iter().filter(|it| copied.get(it) != Some(&changes));
+                let done = at_once(behind, copy);
+                copied.extend(done.into_iter().flatten().map(|shard| (shard, changes)));
+            } else if routes.own.copied > 0 && routes.map.shards.get(&own).is_none_or(|it| it.is_leaving) {
+                // A removed shard forwards as long as it runs, so it must know the users and the map.
+                let _ = copy(own);
+                group.stop.sleep(COPY_TIME);
+            }
             false
         });
     }

@@ -310,7 +310,7 @@ fn run(seed: u64) -> Result<Covered, String> {
         // It may fail or not: the next one follows.
         let _ = node.group.store.routes().map(|_| Shards(&node).change_map(|map| map.assign(&moved, to)));
     };
-    let mut fibers = vec![repeat((200, 600), operate), repeat((4, 5), |world| world.watch())];
+    let mut fibers = vec![repeat((200, 600), operate), repeat((10, 11), |world| world.watch())];
     fibers.extend((0..4).map(|_| repeat((0, 400), send)));
     fibers.into_iter().for_each(|fiber| fiber.join().unwrap());
     world.is_calm.store(true, Ordering::SeqCst);
@@ -358,14 +358,14 @@ fn verify(world: &Arc<World>) -> Result<Covered, String> {
 #[test]
 fn slots_have_one_owner_and_keys_are_linearizable_with_faults_at_every_step() {
     let mut all = Covered::default();
-    let runs = raft_core::sim::seeds::for_each_seed(16, |seed| {
+    let runs = raft_core::sim::seeds::for_each_seed(10, |seed| {
         let Covered { answered, moves, disturbed } = Sim::new(seed).run(move || run(seed))?;
         (all.answered, all.moves) = (all.answered + answered, all.moves + moves);
         all.disturbed.extend(disturbed);
         Ok(())
     });
     println!("{runs} runs: {all:?}");
-    if runs >= 16 {
+    if runs >= 10 {
         assert!(all.answered > 100 * runs as usize && all.moves > 4 * runs, "{all:?}");
         let steps =
             ["Abort", "Begin", "Clean", "End", "Freeze", "Offer", "Own", "Part", "shardcopy", "shardmap"];

@@ -164,13 +164,12 @@ impl Map {
         if let Some(shard) = self.unclean {
             return Some(Task::Clean(shard, self.finished));
         }
-        let pairs = self.shards.iter().flat_map(|from| self.shards.iter().map(move |to| (from, to)));
-        let moves =
-            pairs.filter(|((from, _), (to, _))| from != to).filter_map(|((from, source), (to, target))| {
-                let slots = source.slots.within(&target.goal);
-                (!slots.is_empty()).then_some((*from, *to, slots))
-            });
-        let moves: Vec<_> = moves.collect();
+        let mut moves = Vec::new();
+        for (from, source) in self.shards.iter().filter(|(_, it)| !it.slots.without(&it.goal).is_empty()) {
+            let targets = self.shards.iter().filter(|(to, _)| *to != from);
+            let slots = targets.map(|(to, target)| (*from, *to, source.slots.within(&target.goal)));
+            moves.extend(slots.filter(|(.., slots)| !slots.is_empty()));
+        }
         // In turns, so that a shard that is full does not hold up the others.
         let chosen = moves.get(self.finished as usize % moves.len().max(1)).map(|(from, to, slots)| {
             let slots = slots.iter().rev().take(MOVE_SLOTS).collect();

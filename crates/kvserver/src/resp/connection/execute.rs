@@ -13,7 +13,7 @@ use crate::command::events::Topic;
 use crate::command::{KvError, Program, ReadMode, Reply};
 use crate::legacy;
 use crate::redis::monitor::Line;
-use crate::redis::spec::{BLOCKING, LOOKUP, NOT_QUEUED};
+use crate::redis::spec::{BLOCKING, CUT, LOOKUP, NOT_QUEUED};
 use crate::redis::{self, Local, Route, Run, Spec, blocking};
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::encode::{Output, Version};
@@ -350,7 +350,10 @@ impl Serving<'_> {
             Run::Read(_) | Run::Write(_) => {
                 self.session.note_reads(self.door, self.connection.id, spec, words);
                 let call = local::call(database, words);
-                if !spec.has_one_key_at_most() && spec.route(database, &words) == Route::Refused {
+                if !spec.has_one_key_at_most()
+                    && !spec.has(CUT)
+                    && spec.route(database, &words) == Route::Refused
+                {
                     self.door.metrics.cross_slot.increment();
                 }
                 if let Some(patience) =
