@@ -15,13 +15,14 @@ const OWN: &str = "cas client|no-touch client|read-mode client|setinfo delex del
     sentinel|myid sentinel|replicas sentinel|sentinels sentinel|slaves";
 
 /// The fields of `COMMAND INFO` that are compared, with their places.
-const FIELDS: [(usize, &str); 7] = [
+const FIELDS: [(usize, &str); 8] = [
     (1, "arity"),
     (2, "flags"),
     (3, "first key"),
     (4, "last key"),
     (5, "step"),
     (6, "categories"),
+    (7, "tips"),
     (8, "keys"),
 ];
 
@@ -30,6 +31,8 @@ const DIFFERENT: &[(&str, &[&str])] = &[
     // As in Redis 7.2: other arguments, and blocking commands in scripts.
     ("command|getkeys command|getkeysandflags zrank zrevrank", &["arity"]),
     ("blmove blpop brpop brpoplpush bzpopmax bzpopmin", &["flags"]),
+    // As in Redis 8: a client that splits it by shard breaks its condition.
+    ("msetnx", &["tips"]),
     // It takes a bound on staleness.
     ("readonly", &["arity"]),
     // It does not read its destination.

@@ -2,7 +2,7 @@
 
 use super::key_specs::{KeySpec, Places, use_names};
 use super::spec::*;
-use super::{MAX_ROWS, Reply, Result, SYNTAX, Words, commands, count, find, syntax};
+use super::{MAX_ROWS, Reply, Result, SYNTAX, Words, commands, count, find, syntax, tips};
 use crate::command::glob;
 
 #[rustfmt::skip]
@@ -87,7 +87,7 @@ fn describe(row: &Spec) -> Reply {
         Reply::Integer(last),
         Reply::Integer(step),
         set(categories),
-        Reply::Set(Vec::new()),
+        Reply::Set(tips::of(row.name).map(Reply::text).collect()),
         Reply::Set(row.key_specs.iter().map(describe_keys).collect()),
         Reply::Set(subcommands(row).map(describe).collect()),
     ])

@@ -23,6 +23,7 @@ mod programs;
 mod routes;
 pub(crate) mod session;
 mod syntax;
+mod tips;
 
 mod bitfield;
 mod bits;

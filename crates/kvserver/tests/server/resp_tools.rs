@@ -137,6 +137,8 @@ fn command_tells_the_keys_of_a_request() {
         ("COMMAND GETKEYS MSET a 1 b 2", array(&["a", "b"])),
         ("COMMAND GETKEYS MEMORY USAGE a", array(&["a"])),
         ("COMMAND GETKEYS EVAL code 1 a b", array(&["a"])),
+        ("COMMAND GETKEYS ONCE k 10 MSET a 1 b 2", array(&["k", "a", "b"])),
+        ("COMMAND GETKEYS ONCE k 10 INCR", array(&["k"])),
         ("COMMAND GETKEYS EVAL code 0", array(&[])),
         ("COMMAND GETKEYS PING", Value::Error("ERR The command has no key arguments".into())),
         ("COMMAND GETKEYS FROB a", Value::Error("ERR Invalid command specified".into())),
