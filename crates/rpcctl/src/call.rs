@@ -123,7 +123,7 @@ fn feed(sender: &StreamSender, input: &MessageDescriptor, arguments: &[String]) 
 fn read_input() -> Result<String, Failure> {
     fiber_runtime::offload(|| {
         let mut text = String::new();
-        std::io::stdin().lock().read_to_string(&mut text).map(|_| text)
+        std::io::stdin().lock().read_to_string(&mut text).map(|_| without_mark(&text))
     })
     .map_err(Failure::Input)
 }
@@ -132,9 +132,14 @@ fn read_input() -> Result<String, Failure> {
 fn read_line() -> Result<Option<String>, Failure> {
     fiber_runtime::offload(|| {
         let mut line = String::new();
-        std::io::stdin().lock().read_line(&mut line).map(|bytes| (bytes > 0).then_some(line))
+        std::io::stdin().lock().read_line(&mut line).map(|bytes| (bytes > 0).then(|| without_mark(&line)))
     })
     .map_err(Failure::Input)
+}
+
+/// Removes the byte-order mark that some editors write.
+fn without_mark(text: &str) -> String {
+    text.trim_start_matches('\u{feff}').to_owned()
 }
 
 /// Parses the JSON values in `text`, and encodes each as a message.

@@ -421,7 +421,7 @@ fn call_that_the_server_ends_does_not_wait_for_standard_input() {
             .spawn()
             .unwrap();
         let mut input = child.stdin.take().unwrap();
-        input.write_all(b"{\"title\": \"a\"}\n{\"title\": \"\"}\n").unwrap();
+        input.write_all(b"\xef\xbb\xbf{\"title\": \"a\"}\n{\"title\": \"\"}\n").unwrap();
         // The input stays open.
         let (status, text) = failed(child.wait_with_output().unwrap());
         assert!(status == 1 && text.contains("a book needs a title"), "{text}");

@@ -89,7 +89,9 @@ impl Reader {
         };
         self.digest.write_usize(bytes.len());
         self.digest.write(&bytes);
-        Ok(bytes)
+        // PEM is ASCII. This removes byte-order marks, also those inside a concatenated bundle, and
+        // turns UTF-16 into ASCII.
+        Ok(bytes.iter().copied().filter(|byte| (1..0x80).contains(byte)).collect())
     }
 
     pub(super) fn certificates(

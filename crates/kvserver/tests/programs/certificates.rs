@@ -116,3 +116,26 @@ fn sighup_keeps_a_good_certificate_and_says_why() {
     files.issue(|_| ());
     place.wait_until_served();
 }
+
+#[test]
+fn pem_files_are_read_as_editors_save_them() {
+    let (files, other) = (Files::new(), Files::new());
+    files.issue(|_| ());
+    let read = |files: &Files, name| {
+        let text = std::fs::read_to_string(files.folder.path().join(name)).unwrap();
+        format!("\u{feff}{}", text.replace('\n', "\r\n"))
+    };
+    // The CA that counts is the second of a bundle.
+    let texts = [
+        ("ca", read(&other, "ca") + &read(&files, "ca")),
+        ("cert", read(&files, "cert")),
+        ("key", read(&files, "key")),
+    ];
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for encode in [|text: &str| text.as_bytes().to_vec(), utf16] {
+        for (name, text) in &texts {
+            std::fs::write(files.folder.path().join(name), encode(text)).unwrap();
+        }
+        assert_fails(&Place::new(2, &files.keys()).kvserver(&["check"]).output().unwrap(), 0, "tls_cert=");
+    }
+}
