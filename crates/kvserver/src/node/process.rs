@@ -18,7 +18,7 @@ use signal_hook::iterator::Signals;
 use super::comparison::repair;
 use super::reload::{self, Reload};
 use super::running::Running;
-use super::signals::stop_signals;
+use super::signals::{Terminal, stop_signals};
 use super::startup::{load_password, load_secret, no_traces, start_with};
 use super::{Node, check_certificates, directory, manager};
 use crate::command::APPLICATION_VERSION;
@@ -171,9 +171,9 @@ pub fn run_with(config: Config, id: u64, options: Options) -> Result<(), NodeErr
     run_node(config, id, options, None)
 }
 
-/// As [`run_with`]. If the node has a log file or a service manager, SIGHUP does not stop it: it
-/// then opens the log file again, and takes the log level, the password and the certificates from
-/// what `read` gives.
+/// As [`run_with`]. On SIGHUP the node reopens its log file, and reloads the log level, the
+/// password and the certificates from what `read` returns. It stops only if the signal comes from
+/// its terminal being closed, and it has no log file.
 ///
 /// # Errors
 /// As [`run`].
@@ -183,8 +183,7 @@ pub fn run_reloading(
     options: Options,
     read: impl FnMut() -> Result<Config, String> + Send + 'static,
 ) -> Result<(), NodeError> {
-    let is_wanted = reload::is_wanted(&config.settings);
-    run_node(config, id, options, is_wanted.then(|| Box::new(read) as reload::Read))
+    run_node(config, id, options, Some(Box::new(read)))
 }
 
 fn run_node(config: Config, id: u64, options: Options, read: Option<reload::Read>) -> Result<(), NodeError> {
@@ -202,7 +201,8 @@ fn run_node(config: Config, id: u64, options: Options, read: Option<reload::Read
     let (_logging, log) = logging::init_with(format, &settings.log_level, settings.log_file.as_deref())?;
     let (stop, stops) = fiber_runtime::sync::channel::bounded(4);
     let (hangup, hangups) = fiber_runtime::sync::channel::bounded(1);
-    listen_for_stop(stop.clone(), options.stop_with_stdin, read.is_some().then_some(hangup))?;
+    let terminal = Terminal::find().filter(|_| settings.log_file.is_none());
+    listen_for_stop(stop.clone(), options.stop_with_stdin, read.is_some().then_some(hangup), terminal)?;
     fiber_runtime::diagnostics::dump_on_signal(SIGUSR1)
         .map_err(|source| NodeError::System { action: "listen for SIGUSR1", source })?;
 
@@ -316,11 +316,12 @@ fn runtime(settings: &Settings) -> Result<Runtime, NodeError> {
 }
 
 /// Turns signals, and if asked for the end of standard input, into a reason to stop. SIGHUP is sent
-/// to `hangup` instead.
+/// to `hangup` instead, and is a reason only if `terminal` is closed.
 fn listen_for_stop(
     stop: Sender<Event>,
     stop_with_stdin: bool,
     hangup: Option<Sender<()>>,
+    terminal: Option<Terminal>,
 ) -> Result<(), NodeError> {
     let system = |action| move |source| NodeError::System { action, source };
     // `nohup` is there to keep SIGHUP from stopping a node, not from reloading it.
@@ -335,7 +336,9 @@ fn listen_for_stop(
                 if let Some(hangup) = hangup.as_ref().filter(|_| signal == SIGHUP) {
                     // Full: the settings are about to be read.
                     let _ = hangup.try_send(());
-                    continue;
+                    if !terminal.as_ref().is_some_and(Terminal::is_closing) {
+                        continue;
+                    }
                 }
                 // The kernel and the shell may both send SIGHUP when a terminal is closed.
                 if asked && signal != SIGHUP {

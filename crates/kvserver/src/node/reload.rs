@@ -1,5 +1,4 @@
-//! SIGHUP for a node without a terminal: it opens its log file again, and takes over what may
-//! change while it runs.
+//! SIGHUP: a node reopens its log file, and reloads the settings that may change while it runs.
 
 use std::sync::Arc;
 
@@ -13,13 +12,7 @@ use crate::{logging, resp};
 /// Reads the configuration again.
 pub(super) type Read = Box<dyn FnMut() -> Result<Config, String> + Send>;
 
-/// Whether SIGHUP means this, and not that a terminal was closed. Service managers send it, and
-/// programs that replace log files.
-pub(super) fn is_wanted(settings: &Settings) -> bool {
-    settings.log_file.is_some() || std::env::var_os("NOTIFY_SOCKET").is_some()
-}
-
-/// The parts of a node that take over changed settings.
+/// The parts of a node that reload settings.
 pub(super) struct Reload {
     pub(super) read: Read,
     /// The settings of the start, with the password that was read last.

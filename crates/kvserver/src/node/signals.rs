@@ -1,4 +1,7 @@
-//! The signals that stop a server in order.
+//! The signals that shut a server down gracefully.
+
+use std::io::{self, IsTerminal as _};
+use std::time::{Duration, Instant};
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
@@ -10,6 +13,33 @@ pub fn stop_signals() -> Vec<i32> {
         signals.push(SIGHUP);
     }
     signals
+}
+
+/// The terminal that a node ends with. The SIGHUP of a closed terminal looks like any other.
+pub(super) struct Terminal(());
+
+impl Terminal {
+    /// A shell may pass SIGHUP on before its window has closed the terminal.
+    const CLOSING: Duration = Duration::from_secs(1);
+
+    /// Returns `None` without a terminal, and under `nohup`. Call it before a handler is set.
+    pub(super) fn find() -> Option<Terminal> {
+        (has_terminal() && !is_ignored(SIGHUP)).then_some(Terminal(()))
+    }
+
+    /// Returns whether the terminal is closed, or closes soon. Blocks the thread.
+    pub(super) fn is_closing(&self) -> bool {
+        let deadline = Instant::now() + Terminal::CLOSING;
+        while has_terminal() && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        !has_terminal()
+    }
+}
+
+/// A terminal that is closed does not count.
+fn has_terminal() -> bool {
+    io::stdin().is_terminal() || io::stderr().is_terminal()
 }
 
 /// Whether this process was started with a signal ignored, as the kernel tells.

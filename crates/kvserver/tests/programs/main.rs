@@ -8,6 +8,7 @@ mod comparison;
 mod console;
 mod data;
 mod exchange;
+mod habits;
 mod health;
 mod kvctl;
 mod limits;
@@ -321,26 +322,31 @@ fn a_reader_that_has_enough_is_no_error() {
 }
 
 #[test]
-fn a_closed_terminal_stops_a_node_in_order_but_not_under_nohup() {
+fn sighup_reloads_and_only_a_closed_terminal_stops_a_node() {
     let place = Place::new(1, "");
-    // The tests themselves may run under nohup, which children inherit.
-    let mut command = Command::new("env");
-    command.args(["--default-signal=HUP", env!("CARGO_BIN_EXE_kvserver")]);
-    let mut node = Guard::start(place.run_with(command, &["--id", "0"]).stdout(Stdio::null()));
-    let mut log = Lines::of(node.0.stderr.take().unwrap());
+    let (conf, log) = (place.conf(), place.folder.path().join("log"));
+    let has_line = |line: &str| std::fs::read_to_string(&log).unwrap().contains(line);
+    // `script` provides the terminal. The tests themselves may run under nohup, which children
+    // inherit. `timeout` ends a node that a failed test leaves behind.
+    let node = r#"exec timeout --foreground 100 env --default-signal=HUP "$KVSERVER" "$CONF" 2>log"#;
+    let mut command = Command::new("script");
+    command.args(["-qec", node, "/dev/null"]).current_dir(place.folder.path()).env("SHELL", "/bin/sh");
+    command.env("KVSERVER", env!("CARGO_BIN_EXE_kvserver")).env("CONF", conf);
+    let terminal = Guard::start(command.stdin(Stdio::piped()).stdout(Stdio::null()));
     place.wait_until_served();
-    node.signal("HUP");
-    node.signal("HUP");
-    log.wait_for("stopped");
-    assert!(node.wait_for_end().success());
-
-    let mut command = place.kvserver_after("trap '' HUP", &["--id", "0"]);
-    let mut node = Guard::start(command.stdout(Stdio::null()).stderr(Stdio::null()));
+    let status: serde_json::Value =
+        serde_json::from_slice(&place.kvctl(&["status", "--json"]).stdout).unwrap();
+    // The second signal is handled only after the node has decided about the first.
+    for reloads in 1..=2 {
+        signal(status["nodes"][0]["pid"].as_u64().unwrap() as u32, "HUP");
+        wait_until("a reload", || {
+            std::fs::read_to_string(&log).unwrap().matches("read again").count() == reloads
+        });
+    }
     place.wait_until_served();
-    node.signal("HUP");
-    place.wait_until_served();
-    node.signal("TERM");
-    assert!(node.wait_for_end().success());
+    assert!(!has_line("stopping"));
+    drop(terminal);
+    wait_until("a graceful shutdown", || has_line("stopped"));
 }
 
 #[test]

@@ -15,7 +15,7 @@ struct Terminal {
 impl Terminal {
     fn open(place: &Place) -> Terminal {
         let mut command = Command::new("script");
-        command.args(["-qec", r#"exec "$KVCTL" -f "$CONF" prompt"#, "/dev/null"]);
+        command.args(["-qec", r#"stty cols 80 rows 24; exec "$KVCTL" -f "$CONF" prompt"#, "/dev/null"]);
         command.env("KVCTL", env!("CARGO_BIN_EXE_kvctl")).env("CONF", place.conf());
         command.env("HOME", place.folder.path()).env("TERM", "xterm").env("SHELL", "/bin/sh");
         let mut script = Guard::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
@@ -44,11 +44,14 @@ impl Terminal {
         self.wait_for_prompt_after(output);
     }
 
+    fn screen(&self) -> String {
+        String::from_utf8_lossy(&self.screen.lock().unwrap()).into_owned()
+    }
+
     #[track_caller]
     fn wait_for_prompt_after(&mut self, output: &str) {
         wait_until(&format!("{output:?} and a prompt"), || {
-            let screen = String::from_utf8_lossy(&self.screen.lock().unwrap()).into_owned();
-            screen.split_once(output).is_some_and(|(_, rest)| rest.contains("kvctl> "))
+            self.screen().split_once(output).is_some_and(|(_, rest)| rest.contains("kvctl> "))
         });
     }
 }
@@ -100,4 +103,37 @@ fn the_history_is_private_and_has_no_line_that_begins_with_a_blank() {
     std::fs::write(&file, gets(0..1000) + "get a\nget b\n").unwrap();
     Terminal::open(&place).press("\x1b[A\x1b[A\r", "\nfirst\r\n");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), gets(3..1000) + "get a\nget b\nget a\n");
+}
+
+#[test]
+fn a_terminal_gets_data_quoted_and_a_pipe_gets_it_as_it_is() {
+    let (place, _node) = start();
+    place.kvctl(&["put", "k\ney", "\x1b[2J"]);
+    assert_eq!(text(&place.kvctl(&["scan", "k"])), "k\ney\t\x1b[2J\n");
+    let mut terminal = Terminal::open(&place);
+    terminal.press("SCAN k\r", "\n\"k\\ney\"\t\"\\x1b[2J\"\r\n");
+    terminal.press("get \"k\\ney\"\r", "\n\"\\x1b[2J\"\r\n");
+    terminal.press("cas \"k\\ney\" a b\r", "the value is \"\\x1b[2J\"\r\n");
+    terminal.press("get \"\\x07\"\r", "no such key: \"\\x07\"\r\n");
+    terminal.press("ttl ready\r", "\nno expiry\r\n");
+}
+
+#[test]
+fn tables_fit_the_terminal_and_keys_stop_a_command_but_not_the_prompt() {
+    let (place, _node) = start();
+    let mut terminal = Terminal::open(&place);
+    terminal.press("status\r", "too narrow for: state hash");
+    let screen = terminal.screen();
+    let table: Vec<&str> = screen.lines().filter(|line| line.contains("leader")).collect();
+    assert!(table.len() == 2 && table.iter().all(|line| line.len() <= 80), "{screen}");
+    for (command, output, key) in [
+        ("top --interval 1ms\r", "requests/s", "q"),
+        ("top --interval 1ms\r", "requests/s", "\x03"),
+        ("watch k\r", "watching from", "\x03"),
+    ] {
+        terminal.send(command);
+        wait_until(output, || terminal.screen().contains(output));
+        terminal.press(key, "");
+        terminal.press("get ready\r", "\nyes\r\n");
+    }
 }

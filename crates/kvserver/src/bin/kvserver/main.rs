@@ -12,13 +12,14 @@ mod cluster;
 mod habits;
 mod recover;
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Arg, Args, CommandFactory, Parser, Subcommand};
 use kvserver::config::{Config, ENVIRONMENT_PREFIX, MAX_NODE_ID, local_cluster, quote, reference_for};
 use kvserver::{ctl, node};
 
@@ -42,7 +43,8 @@ const SINGLE_DATA: &str = "data/single";
         kvserver cluster -f conf/test.conf   all nodes of a conf file\n  \
         kvserver --id 0 -f conf/test.conf    one of them\n\n\
         SIGTERM and SIGINT shut a node down gracefully; a second signal ends it at once. SIGHUP reloads the log level, the \
-        password and the certificates, and reopens the log file. SIGUSR1 prints the state of each fiber."
+        password and the certificates, and reopens the log file. A node without log_file or nohup stops when its \
+        terminal is closed. SIGUSR1 prints the state of each fiber."
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -87,7 +89,7 @@ struct SettingArguments {
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Sets a key of the conf file; overrides the file and the environment (KVSERVER_<KEY>)
-    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_assignment)]
+    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = Assignment)]
     set: Vec<(String, String)>,
 }
 
@@ -199,11 +201,24 @@ fn environment() -> impl Iterator<Item = (String, String)> {
     variables.filter(|(name, _)| name.starts_with(ENVIRONMENT_PREFIX))
 }
 
-fn parse_assignment(text: &str) -> Result<(String, String), String> {
-    text.split_once('=')
-        .map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()))
-        .filter(|(key, _)| !key.is_empty())
-        .ok_or_else(|| "expected KEY=VALUE".to_owned())
+/// Parses `KEY=VALUE`. For a plain function, clap would repeat the text, which may be a password.
+#[derive(Clone)]
+struct Assignment;
+
+impl TypedValueParser for Assignment {
+    type Value = (String, String);
+
+    fn parse_ref(
+        &self,
+        _: &clap::Command,
+        _: Option<&Arg>,
+        text: &OsStr,
+    ) -> Result<Self::Value, clap::Error> {
+        let pair = text.to_str().and_then(|text| text.split_once('='));
+        pair.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()))
+            .filter(|(key, _)| !key.is_empty() && !key.contains(' '))
+            .ok_or_else(|| clap::Error::raw(ErrorKind::InvalidValue, "--set takes KEY=VALUE, in UTF-8"))
+    }
 }
 
 fn main() -> ExitCode {

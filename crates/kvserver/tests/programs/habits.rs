@@ -1,0 +1,77 @@
+//! What users of Redis type first.
+
+use super::*;
+
+fn kvserver(arguments: &[&str]) -> Output {
+    Command::new(env!("CARGO_BIN_EXE_kvserver")).args(arguments).output().unwrap()
+}
+
+/// The default ports belong to whoever runs on this machine, so the test has a network of its own.
+#[test]
+fn without_arguments_kvserver_starts_a_node_and_kvctl_finds_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let in_own_network = |script: &str| {
+        let mut command = Command::new("unshare");
+        command.args(["--map-root-user", "--net", "sh", "-ec", &format!("ip link set lo up; {script}")]);
+        command.env("KVSERVER", env!("CARGO_BIN_EXE_kvserver")).env("KVCTL", env!("CARGO_BIN_EXE_kvctl"));
+        command
+            .env_remove("KVCTL_ENDPOINTS")
+            .current_dir(folder.path())
+            .stdin(Stdio::null())
+            .output()
+            .unwrap()
+    };
+    if !in_own_network("true").status.success() {
+        return println!("skipped: this user cannot make a network namespace");
+    }
+    assert_fails(&in_own_network(r#""$KVCTL" status"#), 1, "Start one with `kvserver`");
+    let with = |server: &str, client: &str| {
+        let stop = "trap 'kill $!; wait $!' EXIT";
+        in_own_network(&format!(r#""$KVSERVER" {server} >&2 & {stop}; "$KVCTL" --timeout-ms 30000 {client}"#))
+    };
+    assert_fails(&with("", "put k single"), 0, "redis-cli -h 127.0.0.1 -p 21930");
+    assert_fails(&with("cluster", "put k cluster"), 0, "OK");
+    assert_eq!(with("", "get k").stdout, b"single\n");
+    let written = std::fs::read_to_string(folder.path().join("data/cluster.conf")).unwrap();
+    assert!(written.contains("\n#election_ms=300\n"), "{written}");
+}
+
+#[test]
+fn flags_work_before_and_after_the_subcommand() {
+    let place = Place::new(1, "");
+    let (conf, data) = (place.conf(), place.data());
+    let (conf, data) = (conf.to_str().unwrap(), data.to_str().unwrap());
+    let mut node = Command::new(env!("CARGO_BIN_EXE_kvserver"));
+    let _node = Guard::start(node.args([conf, "--data", data]).stderr(Stdio::null()));
+    place.wait_until_served();
+    for arguments in [
+        &["ctl", "get", "ready", "-f", conf][..],
+        &["-f", conf, "ctl", "GET", "ready"],
+        &["ctl", "get", "--file", conf, "ready"],
+    ] {
+        assert_eq!(text(&kvserver(arguments)), "yes\n", "{arguments:?}");
+    }
+    assert_fails(&kvserver(&["ctl", "member", "list", "-f", conf]), 0, "voter");
+    assert_fails(&place.kvctl(&["status", "-e", "127.0.0.1:1"]), 2, "cannot be used with");
+    let checked = kvserver(&["--set", "cluster=check", "-f", conf, "check", "--data", "cluster"]);
+    assert_fails(&checked, 0, "\ndata=cluster\ncluster=check\n");
+    assert_fails(&Place::new(2, "").kvserver(&[]).output().unwrap(), 2, "--id <ID>");
+}
+
+#[test]
+fn flags_of_redis_get_their_keys_and_no_error_shows_a_password() {
+    let place = Place::new(1, "");
+    let conf = place.conf();
+    for (arguments, code, advice) in [
+        (&["check", "--port", "7000", "--requirepass", "hunter2"][..], 2, "node0resp=PORT"),
+        (&["check", "--requirepass=hunter2"], 2, "password_file=FILE"),
+        (&["check", "--password", "hunter2"], 2, "`password=VALUE`"),
+        (&["check", "--set", "requirepass hunter2"], 2, "KEY=VALUE"),
+        (&["check", "--set", "requirepass=hunter2"], 1, "password_file=FILE"),
+        (&["ctl", "-e", "redis://:hunter2@127.0.0.1:1", "status"], 2, "peer port"),
+    ] {
+        let output = kvserver(&[arguments, &["-f", conf.to_str().unwrap()]].concat());
+        assert_fails(&output, code, advice);
+        assert!(!text(&output).contains("hunter2"), "{}", text(&output));
+    }
+}
