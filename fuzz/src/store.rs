@@ -67,7 +67,7 @@ pub fn web(data: &[u8]) {
     let bytes = data.to_vec();
     let reply = runtime().block_on(move || {
         exchange(listeners().1, &bytes);
-        exchange(listeners().1, b"GET /livez HTTP/1.1\r\nConnection: close\r\n\r\n")
+        exchange(listeners().1, b"GET /livez HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n")
     });
     assert!(reply.starts_with(b"HTTP/1.1 200 "), "{}", String::from_utf8_lossy(&reply));
 }

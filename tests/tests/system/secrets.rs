@@ -88,7 +88,12 @@ fn logs_and_errors_show_neither_passwords_nor_values() {
             send(port, &format!("AUTH \"{PASSWORD}\r\n"));
             send(port, &format!("*2\r\n$4\r\nAUTH\r\n{PASSWORD}\r\n"));
             send(port, &format!("*-5\r\n{VALUE}\r\n"));
-            send(port, &format!("GET /{VALUE}?p={PASSWORD} HTTP/1.1\r\nAuthorization: {PASSWORD}\r\n\r\n"));
+            send(
+                port,
+                &format!(
+                    "GET /{VALUE}?p={PASSWORD} HTTP/1.1\r\nHost: test\r\nAuthorization: {PASSWORD}\r\n\r\n"
+                ),
+            );
             send(port, &format!("{PASSWORD} {VALUE}\r\n\r\n"));
         }
     }

@@ -138,6 +138,7 @@ impl Serving<'_> {
 fn refusal(problem: BadRequest) -> Response {
     match problem {
         BadRequest::Malformed => Response::text(400, "this is not an HTTP request"),
+        BadRequest::Host => Response::text(400, "the request needs exactly one Host header"),
         BadRequest::HeadTooLarge => Response::text(431, "the head of the request is too large"),
         BadRequest::BodyTooLarge => Response::text(413, "the body of the request is too large"),
         BadRequest::Unsupported => Response::text(501, "transfer codings are not supported"),

@@ -30,6 +30,8 @@ pub(super) enum Method {
 pub(super) enum BadRequest {
     /// 400: not HTTP, or contradicts itself.
     Malformed,
+    /// 400: several `Host` headers, or HTTP/1.1 without one.
+    Host,
     /// 431: the head is longer than allowed.
     HeadTooLarge,
     /// 413: the body is longer than allowed.
@@ -92,6 +94,11 @@ fn read_head(parsed: &httparse::Request<'_, '_>, limit: usize) -> Result<Request
         length if length > limit as u64 => return Err(BadRequest::BodyTooLarge),
         length => length as usize,
     };
+    // RFC 9112, section 3.2.
+    let hosts = parsed.headers.iter().filter(|header| header.name.eq_ignore_ascii_case("host")).count();
+    if hosts > 1 || hosts == 0 && parsed.version == Some(1) {
+        return Err(BadRequest::Host);
+    }
     let target = parsed.path.unwrap_or("/");
     Ok(Request { method, path: path_of(target).to_owned(), body_bytes, keep_alive })
 }
@@ -131,8 +138,9 @@ mod tests {
             request,
             Request { method: Method::Head, path: "/livez".into(), body_bytes: 0, keep_alive: false }
         );
-        let request =
-            one("PUT / HTTP/1.1\r\nContent-Length: 10\r\nConnection: Close\r\n\r\n").unwrap().unwrap();
+        let request = one("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 10\r\nConnection: Close\r\n\r\n")
+            .unwrap()
+            .unwrap();
         assert_eq!((request.method, request.body_bytes, request.keep_alive), (Method::Other, 10, false));
         let request = one("GET / HTTP/1.0\r\nConnection: foo, keep-alive\r\n\r\n").unwrap().unwrap();
         assert!(request.keep_alive);
@@ -161,6 +169,8 @@ mod tests {
             ("GET / HTTP/1.1\r\nContent-Length: 11\r\n\r\n".to_owned(), BodyTooLarge),
             ("GET / HTTP/1.1\r\nContent-Length: 999999999999999999\r\n\r\n".to_owned(), BodyTooLarge),
             ("GET / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n".to_owned(), Unsupported),
+            ("GET / HTTP/1.1\r\n\r\n".to_owned(), Host),
+            ("GET / HTTP/1.0\r\nHost: a\r\nhost: b\r\n\r\n".to_owned(), Host),
             ("GET / HTTP/3.1\r\n\r\n".to_owned(), Version),
             (format!("GET / HTTP/1.1\r\n{}", header.repeat(100)), HeadTooLarge),
             (format!("GET /{} HTTP/1.1\r\n\r\n", "a".repeat(400)), HeadTooLarge),

@@ -43,6 +43,7 @@ impl Response {
             self.content_type,
             self.body.len()
         );
+        out.push_str(&format!("Date: {}\r\n", httpdate::fmt_http_date(std::time::SystemTime::now())));
         if let Some(allow) = self.allow {
             out.push_str(&format!("Allow: {allow}\r\n"));
         }
@@ -55,7 +56,8 @@ impl Response {
                  'unsafe-inline'; frame-ancestors 'none'\r\n",
             );
         }
-        out.push_str(if keep_alive { "\r\n" } else { "Connection: close\r\n\r\n" });
+        // A client of HTTP/1.0 keeps the connection only if the response says so.
+        out.push_str(if keep_alive { "Connection: keep-alive\r\n\r\n" } else { "Connection: close\r\n\r\n" });
         if with_body {
             out.push_str(&self.body);
         }
@@ -90,7 +92,12 @@ mod tests {
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
         let kept = text(response.encode(true, true));
         assert!(kept.starts_with("HTTP/1.1 200 OK\r\n") && kept.ends_with("\r\n\r\nok\n"), "{kept}");
-        assert!(kept.contains("Content-Length: 3\r\n") && !kept.contains("Connection"), "{kept}");
+        assert!(
+            kept.contains("Content-Length: 3\r\n") && kept.contains("Connection: keep-alive\r\n"),
+            "{kept}"
+        );
+        let date = kept.lines().find_map(|line| line.strip_prefix("Date: ")).unwrap();
+        assert!(httpdate::parse_http_date(date).unwrap().elapsed().unwrap().as_secs() < 60, "{date}");
         let closed = text(response.encode(false, false));
         assert!(closed.ends_with("Connection: close\r\n\r\n"), "{closed}");
         assert!(closed.contains("Content-Length: 3\r\n"), "a HEAD tells the length of the GET: {closed}");

@@ -137,7 +137,7 @@ fn redis(port: u16, command: &str) -> String {
 /// What the node answers to `GET path`, head included.
 fn http_get(port: u16, path: &str) -> String {
     let mut stream = connect(port);
-    write!(stream, "GET {path} HTTP/1.1\r\nConnection: close\r\n\r\n").unwrap();
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n").unwrap();
     let mut text = String::new();
     stream.read_to_string(&mut text).unwrap();
     text

@@ -319,7 +319,10 @@ impl Cluster {
     }
 
     fn page(&self, id: usize, path: &str) -> String {
-        exchange(self.ports[id].http, &format!("GET {path} HTTP/1.1\r\nConnection: close\r\n\r\n"))
+        exchange(
+            self.ports[id].http,
+            &format!("GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n"),
+        )
     }
 
     fn wait_until_ready(&self) {

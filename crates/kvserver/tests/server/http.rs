@@ -118,8 +118,8 @@ fn mistakes_have_their_statuses_and_end_the_connection() {
     let many = "A: b\r\n".repeat(100);
     let long = "a".repeat(9000);
     for (request, expected) in [
-        ("GET /nosuch HTTP/1.1\r\nConnection: close\r\n\r\n".to_owned(), 404),
-        ("DELETE /status HTTP/1.1\r\nConnection: close\r\n\r\n".to_owned(), 405),
+        ("GET /nosuch HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n".to_owned(), 404),
+        ("DELETE /status HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n".to_owned(), 405),
         ("\x16\x03\x01\x02garbage".to_owned(), 400),
         ("GET / HTTP/1.1\r\nbroken\r\n\r\n".to_owned(), 400),
         ("POST /status HTTP/1.1\r\nContent-Length: 70000\r\n\r\n".to_owned(), 413),
@@ -144,7 +144,10 @@ fn a_slow_head_is_timed_out_and_a_silent_client_is_left() {
     };
     let node = Node::with(Default::default(), config);
     assert_eq!(status(&talk(&node, b"GET /livez HT")), 408);
-    assert_eq!(status(&talk(&node, b"POST /livez HTTP/1.1\r\nContent-Length: 5\r\n\r\nab")), 408);
+    assert_eq!(
+        status(&talk(&node, b"POST /livez HTTP/1.1\r\nHost: test\r\nContent-Length: 5\r\n\r\nab")),
+        408
+    );
     assert_eq!(talk(&node, b""), "");
 }
 
@@ -152,7 +155,7 @@ fn a_slow_head_is_timed_out_and_a_silent_client_is_left() {
 fn the_connection_too_many_is_refused() {
     let node = Node::with(Default::default(), Config { max_connections: 1, ..Config::default() });
     let mut first = connect(&node);
-    first.write_all(b"GET /livez HTTP/1.1\r\n\r\n").unwrap();
+    first.write_all(b"GET /livez HTTP/1.1\r\nHost: test\r\n\r\n").unwrap();
     assert!(first.read(&mut [0; 500]).unwrap() > 0);
     let mut text = String::new();
     connect(&node).read_to_string(&mut text).unwrap();
