@@ -33,6 +33,8 @@ const DIFFERENT: &[(&str, &[&str])] = &[
     ("blmove blpop brpop brpoplpush bzpopmax bzpopmin", &["flags"]),
     // As in Redis 8: a client that splits it by shard breaks its condition.
     ("msetnx", &["tips"]),
+    // One call changes all shards.
+    ("function|delete function|load function|restore", &["tips"]),
     // It takes a bound on staleness.
     ("readonly", &["arity"]),
     // It does not read its destination.

@@ -33,7 +33,7 @@ const ROWS: &[(&str, &str)] = &[
     ("syslog-*", "Remove it: the log goes to standard error or to `log_file=FILE`."),
     ("tls-cert-file tls-client-cert-file", "Use `tls_cert=FILE`. All listeners of the node then use TLS."),
     ("tls-key-file tls-client-key-file", "Use `tls_key=FILE`."),
-    ("tls-*-file-pass", "Remove the passphrase from the key with `openssl pkey`."),
+    ("tls-*-file-pass", "Not supported: use a key file without a passphrase."),
     ("tls-ca-cert-file tls-ca-cert-dir", "Use `tls_ca=FILE`, one file with all CA certificates."),
     ("tls-auth-clients", "Use `tls_clients=all` for mutual TLS with Redis clients."),
     ("tls-auth-clients-user", "Not supported: clients log in with `AUTH`."),
@@ -49,7 +49,7 @@ const ROWS: &[(&str, &str)] = &[
     ("repl-* replica-* slave-*", "Remove it: Raft replicates the data, and every node accepts reads and writes."),
     ("cluster-enabled cluster-config-file cluster-port cluster-allow-* cluster-announce-* cluster-compatibility-* cluster-link-* \
       cluster-migration-* cluster-preferred-* cluster-replica-* cluster-require-* cluster-slave-* cluster-slot-*",
-        "Remove it: every node serves every key. Shards are managed with `kvctl shard`."),
+        "Remove it: every node serves every key. Shards are added at run time, and Redis Cluster clients then use `cluster_port_offset=NUMBER`."),
     ("maxmemory-policy notify-keyspace-events slowlog-log-slower-than slowlog-max-len latency-monitor-threshold \
       busy-reply-threshold lua-time-limit tracking-table-max-keys acllog-max-len",
         "Run `CONFIG SET` once. The value is replicated and persistent."),

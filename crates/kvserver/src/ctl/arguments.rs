@@ -356,7 +356,7 @@ impl Cluster {
         self.cluster_file.as_ref().map(load).transpose().map_err(|error| Failure::Usage(error.to_string()))
     }
 
-    /// Returns the nodes that the conf file, the flag or the environment names, if one of them does.
+    /// Returns the nodes that the conf file, the flag or the environment names, if any.
     pub(super) fn endpoints(&self, config: Option<&Config>) -> Result<Option<Vec<Place>>, Failure> {
         match (config, &self.cluster_endpoints) {
             // clap does not compare a flag before the subcommand with one after it.

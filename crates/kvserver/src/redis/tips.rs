@@ -24,8 +24,8 @@ const TIPS: &[(&str, &str)] = &[
     ("request_policy:all_shards response_policy:agg_logical_and", "script|exists"),
     ("request_policy:all_shards response_policy:agg_min", "wait waitaof"),
     ("request_policy:all_shards response_policy:agg_sum", "dbsize"),
-    ("request_policy:all_shards response_policy:all_succeeded",
-        "flushall flushdb function|delete function|flush function|load function|restore memory|purge ping"),
+    // Functions are loaded and deleted on all shards by one call, and a second one would fail.
+    ("request_policy:all_shards response_policy:all_succeeded", "flushall flushdb function|flush memory|purge ping"),
     ("request_policy:all_shards response_policy:one_succeeded", "function|kill script|kill"),
     ("request_policy:multi_shard", "mget"),
     ("request_policy:multi_shard response_policy:agg_sum", "del exists touch unlink"),
