@@ -77,16 +77,18 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             }
         };
     }
-    let result = Session::open(&arguments, output).and_then(|session| {
-        let result = session.run(&arguments.command);
-        let has_failed = !matches!(result, Ok(OK));
-        let status = report(&output, result.map_err(|failure| session.explain(failure)));
-        if has_failed && session.is_default && !session.endpoints.iter().any(Endpoint::is_listening) {
-            say!("kvctl: no node runs on this machine's default ports. Start one with `kvserver`, or name a cluster with -f CONF, --endpoints HOST:PORT or KVCTL_ENDPOINTS");
-        }
-        Ok(status)
-    });
-    ExitCode::from(report(&output, result))
+    let session = match Session::open(&arguments, output) {
+        Ok(session) => session,
+        Err(failure) => return ExitCode::from(report(&output, Err(failure))),
+    };
+    let status = report(&output, session.run(&arguments.command).map_err(|failure| session.explain(failure)));
+    if status != OK && session.is_default && !session.endpoints.iter().any(Endpoint::is_listening) {
+        say!(
+            "kvctl: no node runs on this machine's default ports. Start one with `kvserver`, or name a cluster \
+             with -f CONF, --endpoints HOST:PORT or KVCTL_ENDPOINTS"
+        );
+    }
+    ExitCode::from(status)
 }
 
 /// Shows an error, and gives the exit status.
