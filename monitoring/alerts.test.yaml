@@ -97,3 +97,31 @@ tests:
             exp_annotations:
               summary: Node b finds different states, and none has a majority
               description: No node repairs itself. Start the missing voters, or replace the directory of the wrong node.
+
+  # Node a nears its limit, node b has none, and the cache evicts. The disk of node b is slow.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_memory_used_bytes{job="kvserver", instance="a"}', values: "95x20"}
+      - {series: 'kv_max_memory_bytes{job="kvserver", instance="a"}', values: "100x20"}
+      - {series: 'kv_memory_used_bytes{job="kvserver", instance="b"}', values: "95x20"}
+      - {series: 'kv_max_memory_bytes{job="kvserver", instance="b"}', values: "0x20"}
+      - {series: 'kv_memory_used_bytes{job="cache", instance="c"}', values: "99x20"}
+      - {series: 'kv_max_memory_bytes{job="cache", instance="c"}', values: "100x20"}
+      - {series: 'kv_evicted_keys_total{job="cache", instance="c"}', values: "0+10x20"}
+      - {series: 'kv_wal_fsync_duration_seconds_bucket{job="kvserver", instance="b", le="0.2"}', values: "0x20"}
+      - {series: 'kv_wal_fsync_duration_seconds_bucket{job="kvserver", instance="b", le="+Inf"}', values: "0+60x20"}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: KvMemoryFillsUp
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kvserver, instance: a}
+            exp_annotations:
+              summary: The data of node a takes 95% of max_memory
+              description: At the limit, writes that add data are refused unless maxmemory-policy evicts keys.
+      - eval_time: 15m
+        alertname: KvFsyncSlow
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kvserver, instance: b}
+            exp_annotations:
+              summary: The p99 fsync time of node b is 200ms
+              description: Every write waits for an fsync on a majority. Look for other users of the disk, or use a faster one.

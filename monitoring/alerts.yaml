@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. They expect that the nodes are scraped as the job `kvserver`; see docs/operating.md.
+# Alert rules for Prometheus. They expect that the nodes are scraped as the job `kvserver`; see docs/monitoring.md.
 groups:
   - name: kvserver
     rules:
@@ -77,6 +77,22 @@ groups:
         annotations:
           summary: "The disk of node {{ $labels.instance }} is full within a day if it goes on like this"
 
+      - alert: KvMemoryFillsUp
+        expr: kv_memory_used_bytes / (kv_max_memory_bytes > 0) > 0.9 unless on (job) sum by (job) (increase(kv_evicted_keys_total[1d])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The data of node {{ $labels.instance }} takes {{ $value | humanizePercentage }} of max_memory"
+          description: "At the limit, writes that add data are refused unless maxmemory-policy evicts keys."
+
+      - alert: KvFsyncSlow
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(kv_wal_fsync_duration_seconds_bucket[5m]))) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The p99 fsync time of node {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          description: "Every write waits for an fsync on a majority. Look for other users of the disk, or use a faster one."
+
       - alert: KvRequestsFail
         expr: |
           sum by (job, instance) (rate(kv_request_errors_total{kind=~"not_appended|outcome_unknown"}[5m]))
@@ -91,7 +107,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "1 % of the requests at node {{ $labels.instance }} take longer than {{ $value | humanizeDuration }}"
+          summary: "The p99 latency of node {{ $labels.instance }} is {{ $value | humanizeDuration }}"
 
       - alert: KvConnectionsRefused
         expr: increase(kv_connections_refused_total[5m]) > 0

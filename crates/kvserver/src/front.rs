@@ -31,7 +31,7 @@ use rustc_hash::FxHashMap;
 
 use crate::metrics::{Counter, Gauge, Registry};
 use crate::stop::Stop;
-use crate::stream::Stream;
+use crate::stream::{Stream, Traffic};
 
 const IDLE: u8 = 0;
 const BUSY: u8 = 1;
@@ -177,6 +177,7 @@ pub(crate) struct Front<T> {
     open: Arc<Gauge>,
     pub(crate) accepted: Arc<Counter>,
     pub(crate) refused: Arc<Counter>,
+    pub(crate) traffic: Arc<Traffic>,
     not_encrypted: Arc<Counter>,
 }
 
@@ -197,7 +198,8 @@ impl<T> Drop for Listed<T> {
 impl<T: Send + Sync + 'static> Front<T> {
     /// A listener without connections, which are counted in `metrics`.
     pub(crate) fn new(terms: Terms, metrics: &Registry) -> Arc<Self> {
-        let labels = &[("door", terms.door)];
+        // Released metrics keep the name of their label.
+        let (labels, listener) = (&[("door", terms.door)], &[("listener", terms.door)]);
         Arc::new(Front {
             connections: Spin::new(FxHashMap::default()),
             stop: Stop::default(),
@@ -217,6 +219,14 @@ impl<T: Send + Sync + 'static> Front<T> {
                 "Client connections refused because there were too many.",
                 labels,
             ),
+            traffic: Arc::new(Traffic {
+                received: metrics.counter(
+                    "kv_network_received_bytes_total",
+                    "Bytes received from clients.",
+                    listener,
+                ),
+                sent: metrics.counter("kv_network_sent_bytes_total", "Bytes sent to clients.", listener),
+            }),
             not_encrypted: metrics.counter(
                 "kv_tls_handshakes_failed_total",
                 "Client connections that were closed because the TLS handshake failed.",
@@ -370,7 +380,7 @@ impl<T: Send + Sync + 'static> Front<T> {
                     if listed.front.is_stopping() {
                         return;
                     }
-                    match Stream::accept(stream, listed.front.tls.get()) {
+                    match Stream::accept(stream, listed.front.tls.get(), Arc::clone(&listed.front.traffic)) {
                         Ok(stream) => serve(&stream, &connection),
                         Err(error) => {
                             listed.front.not_encrypted.increment();

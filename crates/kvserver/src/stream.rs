@@ -9,6 +9,8 @@ use fiber_rpc::tls::{ClientTls, ServerTls, TlsStream};
 use fiber_runtime::net::TcpStream;
 use fiber_runtime::time;
 
+use crate::metrics::Counter;
+
 /// How long a client may take to agree on keys.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 
@@ -20,7 +22,20 @@ const SHORT_TLS_BYTES: usize = 1024;
 
 /// One fiber may read it while another writes.
 #[derive(Debug)]
-pub(crate) enum Stream {
+pub(crate) struct Stream {
+    socket: Socket,
+    traffic: Option<Arc<Traffic>>,
+}
+
+/// Counts the bytes of all connections of a listener, before encryption.
+#[derive(Debug)]
+pub(crate) struct Traffic {
+    pub(crate) received: Arc<Counter>,
+    pub(crate) sent: Arc<Counter>,
+}
+
+#[derive(Debug)]
+enum Socket {
     Plain(TcpStream),
     Tls(Arc<TlsStream>),
 }
@@ -30,11 +45,16 @@ impl Stream {
     ///
     /// # Errors
     /// The handshake failed.
-    pub(crate) fn accept(stream: TcpStream, tls: Option<&ServerTls>) -> io::Result<Stream> {
-        match tls {
-            None => Ok(Stream::Plain(stream)),
-            Some(tls) => Ok(Stream::Tls(Arc::new(tls.accept(stream, Some(time::now() + HANDSHAKE))?))),
-        }
+    pub(crate) fn accept(
+        stream: TcpStream,
+        tls: Option<&ServerTls>,
+        traffic: Arc<Traffic>,
+    ) -> io::Result<Stream> {
+        let socket = match tls {
+            None => Socket::Plain(stream),
+            Some(tls) => Socket::Tls(Arc::new(tls.accept(stream, Some(time::now() + HANDSHAKE))?)),
+        };
+        Ok(Stream { socket, traffic: Some(traffic) })
     }
 
     /// The client's end of a connection, before `deadline`.
@@ -49,26 +69,40 @@ impl Stream {
     ) -> io::Result<Stream> {
         let stream = TcpStream::connect_until((host, port), Some(deadline))?;
         stream.set_nodelay(true)?;
-        match tls {
-            None => Ok(Stream::Plain(stream)),
-            Some(tls) => Ok(Stream::Tls(Arc::new(tls.connect(stream, Some(deadline))?))),
-        }
+        let socket = match tls {
+            None => Socket::Plain(stream),
+            Some(tls) => Socket::Tls(Arc::new(tls.connect(stream, Some(deadline))?)),
+        };
+        Ok(Stream { socket, traffic: None })
     }
 
     /// Another handle to the same connection.
     pub(crate) fn share(&self) -> Stream {
-        match self {
-            Stream::Plain(stream) => {
-                Stream::Plain(stream.try_clone().expect("cloning a stream only counts it"))
+        let socket = match &self.socket {
+            Socket::Plain(stream) => {
+                Socket::Plain(stream.try_clone().expect("cloning a stream only counts it"))
             }
-            Stream::Tls(stream) => Stream::Tls(Arc::clone(stream)),
-        }
+            Socket::Tls(stream) => Socket::Tls(Arc::clone(stream)),
+        };
+        Stream { socket, traffic: self.traffic.clone() }
+    }
+
+    pub(crate) fn is_encrypted(&self) -> bool {
+        matches!(self.socket, Socket::Tls(_))
+    }
+
+    fn received(&self, result: io::Result<usize>) -> io::Result<usize> {
+        result.inspect(|bytes| self.traffic.iter().for_each(|it| it.received.add(*bytes as u64)))
+    }
+
+    fn sent(&self, result: io::Result<usize>) -> io::Result<usize> {
+        result.inspect(|bytes| self.traffic.iter().for_each(|it| it.sent.add(*bytes as u64)))
     }
 
     fn tcp(&self) -> &TcpStream {
-        match self {
-            Stream::Plain(stream) => stream,
-            Stream::Tls(stream) => stream.tcp(),
+        match &self.socket {
+            Socket::Plain(stream) => stream,
+            Socket::Tls(stream) => stream.tcp(),
         }
     }
 
@@ -83,17 +117,17 @@ impl Stream {
     }
 
     pub(crate) fn shutdown(&self, how: Shutdown) -> io::Result<()> {
-        match self {
-            Stream::Plain(stream) => stream.shutdown(how),
-            Stream::Tls(stream) => stream.shutdown(how),
+        match &self.socket {
+            Socket::Plain(stream) => stream.shutdown(how),
+            Socket::Tls(stream) => stream.shutdown(how),
         }
     }
 
     /// Waits for input, and reads at most `max` bytes to the end of `buffer`. Reads fewer only if
     /// no more have arrived.
     pub(crate) fn read_append(&self, buffer: &mut Vec<u8>, max: usize) -> io::Result<usize> {
-        if let Stream::Plain(stream) = self {
-            return stream.read_append(buffer, max);
+        if let Socket::Plain(stream) = &self.socket {
+            return self.received(stream.read_append(buffer, max));
         }
         let before = buffer.len();
         // A read with TLS returns what one read of the socket has brought, however little that is.
@@ -108,9 +142,9 @@ impl Stream {
     pub(crate) fn append_arrived(&self, buffer: &mut Vec<u8>, max: usize) {
         let (deadline, end) = (self.tcp().read_deadline(), buffer.len() + max);
         self.set_read_deadline(Some(time::now()));
-        match self {
-            Stream::Plain(stream) => drop(stream.read_append(buffer, max)),
-            Stream::Tls(_) => while self.decrypt(buffer, end - buffer.len()).is_ok_and(|read| read > 0) {},
+        match &self.socket {
+            Socket::Plain(stream) => drop(self.received(stream.read_append(buffer, max))),
+            Socket::Tls(_) => while self.decrypt(buffer, end - buffer.len()).is_ok_and(|read| read > 0) {},
         }
         self.set_read_deadline(deadline);
     }
@@ -126,27 +160,27 @@ impl Stream {
 
     /// Writes without waiting, and returns how much was taken.
     pub(crate) fn try_write_vectored(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        match self {
-            Stream::Plain(stream) => stream.try_write_vectored(slices),
-            Stream::Tls(stream) => stream.try_write_vectored(slices),
-        }
+        self.sent(match &self.socket {
+            Socket::Plain(stream) => stream.try_write_vectored(slices),
+            Socket::Tls(stream) => stream.try_write_vectored(slices),
+        })
     }
 
     /// Whether bytes that `try_write_vectored` has taken have not left yet. A flush waits for them.
     pub(crate) fn has_unsent(&self) -> bool {
-        match self {
-            Stream::Plain(_) => false,
-            Stream::Tls(stream) => stream.has_unsent(),
+        match &self.socket {
+            Socket::Plain(_) => false,
+            Socket::Tls(stream) => stream.has_unsent(),
         }
     }
 }
 
 impl Read for &Stream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        match self {
-            Stream::Plain(stream) => (&mut &*stream).read(buffer),
-            Stream::Tls(stream) => (&mut &**stream).read(buffer),
-        }
+        self.received(match &self.socket {
+            Socket::Plain(stream) => (&mut &*stream).read(buffer),
+            Socket::Tls(stream) => (&mut &**stream).read(buffer),
+        })
     }
 }
 
@@ -156,16 +190,16 @@ impl Write for &Stream {
     }
 
     fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        match self {
-            Stream::Plain(stream) => (&mut &*stream).write_vectored(slices),
-            Stream::Tls(stream) => (&mut &**stream).write_vectored(slices),
-        }
+        self.sent(match &self.socket {
+            Socket::Plain(stream) => (&mut &*stream).write_vectored(slices),
+            Socket::Tls(stream) => (&mut &**stream).write_vectored(slices),
+        })
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        match self {
-            Stream::Plain(_) => Ok(()),
-            Stream::Tls(stream) => (&mut &**stream).flush(),
+        match &self.socket {
+            Socket::Plain(_) => Ok(()),
+            Socket::Tls(stream) => (&mut &**stream).flush(),
         }
     }
 }

@@ -259,6 +259,56 @@ fn writes_in_flight_at_a_failover_are_executed_once_and_get_their_replies() {
 }
 
 #[test]
+fn commands_of_transactions_and_scripts_and_blocking_ones_are_in_the_statistics() {
+    let cluster = Cluster::start(&Options::nodes(1));
+    let mut client = cluster.client(0);
+    let commands = "CONFIG SET slowlog-log-slower-than 0; SET a b; CONFIG RESETSTAT; WATCH a; MULTI; INCR a; AUTH x; EXEC; \
+                    EXEC; EVAL redis.pcall('lpop','a') 0; EVAL redis.call('lpop','a') 0; XGROUP DESTROY none g; \
+                    CONFIG SET maxmemory 1; SET c d; CONFIG SET maxmemory 0; BLPOP list 0.01";
+    for command in commands.split("; ") {
+        call(&mut client, command);
+    }
+    assert!(call(&mut client, "SLOWLOG GET 1").contains("BLPOP list"));
+    let info = call(&mut client, "INFO all");
+    for (name, calls, rejected, failed) in [
+        ("watch", 1, 0, 0),
+        ("incr", 1, 0, 1),
+        ("auth", 1, 0, 1),
+        ("exec", 2, 0, 1),
+        ("lpop", 2, 0, 2),
+        ("xgroup|destroy", 1, 0, 1),
+        ("set", 0, 1, 0),
+        ("blpop", 1, 0, 0),
+    ] {
+        let (start, end) = (
+            format!("cmdstat_{name}:calls={calls},"),
+            format!("rejected_calls={rejected},failed_calls={failed}"),
+        );
+        assert!(info.lines().any(|line| line.starts_with(&start) && line.ends_with(&end)), "{name}: {info}");
+    }
+    assert!(info.contains("errorstat_WRONGTYPE:count=2\r"), "each error of a script counts once: {info}");
+}
+
+#[test]
+fn info_has_the_chosen_percentiles_and_the_bytes_of_clients() {
+    let cluster = Cluster::start(&Options::nodes(1));
+    let mut client = cluster.client(0);
+    for command in ["CONFIG SET latency-tracking-info-percentiles 99.5", "CONFIG RESETSTAT", "GET a"] {
+        call(&mut client, command);
+    }
+    let stats = call(&mut client, "INFO stats");
+    assert!(stats.contains("total_net_input_bytes:45\r\ntotal_net_output_bytes:10\r"), "{stats}");
+    let refusal = call(&mut client, "CONFIG SET latency-tracking no latency-tracking-info-percentiles 101");
+    assert!(refusal.contains("from 0 to 100"), "{refusal}");
+    assert!(call(&mut client, "INFO latencystats").contains("latency_percentiles_usec_get:p99.5="));
+    for command in ["CONFIG SET latency-tracking no", "SET a b"] {
+        call(&mut client, command);
+    }
+    assert!(!call(&mut client, "LATENCY HISTOGRAM set").contains("calls"));
+    assert!(call(&mut client, "INFO commandstats").contains("cmdstat_set:calls=1,"));
+}
+
+#[test]
 fn latencies_are_counted_by_command_and_no_password_is_in_the_slow_log() {
     let cluster = Cluster::start(&Options::nodes(1));
     let mut client = cluster.client(0);

@@ -53,9 +53,10 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
     (
         "kvserver",
         &[
-            &["command", "durable", "logging", "per_thread", "runtime", "stop", "stream"],
+            &["command", "durable", "logging", "per_thread", "runtime", "stop"],
             &["slots", "value"],
             &["config", "metrics", "rdb"],
+            &["stream"],
             &["front", "keyspace", "script", "traces"],
             &["redis"],
             &["acl"],

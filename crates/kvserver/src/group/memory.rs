@@ -32,6 +32,10 @@ impl Group {
         POLICIES.get(self.store.view().setting(POLICY_SETTING)? as usize)?.1
     }
 
+    pub(crate) fn evicts(&self) -> bool {
+        self.policy().is_some()
+    }
+
     /// Whether the policy of eviction must see all reads.
     pub(crate) fn counts_reads(&self) -> bool {
         self.policy().is_some_and(Policy::needs_usage)

@@ -18,7 +18,7 @@ use crate::config::Password;
 use crate::keyspace::{Draft, RESERVED_DATABASE, USERS};
 use crate::redis;
 use crate::redis::monitor::Monitors;
-use crate::redis::session::{FindPermit, Info, Session, Surroundings};
+use crate::redis::session::{FindPermit, Listener, Session, Surroundings};
 use crate::script::Patience;
 
 /// Batches whose scripts only read, at a time. Others wait.
@@ -44,9 +44,9 @@ impl Group {
             .lock(|running| running.iter().find(|(began, ..)| began.elapsed() >= least).map(|it| it.2))
     }
 
-    /// Lets scripts call `INFO`. Only the first call counts.
-    pub(crate) fn serve_info(&self, info: Info) {
-        self.scripts.surroundings.info.get_or_init(|| info);
+    /// Lets scripts call `INFO`, and counts their commands. Only the first call counts.
+    pub(crate) fn set_listener(&self, listener: Box<dyn Listener>) {
+        self.scripts.surroundings.listener.get_or_init(|| listener);
     }
 }
 
@@ -54,7 +54,7 @@ impl Scripts {
     /// `monitors` are shown what scripts do.
     pub(crate) fn new(monitors: Arc<Monitors>) -> Scripts {
         Scripts {
-            surroundings: Arc::new(Surroundings { monitors, info: OnceLock::new() }),
+            surroundings: Arc::new(Surroundings { monitors, listener: OnceLock::new() }),
             users: Arc::default(),
             readers: Semaphore::new(MAX_READERS),
             running: Spin::default(),

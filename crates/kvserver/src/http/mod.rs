@@ -2,6 +2,8 @@
 //!
 //! | path | answer |
 //! |---|---|
+//! | `/` | The dashboard, with the files in `dashboard/` |
+//! | `/overview`, `/history`, `/cluster` | all members, JSON |
 //! | `/metrics` | Prometheus text |
 //! | `/livez` | 200 while the process serves; asks no other node, so that a lost quorum does not cause restarts of healthy nodes |
 //! | `/readyz` | 200 if the node can serve clients now, 503 and the reason if not |
@@ -21,4 +23,5 @@ mod response;
 
 mod routes;
 
+pub(crate) use routes::Dashboard;
 pub use server::{Config, Server, ServerHandle};

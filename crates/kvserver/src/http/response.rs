@@ -18,9 +18,9 @@ impl Response {
         Response { status, content_type: "text/plain; charset=utf-8", body, allow: None }
     }
 
-    /// A page that needs no other file.
-    pub(super) fn html(text: &str) -> Self {
-        Response { status: 200, content_type: "text/html; charset=utf-8", body: text.to_owned(), allow: None }
+    /// A file that is compiled in.
+    pub(super) fn file(content_type: &'static str, text: &str) -> Self {
+        Response { status: 200, content_type, body: text.to_owned(), allow: None }
     }
 
     /// A JSON value.
@@ -50,10 +50,9 @@ impl Response {
         // The pages are of the moment and for the one who asks.
         out.push_str("Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n");
         if self.content_type.starts_with("text/html") {
-            // The page has its own script and style, and talks to this node only.
+            // The page loads everything from this node, and runs no script that stands in it.
             out.push_str(
-                "Content-Security-Policy: default-src 'none'; connect-src 'self'; style-src 'unsafe-inline'; script-src \
-                 'unsafe-inline'; frame-ancestors 'none'\r\n",
+                "Content-Security-Policy: default-src 'self'; base-uri 'none'; frame-ancestors 'none'\r\n",
             );
         }
         // A client of HTTP/1.0 keeps the connection only if the response says so.

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use serde_json::Value;
+
 use super::request::Method;
 use super::response::Response;
 use crate::command::{Backend, NodeStatus};
@@ -10,13 +12,27 @@ use crate::metrics::{fibers, process};
 /// The data from which the pages are made.
 pub(super) struct Pages {
     pub(super) backend: Arc<dyn Backend>,
+    /// There if the backend is a node.
+    pub(super) dashboard: Option<Arc<dyn Dashboard>>,
+}
+
+/// The JSON that the script of the dashboard reads. It contains no key and no value.
+pub(crate) trait Dashboard: Send + Sync {
+    /// The members with their health and their resources, and recent events. Asks the members.
+    fn overview(&self) -> Value;
+
+    /// Requests, errors and latencies of all members in the last hour.
+    fn history(&self) -> Value;
 }
 
 type Page = fn(&Pages) -> Response;
 
 const PAGES: &[(&str, Page)] = &[
-    ("/", |_| Response::html(include_str!("dashboard.html"))),
+    ("/", |_| Response::file("text/html; charset=utf-8", include_str!("dashboard/index.html"))),
+    ("/overview", |pages| pages.of_dashboard(Dashboard::overview)),
+    ("/history", |pages| pages.of_dashboard(Dashboard::history)),
     ("/cluster", |pages| Response::json(&pages.backend.cluster())),
+    ("/shards", |pages| Response::json(&pages.backend.shards())),
     ("/metrics", Pages::metrics),
     ("/livez", |_| Response::text(200, "ok")),
     ("/readyz", Pages::ready),
@@ -28,19 +44,44 @@ const PAGES: &[(&str, Page)] = &[
     }),
 ];
 
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+
+/// What the dashboard loads: path, content type and text.
+const FILES: &[(&str, &str, &str)] = &[
+    ("/dashboard/icon.svg", "image/svg+xml", include_str!("dashboard/icon.svg")),
+    ("/dashboard/style.css", "text/css; charset=utf-8", include_str!("dashboard/style.css")),
+    ("/dashboard/main.js", SCRIPT, include_str!("dashboard/main.js")),
+    ("/dashboard/summary.js", SCRIPT, include_str!("dashboard/summary.js")),
+    ("/dashboard/tables.js", SCRIPT, include_str!("dashboard/tables.js")),
+    ("/dashboard/plot.js", SCRIPT, include_str!("dashboard/plot.js")),
+    ("/dashboard/text.js", SCRIPT, include_str!("dashboard/text.js")),
+];
+
 impl Pages {
     /// The answer to a request.
     pub(super) fn answer(&self, method: Method, path: &str) -> Response {
-        let Some((_, page)) = PAGES.iter().find(|(known, _)| *known == path) else {
-            let known: Vec<&str> = PAGES.iter().map(|(path, _)| *path).collect();
-            return Response::text(404, format!("not found; there are {}", known.join(" ")));
-        };
-        match method {
-            Method::Get | Method::Head => page(self),
-            Method::Other => Response {
+        let page = PAGES.iter().find(|(known, _)| *known == path);
+        let file = FILES.iter().find(|(known, ..)| *known == path);
+        match (method, page, file) {
+            (_, None, None) => {
+                let known: Vec<&str> = PAGES.iter().map(|(path, _)| *path).collect();
+                Response::text(404, format!("not found; there are {}", known.join(" ")))
+            }
+            (Method::Get | Method::Head, Some((_, page)), _) => page(self),
+            (Method::Get | Method::Head, _, Some((_, content_type, text))) => {
+                Response::file(content_type, text)
+            }
+            (Method::Other, ..) => Response {
                 allow: Some("GET, HEAD"),
                 ..Response::text(405, "only GET and HEAD are answered here")
             },
+        }
+    }
+
+    fn of_dashboard(&self, json: fn(&(dyn Dashboard + 'static)) -> Value) -> Response {
+        match &self.dashboard {
+            Some(dashboard) => Response::json(&json(&**dashboard)),
+            None => Response::text(404, "this server is no node of a cluster"),
         }
     }
 

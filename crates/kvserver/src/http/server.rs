@@ -10,7 +10,7 @@ use fiber_runtime::net::TcpListener;
 use fiber_runtime::time;
 
 use super::connection;
-use super::routes::Pages;
+use super::routes::{Dashboard, Pages};
 use crate::command::Backend;
 use crate::front::{Front, Full, Terms};
 use crate::metrics::Registry;
@@ -78,7 +78,7 @@ impl Server {
             keepalive: None,
         };
         let front = Front::new(terms, metrics);
-        Ok(Server { listener, config, pages: Pages { backend }, front })
+        Ok(Server { listener, config, pages: Pages { backend, dashboard: None }, front })
     }
 
     /// Where it listens.
@@ -92,6 +92,12 @@ impl Server {
     /// Serves clients that speak TLS, and no others.
     pub fn tls(self, tls: ServerTls) -> Server {
         self.front.encrypt(tls);
+        self
+    }
+
+    /// Serves the data of the dashboard.
+    pub(crate) fn dashboard(mut self, dashboard: Arc<dyn Dashboard>) -> Server {
+        self.pages.dashboard = Some(dashboard);
         self
     }
 

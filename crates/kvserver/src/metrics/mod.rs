@@ -9,6 +9,8 @@ pub mod text;
 
 pub mod value;
 
+mod distribution;
+
 pub mod process;
 
 pub mod fibers;
@@ -20,6 +22,7 @@ use std::sync::Arc;
 
 use fiber_runtime::sync::Spin;
 
+pub(crate) use distribution::Distribution;
 pub use text::Text;
 pub use value::{Counter, Gauge, Histogram};
 
@@ -155,6 +158,20 @@ impl Registry {
             )
         };
         (sum(Histogram::count), sum(Histogram::microseconds))
+    }
+
+    /// What the histograms of these names have counted, together.
+    pub(crate) fn distribution(&self, names: &[&str]) -> Distribution {
+        let mut parts = Vec::new();
+        self.families.lock(|families| {
+            let named = families.iter().filter(|family| names.contains(&family.name));
+            for (_, series) in named.flat_map(|family| &family.series) {
+                if let Series::Histogram(histogram) = series {
+                    parts.push(histogram.distribution());
+                }
+            }
+        });
+        Distribution::sum(&parts)
     }
 
     fn fold(&self, name: &str, figure: impl Fn(&Series) -> u64) -> u64 {

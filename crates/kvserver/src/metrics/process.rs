@@ -1,6 +1,7 @@
 //! What the kernel knows about this process, under the names every Prometheus client library uses.
 
 use std::fs;
+use std::path::Path;
 
 use super::text::Text;
 
@@ -53,6 +54,26 @@ pub fn usage() -> Usage {
     usage
 }
 
+/// A figure of the kernel that it gives in KiB; 0 if it is not there.
+pub(crate) fn kernel_bytes(file: &str, name: &str) -> u64 {
+    let text = fs::read_to_string(file).unwrap_or_default();
+    let line = text.lines().find_map(|line| line.strip_prefix(name));
+    let number = line.and_then(|line| line.split_whitespace().next()).and_then(|number| number.parse().ok());
+    number.unwrap_or(0_u64) * 1024
+}
+
+/// The memory that this process may take: that of the machine, or the limit of its control group
+/// or of one above it.
+pub(crate) fn usable_memory_bytes() -> u64 {
+    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let own = groups.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default();
+    let limits = Path::new(own).ancestors().filter_map(|group| {
+        let file = Path::new("/sys/fs/cgroup").join(group).join("memory.max");
+        fs::read_to_string(file).ok()?.trim().parse().ok()
+    });
+    limits.fold(kernel_bytes("/proc/meminfo", "MemTotal:"), u64::min)
+}
+
 /// When the machine was started, in seconds since 1970.
 fn boot_time() -> f64 {
     let text = fs::read_to_string("/proc/stat").unwrap_or_default();
@@ -68,7 +89,7 @@ pub fn encode(out: &mut String) {
     text.gauge("process_virtual_memory_bytes", "Virtual memory size in bytes.", usage.virtual_bytes);
     text.counter(
         "process_cpu_seconds_total",
-        "User and system processor time spent in seconds.",
+        "User and system CPU time spent in seconds.",
         usage.cpu_seconds,
     );
     text.gauge(

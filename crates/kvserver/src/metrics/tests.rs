@@ -60,6 +60,45 @@ fn histogram_buckets_are_cumulative() {
 }
 
 #[test]
+fn prometheus_gets_the_released_bounds_and_close_ones_between_them() {
+    let (registry, mut out) = (Registry::new(), String::new());
+    registry.histogram("kv_a_seconds", "Time.", &[]);
+    registry.encode(&mut out);
+    let bounds: Vec<&str> = out.lines().filter_map(|line| line.split('"').nth(1)).collect();
+    let released =
+        "0.00001 0.000025 0.00005 0.0001 0.00025 0.0005 0.001 0.0025 0.005 0.01 0.05 0.25 1 10 +Inf";
+    assert!(released.split(' ').all(|bound| bounds.contains(&bound)), "{bounds:?}");
+    let finite: Vec<f64> = bounds[..bounds.len() - 1].iter().map(|bound| bound.parse().unwrap()).collect();
+    assert!(finite.windows(2).all(|pair| pair[1] / pair[0] < 1.3), "{finite:?}");
+}
+
+#[test]
+fn a_percentile_is_within_seven_percent() {
+    let durations = std::iter::successors(Some(1e-6), |seconds| Some(seconds * 1.003));
+    for seconds in durations.take_while(|seconds| *seconds < 100.0) {
+        let histogram = Histogram::default();
+        histogram.observe(Duration::from_secs_f64(seconds));
+        let found = histogram.distribution().percentile(50.0).unwrap().as_secs_f64();
+        assert!((found / seconds - 1.0).abs() < 0.07, "{found} for {seconds}");
+    }
+}
+
+#[test]
+fn percentiles_are_those_of_all_parts_since_an_earlier_moment() {
+    let [first, second] = [(); 2].map(|()| Histogram::default());
+    first.observe_many(Duration::from_secs(5), 1000);
+    let earlier = first.distribution();
+    first.observe_many(Duration::from_millis(14), 990);
+    second.observe_many(Duration::from_millis(200), 9);
+    second.observe(Duration::from_secs(1000));
+    let all = Distribution::sum([&first.distribution().since(&earlier), &second.distribution()]);
+    let found = [0.0, 50.0, 99.0, 99.9, 100.0].map(|percent| all.percentile(percent).unwrap().as_millis());
+    assert_eq!(found, [13, 13, 13, 189, 100_000]);
+    assert_eq!(all.by_doubling_bounds(), [(16_000, 990), (250_000, 999), (100_000_000, 1000)]);
+    assert_eq!(Distribution::default().percentile(50.0), None);
+}
+
+#[test]
 fn label_values_are_escaped() {
     assert_eq!(text::labels(&[("a", "x\"y\\z\n"), ("b", "")]), "a=\"x\\\"y\\\\z\\n\",b=\"\"");
 }

@@ -3,9 +3,11 @@
 //! All orderings are relaxed: a metric says nothing about other memory, and a scrape may be a
 //! moment behind.
 
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use super::distribution::{BOUNDS_NS, BUCKETS, Distribution};
 use super::text::Text;
 
 /// A number that only grows.
@@ -50,31 +52,21 @@ impl Gauge {
     }
 }
 
-/// Upper bounds of the buckets, in nanoseconds: two to a decade from 10 us to 10 s, close enough to
-/// tell a fast disk from a slow one and few enough to be kept per command.
-const BOUNDS_NS: [u64; 14] = [
-    10_000,
-    25_000,
-    50_000,
-    100_000,
-    250_000,
-    500_000,
-    1_000_000,
-    2_500_000,
-    5_000_000,
-    10_000_000,
-    50_000_000,
-    250_000_000,
-    1_000_000_000,
-    10_000_000_000,
-];
+/// The bounds that Prometheus gets: ten in each decade, from 10 us to 10 s.
+const EXPOSED_NS: RangeInclusive<u64> = 10_000..=10_000_000_000;
 
 /// A distribution of durations.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Histogram {
-    /// Observations per bucket, not cumulative; the last one is for what is above every bound.
-    buckets: [AtomicU64; BOUNDS_NS.len() + 1],
+    /// Observations per bucket, not cumulative.
+    buckets: [AtomicU64; BUCKETS],
     sum_ns: AtomicU64,
+}
+
+impl Default for Histogram {
+    fn default() -> Histogram {
+        Histogram { buckets: [const { AtomicU64::new(0) }; BUCKETS], sum_ns: AtomicU64::new(0) }
+    }
 }
 
 impl Histogram {
@@ -86,7 +78,7 @@ impl Histogram {
     /// Counts the same duration `times` times, as for the requests of one batch.
     pub fn observe_many(&self, duration: Duration, times: u64) {
         let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
-        let bucket = BOUNDS_NS.iter().position(|&bound| nanos <= bound).unwrap_or(BOUNDS_NS.len());
+        let bucket = BOUNDS_NS.partition_point(|&bound| bound < nanos);
         self.buckets[bucket].fetch_add(times, Relaxed);
         self.sum_ns.fetch_add(nanos.saturating_mul(times), Relaxed);
     }
@@ -101,12 +93,25 @@ impl Histogram {
         self.sum_ns.load(Relaxed) / 1000
     }
 
+    /// The counts at this moment.
+    pub(crate) fn distribution(&self) -> Distribution {
+        Distribution::new(self.buckets.each_ref().map(|bucket| bucket.load(Relaxed)))
+    }
+
+    /// Forgets all durations. Not for a histogram of a registry: Prometheus would see a restart.
+    pub(crate) fn clear(&self) {
+        self.buckets.iter().chain([&self.sum_ns]).for_each(|count| count.store(0, Relaxed));
+    }
+
     pub(super) fn encode(&self, text: &mut Text<'_>, name: &str, labels: &str) {
         let mut total = 0;
-        for (bucket, bound) in self.buckets.iter().zip(BOUNDS_NS.iter().map(Some).chain([None])) {
+        for (place, bucket) in self.buckets.iter().enumerate() {
             total += bucket.load(Relaxed);
-            match bound {
-                Some(&nanos) => text.bucket(name, labels, nanos as f64 / 1e9, total),
+            match BOUNDS_NS.get(place) {
+                Some(nanos) if place % 2 == 0 && EXPOSED_NS.contains(nanos) => {
+                    text.bucket(name, labels, *nanos as f64 / 1e9, total);
+                }
+                Some(_) => {}
                 None => text.bucket(name, labels, f64::INFINITY, total),
             }
         }

@@ -134,12 +134,14 @@ fn write_one(node: &Arc<Node>, archive: &Archive) -> bool {
         Ok((status, keys, bytes)) => {
             let seconds = (time::now() - began).as_secs();
             tracing::info!(file = status.file, keys, bytes, seconds, "a backup is complete");
+            node.note_event(format!("Node {} wrote a backup of {keys} keys.", node.id));
             node.backups.0.lock(|known| *known = status);
             return true;
         }
         Err(_) if node.is_stopping() => {}
         Err(problem) => {
             tracing::error!(directory = %archive.directory.display(), %problem, "a backup has failed");
+            node.note_warning(format!("A backup of node {} failed: {problem}.", node.id));
             node.backups.0.lock(|status| (status.problem, status.failed_ms) = (problem, now_ms()));
         }
     }

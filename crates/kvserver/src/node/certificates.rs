@@ -3,7 +3,7 @@
 //! Nodes trust the same CA, so a node that rejects its own certificate knows that its peers will.
 
 use std::io;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use fiber_rpc::tls::TlsError;
 
@@ -61,18 +61,23 @@ impl Node {
         }
     }
 
+    /// When the first of the certificate chains in use expires, since 1970.
+    pub(super) fn certificate_expiry(&self) -> Option<Duration> {
+        let NodeTls { clients, rpc, peers } = self.tls.get()?;
+        let first =
+            [clients.status(), rpc.status(), peers.status()].iter().filter_map(|it| it.expires).min()?;
+        Some(first.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())
+    }
+
     /// Writes the metrics of the certificates. Without TLS they have no samples.
     pub(super) fn write_certificates(&self, text: &mut Text<'_>) {
         let all = self.tls.get().map(|tls| [tls.clients.status(), tls.rpc.status(), tls.peers.status()]);
-        let expires = all.iter().flatten().filter_map(|status| status.expires).min();
-        let seconds =
-            |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
         let has_failed = all.map(|all| all.iter().any(|status| status.error.is_some()));
         for (name, help, value) in [
             (
                 "kv_tls_certificate_expiry_timestamp_seconds",
                 "When the certificate chain in use expires, since 1970.",
-                expires.map(seconds),
+                self.certificate_expiry().map(|expiry| expiry.as_secs()),
             ),
             (
                 "kv_tls_reload_failed",

@@ -1,26 +1,30 @@
 //! The file system under the log and the snapshots, with the sync that `sync=none` leaves out.
-//! It reports a lack of room to [`Space`].
+//! It reports a lack of room to [`Space`], and measures the fsyncs of the log.
 
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
 use raft_core::wal::{Disk, DiskFile, RealDisk, is_full};
 
 use super::space::Space;
 use crate::config::SyncMode;
+use crate::metrics::{Histogram, Registry};
 
 /// [`RealDisk`], synced or not.
 #[derive(Clone, Debug)]
 pub(super) struct NodeDisk {
     sync: SyncMode,
     space: Arc<Space>,
+    fsyncs: Arc<Histogram>,
 }
 
 impl NodeDisk {
-    pub(super) fn new(sync: SyncMode, space: Arc<Space>) -> NodeDisk {
-        NodeDisk { sync, space }
+    pub(super) fn new(sync: SyncMode, space: Arc<Space>, metrics: &Registry) -> NodeDisk {
+        let help = "Time of the fsyncs of the write-ahead log.";
+        NodeDisk { sync, space, fsyncs: metrics.histogram("kv_wal_fsync_duration_seconds", help, &[]) }
     }
 
     /// Passes on the result of a change of a file in or below the directory `node-ID`.
@@ -47,6 +51,11 @@ pub(super) struct NodeFile {
 impl NodeFile {
     fn new(file: File, disk: &NodeDisk, path: &Path) -> NodeFile {
         NodeFile { file, disk: disk.clone(), path: path.to_owned() }
+    }
+
+    /// Whether it is a file of the log. A new one is opened under a temporary name.
+    fn is_segment(&self) -> bool {
+        self.path.parent().is_some_and(|dir| dir.ends_with("wal"))
     }
 }
 
@@ -115,7 +124,14 @@ impl DiskFile for NodeFile {
         #[cfg(test)]
         hanging::wait(&self.path);
         match self.disk.sync {
-            SyncMode::Full => DiskFile::sync_data(&self.file),
+            SyncMode::Full => {
+                let start = Instant::now();
+                DiskFile::sync_data(&self.file)?;
+                if self.is_segment() {
+                    self.disk.fsyncs.observe(start.elapsed());
+                }
+                Ok(())
+            }
             SyncMode::None => Ok(()),
         }
     }
@@ -160,7 +176,9 @@ mod tests {
     #[test]
     fn the_log_gives_up_its_spare_files_before_the_disk_is_full() {
         let (folder, space) = (tempfile::tempdir().unwrap(), Arc::new(Space::default()));
-        let file = NodeDisk::new(SyncMode::Full, space.clone()).create(&folder.path().join("file")).unwrap();
+        let file = NodeDisk::new(SyncMode::Full, space.clone(), &Registry::new())
+            .create(&folder.path().join("file"))
+            .unwrap();
         space.note(3 << 30, 1 << 30);
         assert!(file.is_reusable());
         space.note(3 << 30, 2 << 30);

@@ -34,7 +34,11 @@ impl Host for NodeHost {
     }
 
     fn disk(&self) -> Arc<NodeDisk> {
-        Arc::new(NodeDisk::new(self.node.config.settings.sync, Arc::clone(&self.node.space)))
+        Arc::new(NodeDisk::new(
+            self.node.config.settings.sync,
+            Arc::clone(&self.node.space),
+            &self.node.metrics,
+        ))
     }
 
     fn prepare(&self, origin: Origin) -> Result<Prepared<KvMachine, NodeDisk>, ReplicaError> {

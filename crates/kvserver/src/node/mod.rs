@@ -14,6 +14,8 @@ mod certificates;
 
 mod comparison;
 
+mod dashboard;
+
 mod descriptors;
 
 mod directory;
@@ -151,6 +153,7 @@ pub struct Node {
     backups: backups::Backups,
     forwards: vanished::Forwards,
     observations: health::Observations,
+    history: Spin<dashboard::History>,
     /// Set at the start, if the node speaks TLS.
     tls: OnceLock<NodeTls>,
     /// Set when the node listens.
@@ -169,6 +172,7 @@ pub struct Node {
     known_scripts: KnownScripts,
     started: Instant,
     metrics: Registry,
+    clerk_metrics: service::ClerkMetrics,
     forwarded: Arc<Counter>,
     follower_reads: Arc<Counter>,
     local_reads: Arc<Counter>,
@@ -226,6 +230,7 @@ impl Node {
             backups: backups::Backups::default(),
             forwards: vanished::Forwards::default(),
             observations: health::Observations::new(),
+            history: Spin::default(),
             tls: OnceLock::new(),
             openings: OnceLock::new(),
             report: Spin::new(None),
@@ -237,6 +242,7 @@ impl Node {
             remotes: shards::Remotes::default(),
             known_scripts: KnownScripts::default(),
             started: time::now(),
+            clerk_metrics: service::ClerkMetrics::new(&metrics),
             metrics,
             forwarded,
             follower_reads,

@@ -1,9 +1,10 @@
 //! The node behind the services of its peer port.
 
 use std::sync::Arc;
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::Instant;
 
 use fiber_rpc::Status;
+use fiber_runtime::time;
 use raft_core::core::NodeId;
 
 use super::Node;
@@ -14,7 +15,8 @@ use crate::command::{KeyPage, KvError, Program, Refusal, Request};
 use crate::config::ClusterSecret;
 use crate::group::{Answer, Group};
 use crate::keyspace::Pin;
-use crate::service::{ExecuteOptions, Host, KvService};
+use crate::metrics::{Counter, Histogram, Registry};
+use crate::service::{ExecuteOptions, Forwarding, Host, KvService};
 use crate::shards::Port;
 use crate::traces::Traces;
 use crate::wire::proto::{self, ChangeMemberRequest, MemberEntry, TransferRequest};
@@ -61,6 +63,39 @@ impl KvService {
     }
 }
 
+/// The requests of `kvctl` and of the Rust client.
+pub(super) struct ClerkMetrics {
+    pub(super) duration: Arc<Histogram>,
+    pub(super) errors: Arc<Counter>,
+}
+
+impl ClerkMetrics {
+    pub(super) fn new(registry: &Registry) -> ClerkMetrics {
+        let help = "Latency of the requests of clients of the peer port.";
+        let duration = registry.histogram("kv_clerk_request_duration_seconds", help, &[]);
+        let help = "Requests of clients of the peer port that failed.";
+        ClerkMetrics { duration, errors: registry.counter("kv_clerk_request_errors_total", help, &[]) }
+    }
+}
+
+impl Node {
+    /// Executes requests from the peer port, and counts them unless the node of their client has.
+    fn counted<T>(
+        &self,
+        forwarding: Forwarding,
+        execute: impl FnOnce() -> Vec<Result<T, KvError>>,
+    ) -> Vec<Result<T, KvError>> {
+        if self.config.settings.forward && matches!(forwarding, Forwarding::Off) {
+            return execute();
+        }
+        let (start, ClerkMetrics { duration, errors }) = (time::now(), &self.clerk_metrics);
+        let answers = execute();
+        duration.observe_many(time::now().saturating_duration_since(start), answers.len() as u64);
+        errors.add(answers.iter().filter(|answer| answer.is_err()).count() as u64);
+        answers
+    }
+}
+
 impl Host for Node {
     fn group(&self) -> &Group {
         &self.group
@@ -79,16 +114,15 @@ impl Host for Node {
     }
 
     fn status_text(&self) -> String {
-        let date_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
-        let time_ms = date_ms.saturating_add_signed(self.group.clock_offset_ms());
-        let capacity = Capacity::new(self.config.settings.limits(), self.group.memory_limit(), time_ms);
+        let capacity =
+            Capacity::new(self.config.settings.limits(), self.group.memory_limit(), self.cluster_time_ms());
         let mut json = serde_json::json!(self.status_now());
         json["capacity"] = serde_json::json!(capacity);
         json.to_string()
     }
 
     fn execute_requests(&self, batch: &[Request], options: ExecuteOptions) -> Vec<Answer<Request>> {
-        self.execute_first(batch, options)
+        self.counted(options.forwarding, || self.execute_first(batch, options))
     }
 
     fn execute_programs(&self, batch: &[Program], options: ExecuteOptions) -> Vec<Answer<Program>> {
@@ -100,7 +134,7 @@ impl Host for Node {
     }
 
     fn route_programs(&self, batch: &[Program], options: ExecuteOptions) -> Vec<Answer<Program>> {
-        Node::route_programs(self, batch, options, Port::Plain)
+        self.counted(options.forwarding, || Node::route_programs(self, batch, options, Port::Plain))
     }
 
     fn shown_index(&self) -> u64 {

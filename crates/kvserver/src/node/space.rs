@@ -55,6 +55,7 @@ const MIN_INODES: u64 = 4;
 #[derive(Debug, Default)]
 pub(super) struct Space {
     free_bytes: AtomicU64,
+    total_bytes: AtomicU64,
     is_full: AtomicBool,
     is_scarce: AtomicBool,
     /// The file system has refused a write, and the ballast is not back.
@@ -65,6 +66,10 @@ impl Space {
     /// Bytes that this process may still write.
     pub(super) fn free_bytes(&self) -> u64 {
         self.free_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn total_bytes(&self) -> u64 {
+        self.total_bytes.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -201,6 +206,7 @@ pub(super) fn free_and_total(path: &Path) -> io::Result<(u64, u64)> {
 
 fn look(node: &Node, free: u64, total: u64) {
     let needed = needed_bytes(node.group.store.summary().live_bytes, total);
+    node.space.total_bytes.store(total, Ordering::Relaxed);
     if !node.space.note(free, needed) {
         return;
     }
@@ -210,8 +216,10 @@ fn look(node: &Node, free: u64, total: u64) {
             needed_bytes = needed,
             "the disk is full: writes that add data are refused until there is room; delete keys or free space"
         );
+        node.note_warning(format!("The disk of node {} is full.", node.id));
     } else {
         tracing::info!(free_bytes = free, "the disk has room again: all writes are taken");
+        node.note_event(format!("The disk of node {} has free space again.", node.id));
     }
 }
 

@@ -16,6 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::backups::write_backups;
 use super::comparison::{StateService, compare_states};
+use super::dashboard::{HistoryService, record_history};
 use super::descriptors::{ConnectionLimits, MEMBER_CONNECTIONS, limit_connections};
 use super::health::observe_members;
 use super::host::NodeHost;
@@ -119,6 +120,7 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         .service(PeerService::new(Arc::clone(&node)))
         .service(PeerService::meetings(Arc::clone(&node)))
         .service(KvClockServer::new(ClockService(Arc::clone(&node.group))))
+        .service(HistoryService::new(Arc::clone(&node)))
         .service(StateService::new(Arc::clone(&node)))
         .service(KvService::new(Arc::clone(&node)))
         .service(KvService::scans(Arc::clone(&node)))
@@ -182,6 +184,8 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         let node = Arc::clone(&node);
         FiberBuilder::new().name(name).spawn(move || run(&node)).detach();
     }
+    let (member, listener) = (Arc::clone(&node), resp.as_ref().map(|(handle, _)| handle.clone()));
+    FiberBuilder::new().name("record-history").spawn(move || record_history(&member, listener)).detach();
     let member = Arc::clone(&node);
     let comparing = Some(FiberBuilder::new().name("compare-states").spawn(move || compare_states(&member)));
     let running = Running { node, agent, comparing, under_way, resp, http, rpc };
@@ -227,6 +231,7 @@ fn open_http(
     let backend: Arc<dyn Backend> = Arc::clone(node) as Arc<dyn Backend>;
     let server = http::Server::bind(address, config, backend, &node.metrics)
         .map_err(|source| NodeError::Listen { door: "http", address, source })?;
+    let server = server.dashboard(Arc::<Node>::clone(node));
     let server = match tls {
         None => server,
         Some(tls) => server.tls(tls.clients.clone()),
@@ -279,7 +284,7 @@ fn open_resp(
         None => server,
         Some(tls) => server.tls(tls.clients.clone()),
     };
-    node.group.serve_info(server.info());
+    node.group.set_listener(server.for_scripts());
     let handle = server.handle();
     Ok((handle, FiberBuilder::new().name("resp").spawn(move || server.serve())))
 }

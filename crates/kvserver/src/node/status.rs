@@ -1,5 +1,7 @@
 //! Where the node stands: `/status`, `/readyz`, and the node's part of `/metrics`.
 
+use std::sync::atomic::Ordering;
+
 use fiber_runtime::{Handle, Metrics, WorkerMetrics, time};
 use raft_core::core::Role as RaftRole;
 use raft_core::replica::ReplicaStatus;
@@ -118,7 +120,7 @@ impl Node {
         self.metrics.encode(out);
         self.diagnostics.write_prometheus(out);
         let status = self.status_now();
-        let versions = self.group.store.summary().versions;
+        let summary = self.group.store.summary();
         let mut text = Text::new(out);
         text.family("kv_build_info", "1, with the version of the program.", "gauge");
         text.sample("kv_build_info", &labels(&[("version", &status.version)]), 1);
@@ -146,6 +148,13 @@ impl Node {
             u64::from(status.disk_full),
         );
         text.gauge("kv_disk_free_bytes", "Free space on the disk of the data.", self.space.free_bytes());
+        text.gauge("kv_disk_total_bytes", "Size of the disk of the data.", self.space.total_bytes());
+        let used = self.group.store.view().memory_bytes();
+        text.gauge("kv_memory_used_bytes", "Memory of the data, as it counts against max_memory.", used);
+        text.gauge("kv_max_memory_bytes", "The limit max_memory; 0 is none.", self.group.memory_limit());
+        let evicted = self.group.evicted.load(Ordering::Relaxed);
+        text.counter("kv_evicted_keys_total", "Keys that this node has evicted as the leader.", evicted);
+        text.counter("kv_expired_keys_total", "Expired keys that were removed.", summary.ended_keys);
         text.gauge(
             "kv_clock_offset_seconds",
             "How far the clock of the cluster is ahead of the date of this node.",
@@ -153,7 +162,7 @@ impl Node {
         );
         text.gauge("kv_keys", "Keys in the store.", status.keys);
         text.gauge("kv_live_bytes", "Bytes of keys and values in the store.", status.live_bytes);
-        text.gauge("kv_versions", "Versions in memory, superseded ones included.", versions);
+        text.gauge("kv_versions", "Versions in memory, superseded ones included.", summary.versions);
         text.gauge("kv_sessions", "Client sessions in the table.", status.sessions);
         if let Some(backup) = &status.backup {
             let interval = self.config.settings.backup_interval_ms.as_secs();
@@ -199,7 +208,7 @@ fn write_replica(text: &mut Text<'_>, status: &ReplicaStatus) {
         status.backlog_bytes,
     );
     text.gauge("kv_raft_waiting_reads", "As a leader: reads that wait.", status.waiting_reads);
-    text.counter("kv_wal_fsyncs_total", "Syncs of the write-ahead log.", wal.syncs);
+    text.counter("kv_wal_fsyncs_total", "Fsyncs of the write-ahead log.", wal.syncs);
     text.counter("kv_wal_batches_total", "Batches written to the write-ahead log.", wal.batches);
     text.counter("kv_wal_entries_total", "Entries written to the write-ahead log.", wal.entries);
     text.counter("kv_wal_written_bytes_total", "Bytes written to the write-ahead log.", wal.bytes);

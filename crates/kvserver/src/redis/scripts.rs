@@ -1,5 +1,8 @@
 //! Scripts: `EVAL` and its relatives, and what `redis.call` reaches.
 
+use std::borrow::Cow;
+use std::time::Instant;
+
 use bytes::Bytes;
 
 use super::functions::{keep, kept, names};
@@ -212,8 +215,11 @@ pub(super) fn run(
     }
     let (database, permit) = (draft.database(), session.rights.as_ref().map(|rights| rights(draft)));
     draft.allow_memory(ignores_memory);
-    let mut calls = Calls { draft, session, permit, only_reads, database, has_changed: false };
+    let mut calls = Calls { draft, session, permit, only_reads, database, has_changed: false, error: None };
     let reply = script::run(&session.patience, invocation, &mut calls);
+    if !matches!(reply, Reply::Error(_)) {
+        calls.note_caught_error();
+    }
     script::stopped().into_iter().for_each(|stop| draft.stop(stop));
     draft.allow_memory(false);
     Ok(reply)
@@ -230,14 +236,20 @@ struct Calls<'a, 'b> {
     database: u8,
     /// Whether one of its commands has had an effect.
     has_changed: bool,
+    /// The error of its last command. It counts here only if the script catches it.
+    error: Option<Cow<'static, str>>,
 }
 
 impl Commands for Calls<'_, '_> {
     fn call(&mut self, words: &[Bytes]) -> Reply {
+        self.note_caught_error();
         let reply = match self.execute(words) {
             Ok(reply) => reply,
             Err(failure) => return failure.into(),
         };
+        if let Reply::Error(message) = &reply {
+            self.error = Some(message.clone());
+        }
         let monitors = &self.session.surroundings.monitors;
         if monitors.are_there() {
             monitors.show(self.database, &"lua", &words);
@@ -257,6 +269,12 @@ impl Commands for Calls<'_, '_> {
 }
 
 impl Calls<'_, '_> {
+    fn note_caught_error(&mut self) {
+        if let Some((message, listener)) = self.error.take().zip(self.session.surroundings.listener.get()) {
+            listener.note_error(&message);
+        }
+    }
+
     /// Executes a command. An error means that it was refused. The texts are those of Redis.
     fn execute(&mut self, words: &[Bytes]) -> Result {
         const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
@@ -289,11 +307,18 @@ impl Calls<'_, '_> {
             Run::Local(Local::Info) => {
                 let sections: Vec<_> =
                     (1..words.len()).map(|place| Words(words).text(place).to_ascii_lowercase()).collect();
-                let text = self.session.surroundings.info.get().and_then(|info| info(&sections));
+                let text = self.session.surroundings.listener.get().and_then(|it| it.info(&sections));
                 Ok(Reply::Verbatim { format: *b"txt", text: text.ok_or(NOT_ALLOWED)?.into() })
             }
             Run::Local(_) => Err(NOT_ALLOWED.into()),
-            _ => Ok(self.on_keys(spec, words)),
+            _ => {
+                let start = Instant::now();
+                let reply = self.on_keys(spec, words);
+                if let Some(listener) = self.session.surroundings.listener.get() {
+                    listener.note_call(spec, start.elapsed(), matches!(reply, Reply::Error(_)));
+                }
+                Ok(reply)
+            }
         }
     }
 

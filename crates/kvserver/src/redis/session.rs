@@ -6,11 +6,12 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::monitor::Monitors;
-use super::{Draft, Result};
+use super::{Draft, Result, Spec};
 use crate::command::stop::Stop;
 use crate::script::{self, Patience};
 
@@ -20,14 +21,23 @@ pub(crate) type Permit = Box<dyn Fn(&[Bytes]) -> std::result::Result<(), &'stati
 /// Returns the [`Permit`] of a user, by the users that a draft has.
 pub(crate) type FindPermit = Box<dyn Fn(&Draft<'_>) -> Permit>;
 
-/// Returns the text of `INFO` for these sections, as long as the node serves Redis clients.
-pub(crate) type Info = Box<dyn Fn(&[String]) -> Option<String> + Send + Sync>;
+/// The listener for Redis clients, as scripts see it.
+pub(crate) trait Listener: Send + Sync {
+    /// Returns the text of `INFO` for these sections, as long as the node serves Redis clients.
+    fn info(&self, sections: &[String]) -> Option<String>;
+
+    /// Adds a command of a script to the statistics.
+    fn note_call(&self, spec: &Spec, took: Duration, has_failed: bool);
+
+    /// Adds an error that a script has caught.
+    fn note_error(&self, message: &str);
+}
 
 /// What scripts reach of their node.
 pub(crate) struct Surroundings {
     /// Clients that are shown what scripts do.
     pub(crate) monitors: Arc<Monitors>,
-    pub(crate) info: OnceLock<Info>,
+    pub(crate) listener: OnceLock<Box<dyn Listener>>,
 }
 
 /// See the module's documentation.

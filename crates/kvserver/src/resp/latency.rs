@@ -1,9 +1,11 @@
-//! How long each command takes and how often it fails, for `LATENCY` and `INFO commandstats`.
+//! How often each command is called, how long it takes and how often it fails, for `LATENCY` and
+//! the sections `commandstats` and `latencystats` of `INFO`.
 //!
 //! The time is that of the [slow log](super::slow). All atomics are relaxed: they only count.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, UNIX_EPOCH};
 
 use fiber_runtime::sync::Spin;
@@ -13,10 +15,8 @@ use super::local::Client;
 use super::server::Door;
 use super::settings::Setting;
 use crate::front::Connection;
+use crate::metrics::{Distribution, Histogram};
 use crate::redis::{self, Spec};
-
-/// Bucket n counts the times up to 2^n microseconds. The last one, at 134 s, also has longer ones.
-const BUCKETS: usize = 28;
 
 /// Seconds with a spike that are kept, as in Redis.
 const SPIKES: usize = 160;
@@ -24,10 +24,14 @@ const SPIKES: usize = 160;
 /// The figures of one row since the start, or since `CONFIG RESETSTAT`.
 #[derive(Default)]
 pub(super) struct Figures {
-    buckets: [AtomicU64; BUCKETS],
-    /// Requests that were refused before they were executed, and those that got an error then.
+    /// Requests that were executed, and their time together.
+    pub(super) calls: AtomicU64,
+    pub(super) nanoseconds: AtomicU64,
+    /// Requests that were refused, and calls that got an error.
     pub(super) rejected: AtomicU64,
     pub(super) failed: AtomicU64,
+    /// Most rows are never called.
+    histogram: OnceLock<Box<Histogram>>,
 }
 
 /// The commands that took longer than `latency-monitor-threshold`.
@@ -42,6 +46,10 @@ pub(super) struct Latencies {
     /// By the `id` of the row.
     pub(super) rows: Box<[Figures]>,
     pub(super) spikes: Spin<Spikes>,
+    /// `latency-tracking`: whether calls go into the histograms.
+    pub(super) is_tracking: AtomicBool,
+    /// `latency-tracking-info-percentiles`
+    pub(super) percentiles: Spin<Vec<f64>>,
 }
 
 impl Default for Latencies {
@@ -49,45 +57,67 @@ impl Default for Latencies {
         Latencies {
             rows: redis::rows().iter().map(|_| Figures::default()).collect(),
             spikes: Spin::default(),
+            is_tracking: AtomicBool::new(true),
+            percentiles: Spin::new(vec![50.0, 99.0, 99.9]),
         }
     }
 }
 
 impl Latencies {
-    /// Counts requests that have each taken so long.
-    pub(super) fn count(&self, spec: &Spec, took: Duration, requests: u64) {
-        let bucket = (took.as_micros() as u64).max(1).next_power_of_two().ilog2() as usize;
-        self.rows[spec.id].buckets[bucket.min(BUCKETS - 1)].fetch_add(requests, Relaxed);
+    /// Counts calls that have each taken so long.
+    pub(super) fn count(&self, spec: &Spec, took: Duration, calls: u64) {
+        let row = &self.rows[spec.id];
+        row.calls.fetch_add(calls, Relaxed);
+        row.nanoseconds.fetch_add(took.as_nanos() as u64 * calls, Relaxed);
+        if self.is_tracking.load(Relaxed) {
+            row.histogram.get_or_init(Box::default).observe_many(took, calls);
+        }
+    }
+
+    /// Counts one call.
+    pub(super) fn count_call(&self, spec: &Spec, took: Duration, has_failed: bool) {
+        self.count(spec, took, 1);
+        if has_failed {
+            self.count_failed(spec);
+        }
     }
 
     pub(super) fn count_rejected(&self, spec: &Spec) {
-        self.rows[spec.command().id].rejected.fetch_add(1, Relaxed);
+        self.rows[spec.id].rejected.fetch_add(1, Relaxed);
     }
 
     pub(super) fn count_failed(&self, spec: &Spec) {
-        self.rows[spec.command().id].failed.fetch_add(1, Relaxed);
+        self.rows[spec.id].failed.fetch_add(1, Relaxed);
     }
 
     pub(super) fn reset(&self) {
-        let counts = self.rows.iter().flat_map(|row| row.buckets.iter().chain([&row.rejected, &row.failed]));
-        counts.for_each(|count| count.store(0, Relaxed));
+        for Figures { calls, nanoseconds, rejected, failed, histogram } in &self.rows {
+            [calls, nanoseconds, rejected, failed].into_iter().for_each(|count| count.store(0, Relaxed));
+            histogram.get().into_iter().for_each(|histogram| histogram.clear());
+        }
     }
-}
 
-impl Figures {
-    /// The upper bounds of the buckets that are not empty, in microseconds, each with the requests
-    /// up to there.
-    pub(super) fn histogram(&self) -> Vec<(u64, u64)> {
-        let counts = (0..).zip(&self.buckets).map(|(bucket, count)| (1 << bucket, count.load(Relaxed)));
-        let sum = |total: &mut u64, (bound, count)| {
-            *total += count;
-            Some((bound, *total))
-        };
-        counts.filter(|(_, count)| *count > 0).scan(0, sum).collect()
+    /// The rows with tracked calls, each with the distribution of their times.
+    pub(super) fn distributions(&self) -> impl Iterator<Item = (&'static Spec, Distribution)> {
+        let rows = redis::rows().iter().zip(&self.rows);
+        let all = rows.filter_map(|(spec, row)| Some((spec, row.histogram.get()?.distribution())));
+        all.filter(|(_, distribution)| distribution.count() > 0)
     }
 }
 
 impl Door {
+    /// Counts a request that was executed alone, and keeps it if it was slow.
+    pub(super) fn note_call(
+        &self,
+        connection: &Connection<Client>,
+        (spec, words): (&'static Spec, Arguments<'_>),
+        took: Duration,
+        has_failed: bool,
+    ) {
+        self.latencies.count_call(spec, took, has_failed);
+        self.note_if_slow(connection, spec, words, took);
+    }
+
     /// Keeps a request in the slow log and as a spike, if it has taken long enough.
     pub(super) fn note_if_slow(
         &self,
@@ -104,7 +134,7 @@ impl Door {
                 "acl|setuser" | "config|set" => 3,
                 _ => usize::MAX,
             };
-            self.slow.note((words, secret), took, connection.peer, connection.data.name());
+            self.slow.note((spec.name, words, secret), took, connection.peer, connection.data.name());
             self.slow.trim(self.settings.get(Setting::SlowEntries) as usize);
         }
         let took = took.as_millis() as u64;

@@ -56,6 +56,8 @@ mod totals;
 
 mod latency;
 
+mod statistics;
+
 mod settings;
 
 pub mod encode;
@@ -64,3 +66,4 @@ pub use decode::{Limits, ProtocolError};
 pub use encode::Version;
 pub(crate) use link::{Link, LocalReads};
 pub use server::{Config, Server, ServerHandle};
+pub(crate) use statistics::{CommandTotals, SlowCommand};

@@ -2,13 +2,13 @@
 
 use super::encode::{Output, Version};
 use crate::command::{KvError, Refusal, Reply};
+use crate::redis::Spec;
 use crate::redis::monitor::Line;
 
 /// The answer of the node to a program.
 pub(super) type Answer = Result<Reply, KvError>;
 
 /// What the reply to `EXEC` needs beside the answer.
-#[derive(Debug)]
 pub(super) struct Transaction {
     pub(super) parts: Vec<Part>,
     /// The database that the connection returns to if the transaction is not executed.
@@ -18,12 +18,23 @@ pub(super) struct Transaction {
 }
 
 /// The reply to one command of a transaction.
-#[derive(Debug)]
 pub(super) enum Part {
     /// It is there already.
     Here(Output),
     /// It is the next one of the program.
-    OfProgram,
+    OfProgram(&'static Spec),
+}
+
+impl Part {
+    /// The command, if the node executes it.
+    pub(super) fn command(&self) -> Option<&'static Spec> {
+        if let Part::OfProgram(spec) = self { Some(spec) } else { None }
+    }
+}
+
+/// Whether a request was not executed.
+pub(super) fn is_refusal(answer: &Answer) -> bool {
+    matches!(answer, Err(KvError::NotAppended { .. } | KvError::Invalid { .. }))
 }
 
 /// How many values were found, and how many were asked for.
@@ -58,7 +69,9 @@ pub(super) fn encode_transaction(
             for part in parts {
                 match part {
                     Part::Here(reply) => out.append(reply),
-                    Part::OfProgram => out.reply(replies.next().expect("each command has a reply"), version),
+                    Part::OfProgram(_) => {
+                        out.reply(replies.next().expect("each command has a reply"), version)
+                    }
                 }
             }
             return true;

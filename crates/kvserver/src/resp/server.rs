@@ -25,13 +25,14 @@ use super::local::Client;
 use super::pause::Pause;
 use super::settings::Settings;
 use super::slow::SlowLog;
+use super::statistics::ForScripts;
 use super::subscriptions::Subscriptions;
 use super::totals::{Errors, Totals};
 use crate::command::{Backend, KvError};
 use crate::config::Password;
 use crate::front::{Front, Full, Terms};
 use crate::metrics::{Counter, Gauge, Histogram, Registry};
-use crate::redis::{self, monitor::Monitors};
+use crate::redis::{self, monitor::Monitors, session::Listener};
 use crate::shards::Port;
 use crate::slots::Routes;
 use crate::traces::Traces;
@@ -238,6 +239,7 @@ pub(super) struct Metrics {
     pub(super) backlog_bytes: Arc<Gauge>,
     /// Wrong passwords.
     pub(super) wrong_passwords: Arc<Counter>,
+    pub(super) error_replies: Arc<Counter>,
     not_appended: Arc<Counter>,
     outcome_unknown: Arc<Counter>,
     invalid: Arc<Counter>,
@@ -304,6 +306,7 @@ impl Metrics {
                 "Attempts of Redis clients to log in with a wrong password.",
                 &[],
             ),
+            error_replies: registry.counter("kv_error_replies_total", "Error replies to Redis clients.", &[]),
             not_appended: errors("not_appended"),
             outcome_unknown: errors("outcome_unknown"),
             invalid: errors("invalid"),
@@ -367,7 +370,7 @@ impl Server {
             traces: None,
             link: None,
             is_sentinel: AtomicBool::new(false),
-            startup_bytes: super::local::information::kernel_bytes("/proc/self/status", "RssAnon:"),
+            startup_bytes: crate::metrics::process::kernel_bytes("/proc/self/status", "RssAnon:"),
             latencies: Latencies::default(),
             settings: Settings::default(),
             address: listener.local_addr()?,
@@ -411,12 +414,10 @@ impl Server {
         self
     }
 
-    /// Returns what answers `INFO` for scripts. Like a handle, it shares the server.
-    pub(crate) fn info(&self) -> redis::session::Info {
-        // Weak: the door holds the node, which holds the result.
-        let door = Arc::downgrade(&self.door);
+    /// Returns what scripts reach of it. Like a handle, it shares the server.
+    pub(crate) fn for_scripts(&self) -> Box<dyn Listener> {
         let port = self.listener.local_addr().map_or(0, |address| address.port());
-        Box::new(move |sections| Some(super::local::information::text(&*door.upgrade()?, port, sections)))
+        Box::new(ForScripts { door: Arc::downgrade(&self.door), port })
     }
 
     /// Where it listens.
@@ -459,7 +460,7 @@ impl Server {
 /// Stops a [`Server`] from elsewhere.
 #[derive(Clone)]
 pub struct ServerHandle {
-    door: Arc<Door>,
+    pub(super) door: Arc<Door>,
 }
 
 impl ServerHandle {

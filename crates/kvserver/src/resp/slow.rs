@@ -24,6 +24,8 @@ pub(super) struct Entry {
     /// When it ended, in seconds since 1970.
     pub(super) time: u64,
     pub(super) took: Duration,
+    /// The name of its row. Unlike the words, it is no data of the client.
+    pub(super) command: &'static str,
     pub(super) words: Vec<Bytes>,
     pub(super) peer: SocketAddr,
     /// The name that the client has given itself.
@@ -46,7 +48,7 @@ impl SlowLog {
     /// Keeps a command. Its words from `secret` on are hidden.
     pub(super) fn note(
         &self,
-        (words, secret): (Arguments<'_>, usize),
+        (command, words, secret): (&'static str, Arguments<'_>, usize),
         took: Duration,
         peer: SocketAddr,
         name: Bytes,
@@ -58,7 +60,7 @@ impl SlowLog {
         if shown < words.len() {
             kept.push(format!("... ({} more arguments)", words.len() - shown).into());
         }
-        let entry = Entry { id: 0, time, took, words: kept, peer, name };
+        let entry = Entry { id: 0, time, took, command, words: kept, peer, name };
         self.kept.lock(|(next, entries)| {
             entries.push_front(Entry { id: *next, ..entry });
             *next += 1;

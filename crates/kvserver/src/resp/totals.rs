@@ -11,10 +11,9 @@ use super::server::Door;
 /// The counts at one moment, or the difference between two.
 #[derive(Debug, Default)]
 pub(super) struct Totals {
-    /// By the `id` of the command.
-    pub(super) calls: Vec<u64>,
-    /// Time of the node for them, by the `id` of the command.
-    pub(super) nanoseconds: Vec<u64>,
+    pub(super) commands: u64,
+    pub(super) received_bytes: u64,
+    pub(super) sent_bytes: u64,
     pub(super) connections: u64,
     pub(super) refused: u64,
     pub(super) protocol_errors: u64,
@@ -28,8 +27,9 @@ impl Totals {
     fn since_start(door: &Door) -> Totals {
         let metrics = &door.metrics;
         Totals {
-            calls: metrics.requests.iter().map(|counter| counter.get()).collect(),
-            nanoseconds: metrics.times.iter().map(|counter| counter.get()).collect(),
+            commands: metrics.commands(),
+            received_bytes: door.front.traffic.received.get(),
+            sent_bytes: door.front.traffic.sent.get(),
             connections: door.front.accepted.get(),
             refused: door.front.refused.get(),
             protocol_errors: metrics.protocol_errors.get(),
@@ -46,11 +46,9 @@ impl Totals {
         fn subtract(count: &mut u64, earlier: u64) {
             *count = count.saturating_sub(earlier);
         }
-        for (counts, earlier) in
-            [(&mut self.calls, &earlier.calls), (&mut self.nanoseconds, &earlier.nanoseconds)]
-        {
-            counts.iter_mut().zip(earlier).for_each(|(count, earlier)| subtract(count, *earlier));
-        }
+        subtract(&mut self.commands, earlier.commands);
+        subtract(&mut self.received_bytes, earlier.received_bytes);
+        subtract(&mut self.sent_bytes, earlier.sent_bytes);
         subtract(&mut self.connections, earlier.connections);
         subtract(&mut self.refused, earlier.refused);
         subtract(&mut self.protocol_errors, earlier.protocol_errors);

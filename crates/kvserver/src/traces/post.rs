@@ -135,7 +135,7 @@ impl Transport for Exchange {
     }
 
     fn is_tls(&self) -> bool {
-        matches!(self.stream, Stream::Tls(_))
+        self.stream.is_encrypted()
     }
 }
 

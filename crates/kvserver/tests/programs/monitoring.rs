@@ -1,19 +1,84 @@
-//! The files of `monitoring/` fit the nodes.
+//! The files of `monitoring/` and the list of metrics fit the nodes.
 
 use std::collections::BTreeSet;
 
 use super::*;
 
+/// Returns the metrics of a node with all features that have some, after a write.
+fn metrics() -> String {
+    let [resp, http, collector] = free_listeners(3).try_into().unwrap();
+    let [resp, http] = [resp, http].map(|listener| listener.local_addr().unwrap().port());
+    let traces = collector.local_addr().unwrap();
+    let place = Place::new(2, &format!("node0resp={resp}\nnode0http={http}\ntraces_endpoint={traces}\n"));
+    let backups = format!("backup_dir={}", place.folder.path().join("backups").display());
+    let _nodes = ["0", "1"].map(|id| {
+        Guard::start(
+            place.kvserver(&["--id", id, "--set", &backups]).stdout(Stdio::null()).stderr(Stdio::null()),
+        )
+    });
+    place.wait_until_served();
+    // Node 0 has then executed a request, and applied the write.
+    let conf = std::fs::read_to_string(place.conf()).unwrap();
+    let own = format!("127.0.0.1:{}", conf.lines().find_map(|line| line.strip_prefix("node0port=")).unwrap());
+    let output =
+        Command::new(env!("CARGO_BIN_EXE_kvctl")).args(["-e", &own, "get", "ready"]).output().unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+    http_get(http, "/metrics")
+}
+
+/// The names of the metrics, each with its type.
+fn families(page: &str) -> BTreeSet<(&str, &str)> {
+    page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' ')).collect()
+}
+
+#[test]
+fn the_manual_lists_every_metric_with_its_type() {
+    let (page, manual) = (metrics(), include_str!("../../../../docs/monitoring.md"));
+    let mut listed = BTreeSet::new();
+    for row in manual.lines().filter(|line| line.starts_with("| `")) {
+        if let ["", names, kind @ ("counter" | "gauge" | "histogram"), ..] =
+            row.split('|').map(str::trim).collect::<Vec<_>>()[..]
+        {
+            listed.extend(names.split(", ").map(|name| (name.trim_matches('`'), kind)));
+        }
+    }
+    let known = families(&page);
+    let (missing, unknown): (Vec<_>, Vec<_>) =
+        (known.difference(&listed).collect(), listed.difference(&known).collect());
+    assert!(missing.is_empty(), "docs/monitoring.md lacks {missing:?}");
+    assert!(unknown.is_empty(), "docs/monitoring.md lists metrics that no node has: {unknown:?}");
+}
+
+#[test]
+fn a_cluster_prints_the_url_of_its_dashboard() {
+    let (place, ports) = Place::with_listeners("");
+    let mut cluster = Guard::start(&mut place.kvserver(&["cluster"]));
+    let line = Lines::of(cluster.0.stdout.take().unwrap()).wait_for("Dashboard: ");
+    assert_eq!(line.trim(), format!("Dashboard: http://127.0.0.1:{}/", ports.http));
+    assert!(http_get(ports.http, "/").contains("<title>Moon</title>"));
+    cluster.signal("INT");
+    assert!(cluster.wait_for_end().success());
+}
+
+#[test]
+fn a_write_shows_in_the_metrics_of_clients_disk_and_memory() {
+    let page = metrics();
+    for name in [
+        "kv_clerk_request_duration_seconds_count",
+        "kv_wal_fsync_duration_seconds_sum",
+        "kv_memory_used_bytes",
+        "kv_disk_total_bytes",
+        "kv_network_received_bytes_total{listener=\"http\"}",
+    ] {
+        let value = page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<f64>().ok());
+        assert!(value.is_some_and(|value| value > 0.0), "{name} is {value:?}");
+    }
+}
+
 #[test]
 fn alerts_and_dashboard_name_metrics_that_nodes_have() {
-    let (place, ports) = Place::with_listeners("");
-    let backups = format!("backup_dir={}", place.folder.path().join("backups").display());
-    let mut command = place.kvserver(&["--id", "0", "--set", &backups]);
-    let _node = Guard::start(command.stdout(Stdio::null()).stderr(Stdio::null()));
-    place.wait_until_served();
-    let page = http_get(ports.http, "/metrics");
-    let known: BTreeSet<&str> =
-        page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
+    let page = metrics();
+    let known: BTreeSet<&str> = families(&page).into_iter().map(|(name, _)| name).collect();
     for file in ["alerts.yaml", "grafana.json"] {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../monitoring").join(file);
         let text = std::fs::read_to_string(path).unwrap();

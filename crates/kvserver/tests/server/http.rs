@@ -37,15 +37,13 @@ fn status(text: &str) -> u16 {
 }
 
 #[test]
-fn the_dashboard_is_one_page_with_the_states_of_the_members() {
+fn the_node_serves_all_files_of_the_dashboard() {
     let node = Node::start();
-    let (status, page) = get(&node, "/");
-    assert_eq!(status, 200);
-    assert!(page.starts_with("<!doctype html>") && page.contains("fetch("), "{page}");
-    assert!(
-        !page.contains("http://")
-            || page.matches("http://").count() == page.matches("http://www.w3.org/").count()
-    );
+    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/http/dashboard");
+    for file in std::fs::read_dir(folder).unwrap().map(Result::unwrap) {
+        let path = format!("/dashboard/{}", file.file_name().display()).replace("dashboard/index.html", "");
+        assert_eq!(get(&node, &path), (200, std::fs::read_to_string(file.path()).unwrap()), "{path}");
+    }
     let (status, states) = get(&node, "/cluster");
     assert_eq!(status, 200);
     assert!(states.starts_with("[{\"id\":"), "{states}");

@@ -359,6 +359,10 @@ fn print_table(config: &Config, file: &Path, states: &[Option<NodeStatus>]) {
         }
         hint = format!("\nTry: redis-cli -h {host} -p {port}{options} set greeting hello");
     }
+    if let Some(node) = nodes.iter().find(|node| !node.http.is_empty()) {
+        let scheme = if config.settings.tls_cert.is_some() { "https" } else { "http" };
+        hint.insert_str(0, &format!("\nDashboard: {scheme}://{}/\n", node.http));
+    }
     for (Member { id, rpc, resp, http }, state) in nodes.into_iter().zip(states) {
         let (role, pid) = state.as_ref().map_or(("?", 0), |state| (state.role.as_str(), state.pid));
         let (resp, http) = (shown(resp), shown(http));

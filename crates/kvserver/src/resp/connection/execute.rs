@@ -18,7 +18,7 @@ use crate::redis::{self, Local, Route, Run, Spec, blocking};
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::encode::{Output, Version};
 use crate::resp::local::{self, Context, Replies, Taken};
-use crate::resp::reply::{self, Answer, Transaction};
+use crate::resp::reply::{self, Answer, Part, Transaction};
 use crate::shards::Port;
 use crate::traces::{Traces, names};
 
@@ -74,7 +74,7 @@ enum Next {
     /// Nothing.
     Request,
     /// What is planned is executed, then the revisions of the keys that `WATCH` names are fetched.
-    Watch,
+    Watch(&'static Spec),
     /// What is planned is executed: later requests depend on the reply.
     Reply,
     /// What is planned is executed, then this request.
@@ -138,12 +138,17 @@ impl Serving<'_> {
             if !matches!(next, Next::Request | Next::Reply) {
                 self.session.note_leaders_reply();
             }
+            let words = batch.request(request);
             match next {
                 Next::Request | Next::Reply => {}
-                Next::Watch => self.watch(batch.request(request))?,
-                Next::Block(spec, patience) => self.block(spec, batch.request(request), patience)?,
-                Next::Subscribe(spec, topic) => self.subscribe(spec, topic, batch.request(request))?,
-                Next::Unsubscribe(spec, topic) => self.unsubscribe(spec, topic, batch.request(request))?,
+                Next::Watch(spec) => self.counted(spec, words, |it| it.watch(words))?,
+                Next::Block(spec, patience) => self.block(spec, words, patience)?,
+                Next::Subscribe(spec, topic) => {
+                    self.counted(spec, words, |it| it.subscribe(spec, topic, words))?
+                }
+                Next::Unsubscribe(spec, topic) => {
+                    self.counted(spec, words, |it| it.unsubscribe(spec, topic, words))?
+                }
             }
             if changes_replies {
                 self.change_replies(batch.request(request))?;
@@ -156,6 +161,20 @@ impl Serving<'_> {
         self.execute_planned(batch, planned, self.session.read_mode)?;
         self.send()?;
         self.hold_pushes(false);
+        Ok(())
+    }
+
+    /// Executes a request that the connection waits for, and adds it to the statistics.
+    fn counted(
+        &mut self,
+        spec: &'static Spec,
+        words: Arguments<'_>,
+        execute: impl FnOnce(&mut Self) -> Result<(), Gone>,
+    ) -> Result<(), Gone> {
+        let (start, errors) = (time::now(), self.output.error_count());
+        execute(self)?;
+        let took = time::now().saturating_duration_since(start);
+        self.door.note_call(self.connection, (spec, words), took, self.output.error_count() > errors);
         Ok(())
     }
 
@@ -323,6 +342,7 @@ impl Serving<'_> {
         let queued = match self.door.backend.refusal_to_queue() {
             Some(error) => {
                 self.session.fail_transaction();
+                self.door.latencies.count_rejected(spec);
                 Err(error)
             }
             None => self.session.queue(words, limit),
@@ -369,22 +389,14 @@ impl Serving<'_> {
             Run::Local(Local::Unsubscribe(topic)) => return Next::Unsubscribe(spec, topic),
             Run::Local(_) | Run::Plain(_) => {
                 let (door, connection, session) = (self.door, self.connection, &mut self.session);
-                let start = time::now();
                 planned.reply(&mut self.output, |out| {
-                    let errors = out.error_count();
                     local::execute(&mut Context { door, connection, session, out }, spec, words);
-                    if out.error_count() > errors {
-                        door.latencies.count_failed(spec);
-                    }
                 });
-                let took = time::now().saturating_duration_since(start);
-                door.latencies.count(spec, took, 1);
-                door.note_if_slow(connection, spec, words, took);
                 return Next::Request;
             }
             Run::Nothing => unreachable!("{} was refused", spec.name),
             Run::Watch if self.session.is_in_transaction() => "ERR WATCH inside MULTI is not allowed",
-            Run::Watch => return Next::Watch,
+            Run::Watch => return Next::Watch(spec),
             Run::Exec => match self.session.take_transaction(self.door, self.connection) {
                 Ok(Taken { program, parts, mut shown }) => {
                     let is_watched = !program.watched().is_empty();
@@ -407,6 +419,7 @@ impl Serving<'_> {
                 Err(error) => error,
             },
         };
+        self.door.latencies.count_call(spec, Duration::ZERO, true);
         planned.reply(&mut self.output, |out| out.error(error));
         Next::Request
     }
@@ -439,22 +452,26 @@ impl Serving<'_> {
         };
         // All workers share the counters, and a pipeline mostly repeats one command.
         let mut repeated: Option<(&Spec, u64)> = None;
-        let mut answers = answers.into_iter();
+        let (mut answers, mut is_first) = (answers.into_iter(), true);
         while let Some(step) = steps.next_if(|step| matches!(step, Step::Local(_)) || answers.len() > 0) {
             match step {
                 Step::Local(reply) => self.output.append(reply),
                 Step::Node { transaction, version, request, spec } => {
                     let answer = answers.next().expect("the step was taken because there is an answer");
-                    match &mut repeated {
-                        Some((last, requests)) if last.id == spec.id => *requests += 1,
-                        Some(other) => count(std::mem::replace(other, (spec, 1))),
-                        None => {
-                            door.note_if_slow(self.connection, spec, batch.request(request), took);
-                            repeated = Some((spec, 1));
-                        }
+                    if std::mem::take(&mut is_first) {
+                        door.note_if_slow(self.connection, spec, batch.request(request), took);
                     }
-                    if matches!(answer, Ok(Reply::Error(_)) | Err(_)) {
-                        door.latencies.count_failed(spec);
+                    if reply::is_refusal(&answer) {
+                        door.metrics.times[spec.command_id].add(took.as_nanos() as u64);
+                        door.latencies.count_rejected(spec);
+                    } else {
+                        match &mut repeated {
+                            Some((last, requests)) if last.id == spec.id => *requests += 1,
+                            other => other.replace((spec, 1)).into_iter().for_each(count),
+                        }
+                        if matches!(answer, Ok(Reply::Error(_)) | Err(_)) {
+                            door.latencies.count_failed(spec);
+                        }
                     }
                     if spec.has(LOOKUP) {
                         let (found, asked) = reply::lookups(&answer);
@@ -467,6 +484,11 @@ impl Serving<'_> {
                         (None, None) => reply::encode(&mut self.output, version, &answer),
                         (None, Some(transaction)) => {
                             let Transaction { parts, database, mut shown } = *transaction;
+                            if let Ok(Reply::Array(replies)) = &answer {
+                                for (spec, reply) in parts.iter().filter_map(Part::command).zip(replies) {
+                                    door.latencies.count_call(spec, took, matches!(reply, Reply::Error(_)));
+                                }
+                            }
                             if !reply::encode_transaction(&mut self.output, version, &answer, parts) {
                                 self.session.database = database;
                                 // Only EXEC itself was executed.

@@ -50,6 +50,8 @@ impl Serving<'_> {
                 }
                 Ok(_) => return Err(access::NO_AUTH.to_owned()),
                 Err(error) => {
+                    self.door.metrics.requests[spec.command_id].increment();
+                    self.door.metrics.note_error(&error);
                     return Err(self.moved(words, &error).unwrap_or_else(|| reply::error_text(&error)));
                 }
             }

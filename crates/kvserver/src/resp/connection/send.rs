@@ -18,6 +18,7 @@ impl Serving<'_> {
         let errors = self.output.take_errors();
         if let Some(first) = errors.first() {
             self.first_error.get_or_insert_with(|| known_code(first));
+            self.door.metrics.error_replies.add(errors.len() as u64);
             self.door.errors.note(errors);
         }
         if self.replies != Replies::Sent {

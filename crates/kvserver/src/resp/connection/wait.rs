@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use fiber_runtime::{FiberBuilder, JoinHandle};
+use fiber_runtime::{FiberBuilder, JoinHandle, time};
 
 use super::{BATCH_BYTES, Gone, MIN_READ, Serving};
 use crate::command::Reply;
@@ -68,7 +68,7 @@ impl Serving<'_> {
     /// Executes a blocking command. The replies before it are sent first.
     pub(super) fn block(
         &mut self,
-        spec: &Spec,
+        spec: &'static Spec,
         words: Arguments<'_>,
         patience: Duration,
     ) -> Result<(), Gone> {
@@ -84,9 +84,13 @@ impl Serving<'_> {
         self.connection.data.note_blocked(Some(call.words.clone()));
         let mut wait = Wait::new(self.door, (self.connection.id, self.port()), shard, call, patience);
         let mailbox = Arc::clone(&wait.mailbox);
+        // As in Redis, the time that the client is blocked does not count.
+        let (start, mut blocked_at) = (time::now(), None);
         let outcome = wait.run(|| {
+            blocked_at.get_or_insert_with(time::now);
             reader.get_or_insert_with(|| Reader::start(stream, Arc::clone(&mailbox)));
         });
+        let took = blocked_at.unwrap_or_else(time::now).saturating_duration_since(start);
         drop(wait);
         self.connection.data.note_blocked(None);
         self.buffer.extend_from_slice(&reader.map(Reader::finish).unwrap_or_default());
@@ -97,8 +101,11 @@ impl Serving<'_> {
             Err(End::Error) => Ok(Reply::Error("UNBLOCKED client unblocked via CLIENT UNBLOCK".into())),
             Err(End::Gone) => return Err(Gone),
         };
-        if matches!(answer, Ok(Reply::Error(_)) | Err(_)) {
-            self.door.latencies.count_failed(spec);
+        if reply::is_refusal(&answer) {
+            self.door.latencies.count_rejected(spec);
+        } else {
+            let has_failed = matches!(answer, Ok(Reply::Error(_)) | Err(_));
+            self.door.note_call(self.connection, (spec, words), took, has_failed);
         }
         let error = answer.as_ref().err().inspect(|error| self.door.metrics.note_error(error));
         match error.and_then(|error| self.moved(words, error)) {

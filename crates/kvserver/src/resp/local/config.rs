@@ -1,7 +1,9 @@
 //! `CONFIG`: the settings that Redis tools ask for.
 //!
 //! The node's own settings are in its conf file. `CONFIG SET` changes some on all nodes: they are
-//! kept with the data.
+//! kept with the data. Those of latency tracking are the node's own, like its statistics.
+
+use std::sync::atomic::Ordering;
 
 use fiber_runtime::time;
 
@@ -18,6 +20,11 @@ use crate::resp::{reply, settings};
 use crate::shards::Port;
 
 const MEMORY: &str = "maxmemory";
+const TRACKING: &str = "latency-tracking";
+const PERCENTILES: &str = "latency-tracking-info-percentiles";
+
+/// `INFO` computes each percentile for each command.
+const MAX_PERCENTILES: usize = 100;
 
 /// The limits of Redis' encodings, with those that hold here. Programs may set them, without
 /// effect.
@@ -55,8 +62,11 @@ pub(super) fn config(context: &mut Context<'_>, subcommand: Config, words: Argum
 /// All settings with their values.
 fn all(context: &Context<'_>) -> Vec<(&'static str, String)> {
     context.door.follow_settings();
-    let Door { config, settings, .. } = &**context.door;
+    let Door { config, settings, latencies, .. } = &**context.door;
+    let percentiles: Vec<String> = latencies.percentiles.lock(|all| all.iter().map(f64::to_string).collect());
     let own = vec![
+        (TRACKING, if latencies.is_tracking.load(Ordering::Relaxed) { "yes" } else { "no" }.into()),
+        (PERCENTILES, percentiles.join(" ")),
         ("save", String::new()),
         ("appendonly", "yes".into()),
         ("appendfsync", "always".into()),
@@ -103,6 +113,7 @@ fn set(context: &Context<'_>, words: Arguments<'_>) -> Result<(), String> {
     let known = all(context);
     let mut names: Vec<&str> = Vec::new();
     let mut changes = Vec::new();
+    let (mut is_tracking, mut percentiles) = (None, None);
     for place in (2..words.len()).step_by(2) {
         let name = lower(words, place);
         // The value may be a password: errors do not repeat it.
@@ -120,6 +131,14 @@ fn set(context: &Context<'_>, words: Arguments<'_>) -> Result<(), String> {
         }
         names.push(kept_as);
         let value = match row.map(|row| &row.range) {
+            None if *name == TRACKING => {
+                is_tracking = Some(yes_or_no(value).map_err(failed)?);
+                None
+            }
+            None if *name == PERCENTILES => {
+                percentiles = Some(percents(value).map_err(failed)?);
+                None
+            }
             None => read(context.door, name, present, value).map_err(failed)?,
             Some(range) => Some(integer(value).ok().filter(|it| range.contains(it)).ok_or_else(|| {
                 failed(&format!("argument must be between {} and {} inclusive", range.start(), range.end()))
@@ -127,7 +146,15 @@ fn set(context: &Context<'_>, words: Arguments<'_>) -> Result<(), String> {
         };
         changes.extend(value.map(|value| (kept_as, value)));
     }
-    let door = context.door;
+    let latencies = &context.door.latencies;
+    keep(context.door, changes)?;
+    is_tracking.into_iter().for_each(|is_on| latencies.is_tracking.store(is_on, Ordering::Relaxed));
+    percentiles.into_iter().for_each(|new| latencies.percentiles.lock(|own| *own = new));
+    Ok(())
+}
+
+/// Changes settings on all nodes if they can be kept with the data, and else on this one.
+fn keep(door: &Door, changes: Vec<(&str, i64)>) -> Result<(), String> {
     if changes.is_empty() {
         return Ok(());
     }
@@ -177,6 +204,22 @@ fn read(door: &Door, name: &str, present: &str, value: &[u8]) -> Result<Option<i
         }
         _ => Err("can't set immutable config: it is set in the node's conf file"),
     }
+}
+
+fn yes_or_no(value: &[u8]) -> Result<bool, &'static str> {
+    match &value.to_ascii_lowercase()[..] {
+        b"yes" => Ok(true),
+        b"no" => Ok(false),
+        _ => Err("argument must be 'yes' or 'no'"),
+    }
+}
+
+/// Reads percentiles with blanks between them.
+fn percents(value: &[u8]) -> Result<Vec<f64>, &'static str> {
+    let percent = |word: &str| word.parse().ok().filter(|number| (0.0..=100.0).contains(number));
+    let text = String::from_utf8_lossy(value);
+    let all: Option<Vec<f64>> = text.split_whitespace().take(MAX_PERCENTILES + 1).map(percent).collect();
+    all.filter(|all| all.len() <= MAX_PERCENTILES).ok_or("argument must be at most 100 numbers from 0 to 100")
 }
 
 /// A number of bytes as Redis reads it: `k` is 1000, and `kb` is 1024.

@@ -10,7 +10,7 @@ use super::{Context, lower};
 use crate::command::events::Topic;
 use crate::command::since::COMPATIBLE_REDIS;
 use crate::command::{DatabaseCounts, Role};
-use crate::metrics::process;
+use crate::metrics::process::{self, kernel_bytes};
 use crate::redis;
 use crate::resp::decode::Arguments;
 use crate::resp::server::Door;
@@ -38,8 +38,9 @@ pub(in crate::resp) fn text(door: &Door, port: u16, wanted: &[String]) -> String
     let usual = every || wanted.is_empty() || is_wanted(&["default"]);
     let mut text = String::new();
     for (title, section) in SECTIONS {
-        // As in Redis, one section is shown on request only.
-        if every || is_wanted(&[&title.to_ascii_lowercase()]) || (usual && *title != "Commandstats") {
+        // As in Redis, two sections are shown on request only.
+        let is_usual = !matches!(*title, "Commandstats" | "Latencystats");
+        if every || is_wanted(&[&title.to_ascii_lowercase()]) || (usual && is_usual) {
             write!(text, "{}# {title}\r\n", if text.is_empty() { "" } else { "\r\n" })
                 .expect("writing to a String does not fail");
             section(&Source { door, port }, &mut |key, value| {
@@ -71,6 +72,7 @@ const SECTIONS: &[(&str, Section)] = &[
     ("CPU", cpu_section),
     ("Commandstats", commands_section),
     ("Errorstats", errors_section),
+    ("Latencystats", latencies_section),
     ("Cluster", |it, put| put("cluster_enabled", &u8::from(it.door.port_of(it.port) == Port::Cluster))),
     ("Keyspace", keyspace_section),
 ];
@@ -145,14 +147,6 @@ fn human(bytes: u64) -> String {
     }
 }
 
-/// A figure of the kernel that it gives in KiB; 0 if it is not there.
-pub(in crate::resp) fn kernel_bytes(file: &str, name: &str) -> u64 {
-    let text = std::fs::read_to_string(file).unwrap_or_default();
-    let line = text.lines().find_map(|line| line.strip_prefix(name));
-    let number = line.and_then(|line| line.split_whitespace().next()).and_then(|number| number.parse().ok());
-    number.unwrap_or(0_u64) * 1024
-}
-
 fn persistence_section(source: &Source<'_>, put: Put<'_>) {
     let status = source.door.backend.status();
     put("loading", &u8::from(status.role == Role::Starting));
@@ -171,7 +165,9 @@ fn stats_section(source: &Source<'_>, put: Put<'_>) {
     let totals = source.door.totals();
     put("total_connections_received", &totals.connections);
     put("rejected_connections", &totals.refused);
-    put("total_commands_processed", &totals.calls.iter().sum::<u64>());
+    put("total_commands_processed", &totals.commands);
+    put("total_net_input_bytes", &totals.received_bytes);
+    put("total_net_output_bytes", &totals.sent_bytes);
     put("protocol_errors", &totals.protocol_errors);
     put("instantaneous_ops_per_sec", &source.door.commands_per_second());
     put("keyspace_hits", &totals.hits);
@@ -230,11 +226,11 @@ fn cpu_section(_: &Source<'_>, put: Put<'_>) {
 
 /// How often each command was called, and how long the node took for it.
 fn commands_section(source: &Source<'_>, put: Put<'_>) {
-    let totals = source.door.totals();
-    for ((spec, calls), nanoseconds) in redis::commands().zip(totals.calls).zip(totals.nanoseconds) {
+    for (spec, row) in redis::rows().iter().zip(&source.door.latencies.rows) {
+        let [calls, nanoseconds, rejected, failed] =
+            [&row.calls, &row.nanoseconds, &row.rejected, &row.failed]
+                .map(|count| count.load(Ordering::Relaxed));
         let microseconds = nanoseconds / 1000;
-        let row = &source.door.latencies.rows[spec.id];
-        let [rejected, failed] = [&row.rejected, &row.failed].map(|count| count.load(Ordering::Relaxed));
         if calls + rejected > 0 {
             let each = microseconds as f64 / calls.max(1) as f64;
             let figures = format_args!(
@@ -242,6 +238,25 @@ fn commands_section(source: &Source<'_>, put: Put<'_>) {
             );
             put(&format!("cmdstat_{}", spec.name), &figures);
         }
+    }
+}
+
+/// The percentiles of the time of each command.
+fn latencies_section(source: &Source<'_>, put: Put<'_>) {
+    let latencies = &source.door.latencies;
+    let percentiles = latencies.percentiles.lock(|percentiles| percentiles.clone());
+    if !latencies.is_tracking.load(Ordering::Relaxed) {
+        return;
+    }
+    for (spec, distribution) in latencies.distributions() {
+        let figure = |percent: &f64| {
+            format!(
+                "p{percent}={:.3}",
+                distribution.percentile(*percent).unwrap_or_default().as_secs_f64() * 1e6
+            )
+        };
+        let figures: Vec<String> = percentiles.iter().map(figure).collect();
+        put(&format!("latency_percentiles_usec_{}", spec.name), &figures.join(","));
     }
 }
 

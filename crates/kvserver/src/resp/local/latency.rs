@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::{Context, lower};
-use crate::redis::{self, Latency, Spec};
+use crate::redis::{Latency, Spec};
 use crate::resp::decode::Arguments;
 use crate::resp::latency::Spikes;
 use crate::resp::settings::Setting;
@@ -73,19 +73,16 @@ fn histograms(context: &mut Context<'_>, words: Arguments<'_>) {
     let names: std::collections::BTreeSet<String> =
         (2..words.len()).map(|place| lower(words, place)).collect();
     let is_meant =
-        |row: &&Spec| names.is_empty() || names.contains(row.name) || names.contains(row.command().name);
-    let all = redis::rows()
-        .iter()
-        .filter(is_meant)
-        .map(|row| (row.name, context.door.latencies.rows[row.id].histogram()));
-    let all: Vec<_> = all.filter_map(|(name, buckets)| Some((name, buckets.last()?.1, buckets))).collect();
+        |row: &Spec| names.is_empty() || names.contains(row.name) || names.contains(row.command().name);
+    let all: Vec<_> = context.door.latencies.distributions().filter(|(row, _)| is_meant(row)).collect();
     let (out, version) = (&mut *context.out, context.session.version);
     out.map(all.len(), version);
-    for (name, calls, buckets) in all {
-        out.bulk(name.as_bytes());
+    for (row, distribution) in all {
+        let buckets = distribution.by_doubling_bounds();
+        out.bulk(row.name.as_bytes());
         out.map(2, version);
         out.bulk(b"calls");
-        out.count(calls);
+        out.count(distribution.count());
         out.bulk(b"histogram_usec");
         out.map(buckets.len(), version);
         buckets.into_iter().flat_map(<[u64; 2]>::from).for_each(|number| out.count(number));

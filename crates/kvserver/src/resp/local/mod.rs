@@ -250,7 +250,14 @@ impl Context<'_> {
 }
 
 /// Answers a checked request whose row is local or plain.
-pub(super) fn execute(context: &mut Context<'_>, spec: &Spec, words: Arguments<'_>) {
+pub(super) fn execute(context: &mut Context<'_>, spec: &'static Spec, words: Arguments<'_>) {
+    let (start, errors) = (fiber_runtime::time::now(), context.out.error_count());
+    answer(context, spec, words);
+    let took = fiber_runtime::time::now().saturating_duration_since(start);
+    context.door.note_call(context.connection, (spec, words), took, context.out.error_count() > errors);
+}
+
+fn answer(context: &mut Context<'_>, spec: &Spec, words: Arguments<'_>) {
     let local = match spec.run {
         Run::Local(local) => local,
         Run::Plain(_) if context.session.is_listening() && words.len() <= 2 => {

@@ -204,7 +204,7 @@ impl Session {
             } else {
                 self.note_reads(door, connection.id, spec, words);
                 calls.push(call(self.database, words));
-                parts.push(Part::OfProgram);
+                parts.push(Part::OfProgram(spec));
             }
             if is_monitored {
                 shown.extend(Line::new(self.database, &connection.peer, &words));

@@ -1,0 +1,178 @@
+//! The fiber that fills the history: it looks for events each second, takes a sample at the end of
+//! each period, and then fetches the samples of the other members.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use fiber_rpc::Channel;
+use fiber_runtime::time;
+use raft_core::core::Role;
+use raft_core::replica::Replica;
+
+use super::events::{self, Look, Standing};
+use super::history::{PERIOD_MS, Report, Sample, Update};
+use crate::metrics::process;
+use crate::node::Node;
+use crate::node::survey::{Heard, survey};
+use crate::resp::{CommandTotals, ServerHandle};
+use crate::wire::proto::{HistoryRequest, KvHistoryClient};
+
+const TICK: Duration = Duration::from_secs(1);
+
+/// So long after the end of a period, the other nodes have their samples.
+const SETTLED_MS: u64 = 1500;
+
+/// How long a member may take to answer.
+const PATIENCE: Duration = Duration::from_millis(800);
+
+/// Entries of the slow log in a report.
+const SLOW_COMMANDS: usize = 10;
+
+/// Returns when the node stops. `listener` is the one for Redis clients.
+pub(in crate::node) fn record_history(node: &Node, listener: Option<ServerHandle>) {
+    node.note_event(format!("Node {} started with version {}.", node.id, env!("CARGO_PKG_VERSION")));
+    let now_ms = node.cluster_time_ms();
+    let mut recorder = Recorder {
+        node,
+        listener,
+        look: Look { is_cut_off: true, ..Look::default() },
+        counted: Sample { time_ms: now_ms - now_ms % PERIOD_MS, ..Sample::default() },
+        counted_at: time::now(),
+        lacked_leader: false,
+        commands: VecDeque::from([CommandTotals::new()]),
+    };
+    recorder.report();
+    let mut fetched_ms = 0;
+    loop {
+        node.group.stop.tick(TICK);
+        if node.is_stopping() {
+            return;
+        }
+        recorder.look();
+        let now_ms = node.cluster_time_ms();
+        let ended_ms = now_ms - now_ms % PERIOD_MS;
+        if ended_ms != recorder.counted.time_ms {
+            recorder.sample(ended_ms);
+            recorder.report();
+        }
+        if ended_ms != fetched_ms && now_ms >= ended_ms + SETTLED_MS && fetch(node, ended_ms) {
+            fetched_ms = ended_ms;
+        }
+    }
+}
+
+struct Recorder<'a> {
+    node: &'a Node,
+    listener: Option<ServerHandle>,
+    look: Look,
+    /// The counts from the start to the last sample.
+    counted: Sample,
+    counted_at: Instant,
+    /// Since the last sample.
+    lacked_leader: bool,
+    /// The totals at each report of the last minute, oldest first.
+    commands: VecDeque<CommandTotals>,
+}
+
+impl Recorder<'_> {
+    fn look(&mut self) {
+        let (node, health) = (self.node, self.node.health_now());
+        let Some(raft) = node.group.replica.get().map(Replica::status) else {
+            self.lacked_leader = true;
+            return;
+        };
+        self.lacked_leader |= node.leader_now(raft.leader).is_none();
+        let members = health.members.iter().map(|it| (it.id, Standing { votes: it.votes, is_up: it.is_up }));
+        let knows_members = !health.is_cut_off && raft.leader.is_some();
+        let look = Look {
+            leads: (raft.role == Role::Leader).then_some(raft.term),
+            is_cut_off: health.is_cut_off,
+            members: if knows_members { members.collect() } else { self.look.members.clone() },
+            snapshots_installed: raft.counters.snapshots_installed,
+        };
+        let events = events::between(&self.look, &look, node.cluster_time_ms(), node.id.0);
+        node.history.lock(|history| events.into_iter().for_each(|event| history.add_event(event)));
+        self.look = look;
+    }
+
+    fn sample(&mut self, time_ms: u64) {
+        let (node, metrics, now) = (self.node, &self.node.metrics, time::now());
+        let clerks = &node.clerk_metrics;
+        let counted = Sample {
+            time_ms,
+            node: node.id.0,
+            requests: metrics.sum("kv_requests_total") + clerks.duration.count(),
+            failed: metrics.sum("kv_request_errors_total") + clerks.errors.get(),
+            errors: metrics.sum("kv_error_replies_total") + clerks.errors.get(),
+            latencies: metrics
+                .distribution(&["kv_request_duration_seconds", "kv_clerk_request_duration_seconds"]),
+            ..Sample::default()
+        };
+        let sample = Sample {
+            span_ms: (now - self.counted_at).as_millis() as u64,
+            requests: counted.requests - self.counted.requests,
+            failed: counted.failed - self.counted.failed,
+            errors: counted.errors - self.counted.errors,
+            latencies: counted.latencies.since(&self.counted.latencies),
+            lacked_leader: std::mem::take(&mut self.lacked_leader),
+            ..counted
+        };
+        (self.counted, self.counted_at) = (counted, now);
+        let members = node.member_entries();
+        node.history.lock(|history| {
+            history.add(sample);
+            history.trim(time_ms, |id| members.iter().any(|member| member.id == id));
+        });
+    }
+
+    fn report(&mut self) {
+        let (node, listener) = (self.node, self.listener.as_ref());
+        let totals = listener.map(ServerHandle::command_totals).unwrap_or_default();
+        let mut commands = totals.clone();
+        commands.retain(|name, (requests, time_us)| {
+            let earlier = self.commands[0].get(name).copied().unwrap_or_default();
+            (*requests, *time_us) = (*requests - earlier.0, *time_us - earlier.1);
+            *requests > 0
+        });
+        self.commands.push_back(totals);
+        if self.commands.len() as u64 > 60_000 / PERIOD_MS {
+            self.commands.pop_front();
+        }
+        let report = Report {
+            time_ms: node.cluster_time_ms(),
+            used_memory: node.group.store.view().memory_bytes(),
+            max_memory: node.group.memory_limit(),
+            evicts: node.group.evicts(),
+            usable_memory: process::usable_memory_bytes(),
+            disk_free: node.space.free_bytes(),
+            disk_total: node.space.total_bytes(),
+            redis_clients: listener.map_or(0, ServerHandle::clients),
+            certificate_expiry_ms: node.certificate_expiry().map(|it| it.as_millis() as u64),
+            backup: node.backup_status(),
+            backup_interval_ms: node.config.settings.backup_interval_ms.as_millis() as u64,
+            slow: listener.map(|it| it.slow_commands(SLOW_COMMANDS)).unwrap_or_default(),
+            commands,
+        };
+        node.history.lock(|history| history.reports.insert(node.id.0, report));
+    }
+}
+
+/// Asks the other members for what this node lacks. Returns false if there is more.
+fn fetch(node: &Node, ended_ms: u64) -> bool {
+    let members = node.group.replica.get().map(Replica::members).unwrap_or_default();
+    let known = node.history.lock(|history| history.known.clone());
+    let request = HistoryRequest { known: serde_json::json!(known).to_string() };
+    let deadline = node.group.call_deadline(PATIENCE);
+    let ask = move |channel: Channel| KvHistoryClient::new(channel).fetch(&request, deadline);
+    let mut is_complete = true;
+    for (id, heard) in survey(&node.transport, node.id, &members, deadline, ask) {
+        let Heard::Answer(answer) = heard else { continue };
+        let Ok(update) = serde_json::from_str::<Update>(&answer.json) else { continue };
+        is_complete &= !update.is_partial;
+        node.history.lock(|history| history.apply(id.0, update));
+    }
+    if is_complete {
+        node.history.lock(|history| history.complete_ms = ended_ms);
+    }
+    is_complete
+}
