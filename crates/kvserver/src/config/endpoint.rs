@@ -18,6 +18,16 @@ const PORT: u16 = 4318;
 pub struct Endpoint(pub(crate) Uri);
 
 impl Endpoint {
+    /// Reads the base URL of `OTEL_EXPORTER_OTLP_ENDPOINT`. The port is that of its scheme.
+    pub(crate) fn below(text: &str) -> Result<Endpoint, String> {
+        parse(text, 80, with_path_of_traces)
+    }
+
+    /// Reads the URL of `OTEL_EXPORTER_OTLP_TRACES_ENDPOINT`, which is used unchanged.
+    pub(crate) fn exactly(text: &str) -> Result<Endpoint, String> {
+        parse(text, 80, |path| Some(path.to_owned()))
+    }
+
     pub(crate) fn is_encrypted(&self) -> bool {
         self.0.scheme_str() == Some("https")
     }
@@ -32,9 +42,10 @@ impl Endpoint {
     }
 }
 
+/// Leaves out a query, which may hold a token.
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)
+        f.write_str(self.0.to_string().split('?').next().unwrap_or_default())
     }
 }
 
@@ -44,33 +55,43 @@ impl FromStr for Endpoint {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Endpoint, String> {
-        let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
-        let is_encrypted = scheme.eq_ignore_ascii_case("https");
-        if !is_encrypted && !scheme.eq_ignore_ascii_case("http") {
-            return Err(
-                "is not a URL that begins with http:// or https://: traces are sent over HTTP".to_owned()
-            );
-        }
-        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        // Neither a message nor the log must show a password.
-        if authority.contains('@') {
-            return Err("must not contain a password: put it into OTEL_EXPORTER_OTLP_HEADERS".to_owned());
-        }
-        let has_port =
-            authority.rsplit_once(':').is_some_and(|(host, _)| !host.contains(':') || host.ends_with(']'));
-        let (scheme, port) = if is_encrypted { ("https", 443) } else { ("http", PORT) };
-        let place = if has_port { authority.to_owned() } else { format!("{authority}:{port}") };
-        if !path.bytes().all(|byte| byte.is_ascii_graphic() && !matches!(byte, b'?' | b'#')) {
-            return Err(format!("{text:?} has a path that collectors do not have"));
-        }
-        let path = path.trim_end_matches('/');
-        let path = path.strip_suffix(PATH).unwrap_or(path);
-        // `Uri` accepts these three only percent-encoded.
-        let path = path.replace('<', "%3C").replace('>', "%3E").replace('`', "%60");
-        let url = format!("{scheme}://{place}{path}{PATH}").parse().ok().filter(|_| is_place(&place));
-        url.map(Endpoint)
-            .ok_or_else(|| format!("{text:?} is not a URL such as http://collector.example:4318"))
+        parse(text, PORT, with_path_of_traces)
     }
+}
+
+/// Returns `None` if the path has a query.
+fn with_path_of_traces(path: &str) -> Option<String> {
+    let base = path.trim_end_matches('/');
+    (!path.contains('?')).then(|| format!("{}{PATH}", base.strip_suffix(PATH).unwrap_or(base)))
+}
+
+/// `http_port` is the port of a URL with `http://` that names none.
+fn parse(text: &str, http_port: u16, complete: fn(&str) -> Option<String>) -> Result<Endpoint, String> {
+    let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
+    let is_encrypted = scheme.eq_ignore_ascii_case("https");
+    if !is_encrypted && !scheme.eq_ignore_ascii_case("http") {
+        return Err("is not a URL that begins with http:// or https://: traces are sent over HTTP".to_owned());
+    }
+    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    // Neither a message nor the log must show a password.
+    if authority.contains('@') {
+        return Err("must not contain a password: put it into OTEL_EXPORTER_OTLP_HEADERS".to_owned());
+    }
+    let shown = text.split('?').next().unwrap_or_default();
+    let has_port =
+        authority.rsplit_once(':').is_some_and(|(host, _)| !host.contains(':') || host.ends_with(']'));
+    let (scheme, port) = match (is_encrypted, text.contains("://")) {
+        (true, _) => ("https", 443),
+        (false, true) => ("http", http_port),
+        (false, false) => ("http", PORT),
+    };
+    let place = if has_port { authority.to_owned() } else { format!("{authority}:{port}") };
+    let path = complete(path).filter(|path| path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'#'));
+    let path = path.ok_or_else(|| format!("{shown:?} has a path or a query that collectors do not have"))?;
+    // `Uri` accepts these three only percent-encoded.
+    let path = path.replace('<', "%3C").replace('>', "%3E").replace('`', "%60");
+    let url = format!("{scheme}://{place}{path}").parse().ok().filter(|_| is_place(&place));
+    url.map(Endpoint).ok_or_else(|| format!("{shown:?} is not a URL such as http://collector.example:4318"))
 }
 
 #[cfg(test)]

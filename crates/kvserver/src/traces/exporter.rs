@@ -5,9 +5,9 @@
 //!                                     └── full: the span is dropped and counted
 //! ```
 //!
-//! A request never waits for the collector. Spans are repeated by the rules of OTLP: after the
-//! statuses 429, 502, 503 and 504, and if there is no answer. After a minute they are dropped, and
-//! counted.
+//! A request never waits for the collector. Spans are retried by the rules of OTLP: after the
+//! statuses 429, 502, 503 and 504, and if there is no answer. Retries back off, and none comes
+//! before the time that `Retry-After` names. After a minute the spans are dropped, and counted.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,13 +18,13 @@ use fiber_rpc::tls::ClientTls;
 use fiber_rpc::trace::{EndedSpan, SpanSink, TraceContext};
 use fiber_runtime::sync::WaitGroup;
 use fiber_runtime::sync::channel::{self, Receiver, Sender};
-use fiber_runtime::{Fiber, FiberBuilder, time};
+use fiber_runtime::{Fiber, FiberBuilder, offload, time};
 use prost::Message as _;
 
 use super::Endpoint;
 use super::environment::Environment;
 use super::otlp::{self, Clock, ExportResponse, KeyValue};
-use super::post::{Answer, post};
+use super::post::{Answer, gzip, post};
 use crate::config::Settings;
 use crate::metrics::{Counter, Registry};
 
@@ -40,13 +40,16 @@ pub(super) const GATHER: Duration = Duration::from_secs(1);
 /// How often the exporter takes spans out of the queue meanwhile.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// Time for one request.
+/// Time for one request, unless the environment names another.
 const REQUEST: Duration = Duration::from_secs(10);
+
+/// A longer `Retry-After` counts as this.
+const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
 
 /// How long the same spans are sent again and again.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The pauses between the attempts, unless the collector names one.
+/// The pauses between the attempts, unless the collector names a longer one.
 const PAUSES: BackoffConfig = BackoffConfig { initial: Duration::from_secs(1), max: Duration::from_secs(20) };
 
 /// Where operating systems keep the certificates of public authorities.
@@ -59,6 +62,8 @@ pub(super) struct Target {
     pub(super) endpoint: Endpoint,
     tls: Option<ClientTls>,
     headers: Vec<(String, String)>,
+    compresses: bool,
+    timeout: Duration,
     resource: Vec<KeyValue>,
 }
 
@@ -71,23 +76,33 @@ impl Target {
         id: u64,
         environment: &Environment,
     ) -> Result<Target, String> {
-        let tls =
-            endpoint.is_encrypted().then(|| tls(endpoint, settings.traces_ca.as_deref())).transpose()?;
+        let authorities = settings.traces_ca.as_deref().or(environment.authorities.as_deref());
+        let tls = endpoint.is_encrypted().then(|| tls(endpoint, authorities, environment)).transpose()?;
+        let encoding = environment.compresses.then(|| ("Content-Encoding".to_owned(), "gzip".to_owned()));
         Ok(Target {
             endpoint: endpoint.clone(),
             tls,
-            headers: environment.headers.clone(),
+            headers: environment.headers.iter().cloned().chain(encoding).collect(),
+            compresses: environment.compresses,
+            timeout: environment.timeout.unwrap_or(REQUEST),
             resource: resource(settings, id, environment),
         })
     }
 }
 
-fn tls(endpoint: &Endpoint, authorities: Option<&Path>) -> Result<ClientTls, String> {
+fn tls(
+    endpoint: &Endpoint,
+    authorities: Option<&Path>,
+    environment: &Environment,
+) -> Result<ClientTls, String> {
     let system = || AUTHORITIES.iter().map(PathBuf::from).find(|path| path.exists());
     let file = authorities.map(Path::to_owned).or_else(system);
-    let file =
-        file.ok_or("https needs the certificates of authorities, and this machine has none: set traces_ca")?;
+    let file = file.ok_or("https needs CA certificates, and this machine has none: set traces_ca")?;
     let builder = ClientTls::builder().root_file(file).server_name(endpoint.host()).protocols(&["http/1.1"]);
+    let builder = match &environment.identity {
+        Some((certificate, key)) => builder.identity_files(certificate, key),
+        None => builder,
+    };
     builder.build().map_err(|error| error.to_string())
 }
 
@@ -155,6 +170,7 @@ impl Exporter {
             spans: inbox,
             end,
             until: None,
+            not_before: time::now(),
             clock: Clock::new(),
             sent,
             dropped: Arc::clone(&dropped),
@@ -197,6 +213,8 @@ struct Work {
     /// Says that the node stops, and how long it waits.
     end: Receiver<Instant>,
     until: Option<Instant>,
+    /// No request is sent before this.
+    not_before: Instant,
     clock: Clock,
     sent: Arc<Counter>,
     dropped: Arc<Counter>,
@@ -245,12 +263,13 @@ impl Work {
         if count == 0 {
             return spans.clear();
         }
-        if self.is_cancelled() {
+        if self.is_cancelled() || !self.wait_for_turn() {
             self.dropped.add(count);
             return spans.clear();
         }
         self.clock.follow();
         let body = otlp::encode(&self.target.resource, spans.drain(..).flatten(), &self.clock);
+        let body = if self.target.compresses { offload(move || gzip(&body)) } else { body };
         let rejected = match self.deliver(&body) {
             Ok(rejected) => {
                 if std::mem::take(&mut self.is_failing) {
@@ -272,24 +291,32 @@ impl Work {
         let give_up = time::now() + PATIENCE;
         let mut pauses = Backoff::new(PAUSES, TraceContext::root(false).span_id().get());
         loop {
-            let deadline = self.until.unwrap_or(give_up).min(time::now() + REQUEST);
+            let deadline = self.until.unwrap_or(give_up).min(time::now() + self.target.timeout.min(PATIENCE));
             let Target { endpoint, tls, headers, .. } = &self.target;
             let (reason, pause) = match post(endpoint, tls.as_ref(), headers, body, deadline) {
                 Ok(Answer { status: 200..300, body, .. }) => return Ok(self.rejected(&body)),
                 Ok(Answer { status, retry_after, .. }) => {
-                    let may_repeat = matches!(status, 429 | 502 | 503 | 504);
-                    let pause = may_repeat.then(|| retry_after.unwrap_or_else(|| pauses.next_delay()));
+                    let asked = retry_after.unwrap_or_default().min(LONGEST_PAUSE);
+                    let pause =
+                        matches!(status, 429 | 502 | 503 | 504).then(|| asked.max(pauses.next_delay()));
                     (format!("it answers with status {status}"), pause)
                 }
                 Err(_) if self.is_cancelled() => ("it does not answer".to_owned(), None),
                 Err(error) => (error.to_string(), Some(pauses.next_delay())),
             };
             self.note_failure(&reason);
-            let Some(pause) = pause.filter(|pause| time::now() + *pause < give_up) else { return Err(()) };
-            if self.is_over_after(pause) {
+            // The pause holds for the next spans, too.
+            self.not_before = time::now() + pause.ok_or(())?;
+            if self.not_before >= give_up || !self.wait_for_turn() {
                 return Err(());
             }
         }
+    }
+
+    /// Waits until the next request may be sent. Returns false if the node stops before.
+    fn wait_for_turn(&mut self) -> bool {
+        let pause = self.not_before.saturating_duration_since(time::now());
+        pause.is_zero() || !self.is_over_after(pause)
     }
 
     /// Whether the node has stopped waiting for this fiber.

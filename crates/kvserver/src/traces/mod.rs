@@ -82,7 +82,8 @@ impl Traces {
         environment: &Environment,
     ) -> Result<Option<(Target, Share)>, String> {
         let endpoint = settings.traces_endpoint.as_ref().or(environment.endpoint.as_ref());
-        let Some(endpoint) = endpoint else { return Ok(None) };
+        let is_off = environment.samples_nothing && settings.traces_share.is_none();
+        let Some(endpoint) = endpoint.filter(|_| !is_off) else { return Ok(None) };
         let share = settings.traces_share.or(environment.share).unwrap_or_default();
         let target = Target::new(endpoint, settings, id, environment)?;
         Ok(Some((target, share)))

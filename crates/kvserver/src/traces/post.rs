@@ -5,7 +5,7 @@
 //! on a channel of `std`, which blocks the worker in a stripped program.
 
 use std::io::{self, Read as _, Write as _};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use fiber_rpc::tls::ClientTls;
 use ureq::config::Config;
@@ -29,7 +29,6 @@ pub(super) struct Answer {
     pub(super) status: u16,
     /// How long to wait before the next request.
     pub(super) retry_after: Option<Duration>,
-    /// Nothing if its length was not given first.
     pub(super) body: Vec<u8>,
 }
 
@@ -55,13 +54,26 @@ pub(super) fn post(
     let request = headers.iter().fold(request, |request, (name, value)| request.header(name, value));
     let mut response = request.send(body).map_err(explain)?;
     let retry_after = response.headers().get("retry-after");
-    let seconds = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
-    let body = response.body().content_length().map(|_| response.body_mut().read_to_vec());
     Ok(Answer {
         status: response.status().as_u16(),
-        retry_after: seconds.map(Duration::from_secs),
-        body: body.transpose().map_err(explain)?.unwrap_or_default(),
+        retry_after: retry_after.and_then(|value| pause(value.to_str().ok()?, SystemTime::now())),
+        body: response.body_mut().read_to_vec().map_err(explain)?,
     })
+}
+
+/// Reads `Retry-After`: seconds, or a date (RFC 9110, section 10.2.3).
+fn pause(text: &str, now: SystemTime) -> Option<Duration> {
+    let until = || Some(httpdate::parse_http_date(text).ok()?.duration_since(now).unwrap_or_default());
+    text.parse().ok().map(Duration::from_secs).or_else(until)
+}
+
+/// Compresses a body for `Content-Encoding: gzip` (RFC 1952).
+pub(super) fn gzip(body: &[u8]) -> Vec<u8> {
+    const CRC: crc::Crc<u32> = crc::Crc::<u32>::new(&crc::CRC_32_ISO_HDLC);
+    // Deflate, no name, no time, an unknown system.
+    const HEADER: &[u8] = &[0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
+    let deflated = miniz_oxide::deflate::compress_to_vec(body, 1);
+    [HEADER, &deflated, &CRC.checksum(body).to_le_bytes(), &(body.len() as u32).to_le_bytes()].concat()
 }
 
 fn explain(error: Error) -> io::Error {
@@ -180,9 +192,27 @@ mod tests {
             let whole = answer(text).unwrap();
             assert_eq!((whole.status, &*whole.body), (429, &b"abc"[..]));
             assert_eq!(whole.retry_after, Some(Duration::from_secs(7)));
-            let chunked = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n";
-            assert_eq!(answer(chunked).unwrap().status, 200);
+            let chunked =
+                b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n1\r\nc\r\n0\r\n\r\n";
+            assert_eq!(answer(chunked).unwrap().body, b"abc");
         });
+    }
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date() {
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(86_400);
+        let texts = ["120", "Fri, 02 Jan 1970 00:01:30 GMT", "Thu, 01 Jan 1970 00:00:00 GMT", "-1", "soon"];
+        let seconds = texts.map(|text| pause(text, now).map(|pause| pause.as_secs()));
+        assert_eq!(seconds, [Some(120), Some(90), Some(0), None, None]);
+    }
+
+    #[test]
+    fn gzip_reads_a_compressed_body() {
+        let (body, file) = (b"span ".repeat(1000), tempfile::NamedTempFile::new().unwrap());
+        std::fs::write(&file, gzip(&body)).unwrap();
+        let read =
+            std::process::Command::new("gzip").arg("-dc").stdin(file.reopen().unwrap()).output().unwrap();
+        assert!(read.status.success() && read.stdout == body && gzip(&body).len() < 200, "{read:?}");
     }
 
     #[test]

@@ -191,14 +191,33 @@ fn spans_are_sent_again_after_errors_that_pass() {
             ["429 Too Many Requests", "503 Unavailable"].map(|status| format!("{status}\r\n{retry}"));
         let collector = Collector::answering(&[&busy, &away]);
         let bench = Bench::new(&collector.url());
+        let start = time::now();
         bench.span("one");
         bench.wait_for_counts((1, 0));
+        assert!(time::now() >= start + Duration::from_millis(1500), "retries back off");
         let spans = collector.spans();
         assert_eq!((spans.len(), &*spans[0].0, &*spans[0].1.name), (1, "7", "one"));
         let span = &spans[0].1;
         assert_eq!((span.trace_id.len(), span.span_id.len(), span.parent_span_id.len()), (16, 8, 0));
         assert!(span.start_time_unix_nano > 1_700_000_000_000_000_000);
         assert!(span.end_time_unix_nano >= span.start_time_unix_nano);
+    });
+}
+
+#[test]
+fn a_long_retry_after_holds_for_later_spans() {
+    in_runtime(|| {
+        for seconds in [120, u64::MAX] {
+            let busy =
+                format!("429 Too Many Requests\r\nRetry-After: {seconds}\r\nContent-Length: 0\r\n\r\n");
+            let collector = Collector::answering(&[&busy]);
+            let bench = Bench::new(&collector.url());
+            bench.span("throttled");
+            bench.wait_for_counts((0, 1));
+            bench.span("later");
+            bench.exporter.finish(time::now() + PATIENCE);
+            assert_eq!((bench.counts(), collector.spans().len()), ((0, 2), 0));
+        }
     });
 }
 
@@ -294,7 +313,7 @@ fn the_conf_file_has_precedence_over_the_environment() {
         share: Some("0.5".parse().unwrap()),
         service: Some("orders".to_owned()),
         attributes: vec![("team".to_owned(), "a".to_owned()), ("service.version".to_owned(), "9".to_owned())],
-        headers: Vec::new(),
+        ..Environment::default()
     };
     let plan = |settings: &Settings, environment: &Environment| {
         let (target, share) = Traces::plan(settings, 0, environment).unwrap()?;
@@ -305,6 +324,8 @@ fn the_conf_file_has_precedence_over_the_environment() {
     assert_eq!(plan(&settings, &environment), Some(("http://127.0.0.1:1/v1/traces".to_owned(), 0.5)));
     settings.traces_endpoint = Some("http://127.0.0.1:2".parse().unwrap());
     assert_eq!(plan(&settings, &Environment::default()).unwrap().1, 1.0);
+    let off = Environment { samples_nothing: true, ..Environment::default() };
+    assert_eq!(plan(&settings, &off), None);
     settings.traces_share = Some("1%".parse().unwrap());
     assert_eq!(plan(&settings, &environment), Some(("http://127.0.0.1:2/v1/traces".to_owned(), 0.01)));
 }
