@@ -64,6 +64,11 @@ impl Endpoints {
         self.nodes.len()
     }
 
+    /// The way to a node that need not be one of the list.
+    pub(super) fn channel(&self, node: SocketAddr) -> Channel {
+        self.pool.channel(node)
+    }
+
     /// The way to a node, by its place in the list, for watches.
     pub(super) fn watching_channel(&self, node: usize) -> Channel {
         self.watching.channel(self.nodes[node])

@@ -1,16 +1,22 @@
 //! Changes of the cluster itself. They may all be repeated, so a lost answer only means another
 //! attempt.
 
-use std::time::Instant;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
 
 use fiber_rpc::{CallError, Channel, Code};
 use fiber_runtime::time;
 
 use super::{Clerk, ClerkError};
+use crate::slots::Wish;
 use crate::wire::is_refusal;
 use crate::wire::proto::{
     ChangeMemberRequest, KvMembersClient, ListMembersRequest, MemberEntry, TransferRequest,
 };
+use crate::wire::shards::{self, Report};
+
+/// Time for a report on the shards. A node waits for those that do not answer.
+const REPORT_TIME: Duration = Duration::from_secs(4);
 
 impl Clerk {
     /// The members of the cluster, as some node knows them.
@@ -39,9 +45,33 @@ impl Clerk {
         self.ask_members(|client, deadline| client.transfer(&request, deadline).map(drop))
     }
 
+    /// The report on all shards, from some node.
+    pub(crate) fn shards(&self) -> Result<Report, ClerkError> {
+        self.ask_cluster(|channel, _| shards::list(channel, time::now() + REPORT_TIME))
+    }
+
+    /// The same from one node, which may be of any shard.
+    pub(crate) fn shards_at(&self, node: SocketAddr) -> Result<Report, CallError> {
+        shards::list(self.shared.endpoints.channel(node), time::now() + REPORT_TIME)
+    }
+
+    /// Sets the goal of the shards, and does not wait until it is reached.
+    pub(crate) fn change_shards(&self, wish: &Wish, dry_run: bool) -> Result<Report, ClerkError> {
+        self.ask_cluster(|channel, end| {
+            shards::change(channel, wish, dry_run, end.max(time::now() + REPORT_TIME))
+        })
+    }
+
     fn ask_members<T>(
         &self,
         call: impl Fn(KvMembersClient<Channel>, Instant) -> Result<T, CallError>,
+    ) -> Result<T, ClerkError> {
+        self.ask_cluster(|channel, deadline| call(KvMembersClient::new(channel), deadline))
+    }
+
+    fn ask_cluster<T>(
+        &self,
+        call: impl Fn(Channel, Instant) -> Result<T, CallError>,
     ) -> Result<T, ClerkError> {
         let mut attempts = self.attempts();
         let mut uncertain = false;
@@ -50,10 +80,10 @@ impl Clerk {
             let config = self.shared.config;
             let deadline = attempts.deadline.min(time::now() + config.timeout / 2);
             let answer = self.shared.endpoints.ask(|channel| {
-                let client = KvMembersClient::new(channel);
+                let client = KvMembersClient::new(channel.clone());
                 // So a node that is gone costs the time of a short attempt only.
                 client.list(&ListMembersRequest {}, deadline.min(time::now() + config.attempt_timeout))?;
-                call(client, deadline)
+                call(channel, deadline)
             });
             match answer {
                 Ok(answer) => return Ok(answer),
@@ -66,7 +96,7 @@ impl Clerk {
                     return Err(ClerkError::Invalid { message: status.to_string() });
                 }
                 Err(error) => {
-                    uncertain |= !matches!(error, CallError::NotSent { .. });
+                    uncertain |= !error.is_not_executed();
                     attempts.note(error.to_string());
                 }
             }

@@ -12,6 +12,7 @@ use super::credentials::LoginArguments;
 use super::endpoints::{self, Place, address, place};
 use super::operations::{self, duration};
 use super::pages::Pages;
+use super::shards::ShardCommand;
 use super::tls::TlsArguments;
 use crate::command::ReadMode;
 use crate::config::Config;
@@ -186,7 +187,7 @@ pub(super) enum Command {
         #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
         from: Option<u64>,
     },
-    /// Show role, term, leader and indices of each member; fails unless all are up
+    /// Show role, term, leader and indices of each member of each shard; fails unless all are up
     Status,
     /// Show live statistics of each node: throughput, latency, clients, CPU and memory; q quits
     Top {
@@ -206,6 +207,14 @@ pub(super) enum Command {
     Member {
         #[command(subcommand)]
         action: MemberCommand,
+    },
+    /// Show or change the shards, and move slots between them
+    ///
+    /// Any node of any shard takes these commands, and each may be repeated. The cluster moves the
+    /// slots by itself, so a move goes on if kvctl is interrupted.
+    Shard {
+        #[command(subcommand)]
+        action: ShardCommand,
     },
     /// Transfer the leadership to another node
     Transfer {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::clerk::BlockingClerk;
 use crate::command::{Health, NodeStatus};
 use crate::config::{Config, is_place, look_up, node_lines};
+use crate::wire::shards::Report;
 
 /// How long a port may take to show what it is for.
 const PATIENCE: Duration = Duration::from_millis(300);
@@ -87,6 +88,18 @@ impl Endpoint {
     /// Which members are up, if the node reports that.
     pub(super) fn health(&self, clerk: &BlockingClerk) -> Option<Health> {
         self.found.iter().flatten().find_map(|&address| clerk.run(move |clerk| clerk.health(address)).ok())
+    }
+
+    /// The node's report on all shards, or why there is none.
+    pub(super) fn shards(&self, clerk: &BlockingClerk) -> Result<Report, String> {
+        let mut problem = String::new();
+        for &address in self.found.as_ref().map_err(String::clone)? {
+            match clerk.run(move |clerk| clerk.shards_at(address)) {
+                Ok(report) => return Ok(report),
+                Err(error) => problem = error.to_string(),
+            }
+        }
+        Err(problem)
     }
 
     /// Returns whether something accepts connections there.

@@ -25,6 +25,8 @@ mod pages;
 mod progress;
 mod prompt;
 mod redis;
+mod shards;
+mod states;
 mod survey;
 mod table;
 mod terminal;
@@ -49,7 +51,9 @@ use endpoints::{Endpoint, addresses};
 pub use offline::OfflineBackup;
 use output::Output;
 pub use pages::Pages;
-use survey::Survey;
+#[doc(hidden)]
+pub use shards::join_shards;
+use survey::Surveys;
 pub use terminal::{say, show_usage};
 
 /// Exit status: done.
@@ -274,11 +278,12 @@ impl Session {
                 Ok(OK)
             }
             Command::Status => {
-                let survey = Survey::take(clerk, endpoints);
-                output.nodes(&survey);
-                Ok(if survey.is_healthy() { OK } else { FAILED })
+                let surveys = Surveys::take(clerk, endpoints, None);
+                output.nodes(&surveys);
+                Ok(if surveys.each().all(|(_, survey)| survey.is_healthy()) { OK } else { FAILED })
             }
             Command::Member { action } => members::run(self, action),
+            Command::Shard { action } => shards::run(self, action),
             Command::Transfer { node, .. } => members::transfer(self, *node),
             Command::Backup { file } => {
                 output.saved(file, backup::backup(clerk, file).map_err(Failure::Start)?);

@@ -26,6 +26,18 @@ impl Progress {
         self.show(|| format!("{keys} of about {total} keys"));
     }
 
+    /// Shows the slots that have moved, and the keys of the move in progress.
+    pub(super) fn slots(&mut self, slots: usize, total: usize, keys: u64) {
+        self.show(|| format!("{slots} of {total} slots moved, {keys:>9} keys in transit"));
+    }
+
+    /// Ends the line, so that the next output begins a new one.
+    pub(super) fn end_line(&mut self) {
+        if std::mem::take(&mut self.has_shown) {
+            let _ = writeln!(io::stderr());
+        }
+    }
+
     fn show(&mut self, text: impl FnOnce() -> String) {
         if self.is_wanted && self.shown.elapsed() >= Duration::from_secs(1) {
             (self.shown, self.has_shown) = (Instant::now(), true);
@@ -36,10 +48,7 @@ impl Progress {
 }
 
 impl Drop for Progress {
-    /// Ends the line, so that the next output begins a new one.
     fn drop(&mut self) {
-        if self.has_shown {
-            let _ = writeln!(io::stderr());
-        }
+        self.end_line();
     }
 }

@@ -7,6 +7,7 @@ use std::time::Instant;
 use super::endpoints::Endpoint;
 use crate::clerk::BlockingClerk;
 use crate::command::{Health, NodeStatus, Role};
+use crate::wire::shards::{Listed, Report};
 
 /// One node in a [`Survey`].
 #[derive(Clone, Debug)]
@@ -18,7 +19,47 @@ pub(super) struct Look {
     pub(super) status: Result<NodeStatus, String>,
 }
 
-/// The cluster at about one moment.
+/// All shards at about one moment.
+pub(super) struct Surveys {
+    /// The cluster or shard at the given addresses.
+    pub(super) given: Survey,
+    /// `None` without shards.
+    pub(super) report: Option<Report>,
+    /// One for each shard of the report.
+    shards: Vec<Survey>,
+}
+
+impl Surveys {
+    /// Asks the nodes at `endpoints`, and those of all shards that they name. If they do not answer,
+    /// the shards are those of the `earlier` report.
+    pub(super) fn take(clerk: &BlockingClerk, endpoints: &[Endpoint], earlier: Option<&Report>) -> Surveys {
+        let given = Survey::take(clerk, endpoints);
+        let mut answering = given.nodes.iter().filter(|look| look.status.is_ok());
+        let report = answering.find_map(|look| Endpoint::new(look.place.clone()).shards(clerk).ok());
+        let report = report.or_else(|| earlier.cloned()).filter(|report| report.enabled);
+        let shards = at_once(report.as_ref().map_or(&[], |report| &report.shards), |shard: &Listed| {
+            if given.nodes.iter().any(|look| look.status.is_ok() && shard.nodes.contains(&look.place)) {
+                return given.clone();
+            }
+            Survey::take(clerk, &Vec::from_iter(shard.nodes.iter().cloned().map(Endpoint::new)))
+        });
+        Surveys { given, report, shards }
+    }
+
+    /// Each shard, or without shards the cluster.
+    pub(super) fn each(&self) -> impl Iterator<Item = (Option<&Listed>, &Survey)> {
+        let shards = self.report.iter().flat_map(|report| &report.shards).map(Some).zip(&self.shards);
+        shards.chain(self.report.is_none().then_some((None, &self.given)))
+    }
+
+    /// The nodes of all shards.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = &Look> {
+        self.each().flat_map(|(_, survey)| &survey.nodes)
+    }
+}
+
+/// One cluster or shard at about one moment.
+#[derive(Clone)]
 pub(super) struct Survey {
     /// The members, then other nodes that answer at a given address. If no node answers: the given
     /// addresses.
@@ -84,8 +125,13 @@ fn ask(clerk: &BlockingClerk, endpoints: &[Endpoint]) -> Vec<Look> {
         let id = status.as_ref().ok().map(|status| status.id);
         Look { id, place: endpoint.place.clone(), at: Instant::now(), status }
     };
+    at_once(endpoints, ask_one)
+}
+
+/// Calls `ask` for each item, on a thread of its own.
+fn at_once<T: Sync, R: Send>(items: &[T], ask: impl Fn(&T) -> R + Sync) -> Vec<R> {
     std::thread::scope(|scope| {
-        let asked: Vec<_> = endpoints.iter().map(|endpoint| scope.spawn(move || ask_one(endpoint))).collect();
+        let asked: Vec<_> = items.iter().map(|item| scope.spawn(|| ask(item))).collect();
         asked.into_iter().map(|thread| thread.join().expect("asking a node does not panic")).collect()
     })
 }

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
-use super::survey::{Look, Survey};
+use super::survey::{Look, Surveys};
 use super::terminal::StopKeys;
 use super::{FAILED, Failure, OK, Session};
 use crate::command::NodeStatus;
@@ -17,9 +17,9 @@ const CLEAR: &str = "\x1b[H\x1b[J";
 /// Shows the nodes until there were enough tables, a key stops it, or nothing reads them any more.
 pub(super) fn show(session: &Session, interval: Duration, count: Option<u64>) -> Result<u8, Failure> {
     let clears = io::stdout().is_terminal() && !session.output.is_json();
-    let look = || Survey::take(&session.clerk, &session.endpoints);
+    let look = |earlier: Option<&_>| Surveys::take(&session.clerk, &session.endpoints, earlier);
     let keys = StopKeys::listen();
-    let mut before = look();
+    let mut before = look(None);
     let mut tables = 0;
     loop {
         match &keys {
@@ -27,22 +27,21 @@ pub(super) fn show(session: &Session, interval: Duration, count: Option<u64>) ->
             Some(_) => {}
             None => std::thread::sleep(interval),
         }
-        let now = look();
+        let now = look(before.report.as_ref());
         if clears {
             let _ = io::stdout().write_all(CLEAR.as_bytes()); // the table will fail as well
         }
         // A new member has done nothing so far.
         let figures = |now: &Look| {
-            Figures::new(before.nodes.iter().find(|before| before.place == now.place).unwrap_or(now), now)
+            Figures::new(before.nodes().find(|before| before.place == now.place).unwrap_or(now), now)
         };
-        let figures: Vec<Figures> = now.nodes.iter().map(figures).collect();
-        if session.output.figures(&figures, &now.health).is_err() {
+        if session.output.figures(&now, figures).is_err() {
             return Ok(OK);
         }
         tables += 1;
         if count == Some(tables) {
-            let answers = now.nodes.iter().any(|look| look.status.is_ok());
-            if let Some(Err(reason)) = now.nodes.first().map(|look| &look.status).filter(|_| !answers) {
+            let answers = now.nodes().any(|look| look.status.is_ok());
+            if let Some(Err(reason)) = now.nodes().next().map(|look| &look.status).filter(|_| !answers) {
                 say!("kvctl: {reason}");
             }
             return Ok(if answers { OK } else { FAILED });

@@ -117,13 +117,11 @@ pub(crate) fn describe(caller: impl Caller, deadline: Instant) -> Result<Descrip
 }
 
 /// The map is that of shard 0 if it answers, and otherwise the node's copy.
-#[cfg_attr(not(test), expect(dead_code, reason = "kvctl calls it"))]
 pub(crate) fn list(caller: impl Caller, deadline: Instant) -> Result<Report, CallError> {
     read(KvShardsClient::new(caller).list(&ShardsRequest::default(), deadline)?)
 }
 
 /// A wish that cannot be granted is refused with `InvalidArgument`; `Unavailable` may pass.
-#[cfg_attr(not(test), expect(dead_code, reason = "kvctl calls it"))]
 pub(crate) fn change(
     caller: impl Caller,
     wish: &Wish,

@@ -17,6 +17,7 @@ mod members;
 mod monitoring;
 mod operator;
 mod prompt;
+mod shards;
 
 use std::io::{BufRead, BufReader, Read, Write as _};
 use std::net::{TcpListener, TcpStream};

@@ -1,4 +1,4 @@
-//! `kvserver cluster`: the nodes of a conf file as child processes of this one.
+//! `kvserver cluster`: the nodes of a conf file as child processes of this one, once for each shard.
 //!
 //! Every child is told to stop by closing its standard input. That also happens when this process
 //! dies in whatever way, so no node outlives it unnoticed. A child that ends is reported and not
@@ -23,6 +23,7 @@ use kvserver::node::stop_signals;
 use signal_hook::consts::{SIGCHLD, SIGHUP};
 use signal_hook::iterator::Signals;
 
+use crate::shards::{self, Shard};
 use crate::{SettingArguments, environment};
 
 /// How long the nodes may take to elect a leader before that is remarked upon.
@@ -35,14 +36,22 @@ const STOP_MARGIN: Duration = Duration::from_secs(3);
 const DEFAULT_NODES: usize = 3;
 
 /// A running node.
-struct Node {
+struct Node<'a> {
+    shard: &'a Shard,
     id: u64,
     child: Child,
     ended: bool,
 }
 
+impl Node<'_> {
+    fn name(&self) -> String {
+        self.shard.node_name(self.id)
+    }
+}
+
 pub(crate) fn run(
     count: Option<usize>,
+    wanted_shards: Option<usize>,
     log_dir: Option<PathBuf>,
     settings: &SettingArguments,
 ) -> Result<(), String> {
@@ -58,7 +67,10 @@ pub(crate) fn run(
             file.display()
         ));
     }
-    let settings = &with_shared_cores(settings, &config);
+    let shard_count = shards::count(&config, wanted_shards)?;
+    let settings = with_shared_cores(settings, &config, shard_count.unwrap_or(1));
+    let stop_time = config.settings.stop_timeout_ms + STOP_MARGIN;
+    let shards = shards::lay_out(settings, config, shard_count)?;
     if let Some(dir) = &log_dir {
         std::fs::create_dir_all(dir)
             .map_err(|error| format!("cannot create log directory {}: {error}", dir.display()))?;
@@ -69,22 +81,24 @@ pub(crate) fn run(
 
     let program = std::env::current_exe().map_err(|error| format!("cannot find this program: {error}"))?;
     let mut nodes = Vec::new();
-    for id in config.nodes.keys() {
-        let arguments = node_arguments(*id, file, settings)?;
-        nodes.push(start(&program, *id, &arguments, settings, log_dir.as_deref())?);
+    for shard in &shards {
+        for id in shard.config.nodes.keys() {
+            nodes.push(start(&program, shard, *id, log_dir.as_deref())?);
+        }
     }
     let stopping = Arc::new(AtomicBool::new(false));
     let announcer = std::thread::spawn({
-        let (config, file, stopping) = (config.clone(), file.to_owned(), Arc::clone(&stopping));
+        let (shards, stopping) = (shards.clone(), Arc::clone(&stopping));
         let pids: Vec<u32> = nodes.iter().map(|node| node.child.id()).collect();
-        move || announce(&config, &file, &pids, &stopping)
+        move || announce(&shards, wanted_shards.is_some(), &pids, &stopping)
     });
 
-    let deadline = watch(&mut signals, &mut nodes, &config, &program, file, settings);
+    let is_told_to_stop = watch(&mut signals, &mut nodes, &program);
     stopping.store(true, Ordering::Release);
-    let result = match deadline {
-        None => Err("every node has ended".to_owned()),
-        Some(deadline) => stop(nodes, deadline, &mut signals),
+    let result = if is_told_to_stop {
+        stop(nodes, Instant::now() + stop_time, &mut signals)
+    } else {
+        Err("every node has ended".to_owned())
     };
     if announcer.join().is_err() {
         return Err("the thread that announces the cluster panicked".to_owned());
@@ -118,22 +132,22 @@ fn with_conf_file(settings: &SettingArguments, count: Option<usize>) -> Result<S
 
 /// Gives each node its share of the cores, unless the number of workers is set. More workers than
 /// cores would only wake each other and wait for a CPU.
-fn with_shared_cores(settings: &SettingArguments, config: &Config) -> SettingArguments {
+fn with_shared_cores(settings: &SettingArguments, config: &Config, shards: usize) -> SettingArguments {
     let mut settings = settings.clone();
     if config.settings.workers == 0 {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         settings.set.retain(|(key, _)| !key.eq_ignore_ascii_case("workers"));
-        settings.set.push(("workers".to_owned(), cores.div_ceil(config.nodes.len()).to_string()));
+        settings.set.push(("workers".to_owned(), cores.div_ceil(config.nodes.len() * shards).to_string()));
     }
     settings
 }
 
 /// The arguments with which one node is run, by this process or by hand.
-fn node_arguments(id: u64, file: &Path, settings: &SettingArguments) -> Result<Vec<String>, String> {
+fn node_arguments(id: u64, settings: &SettingArguments) -> Result<Vec<String>, String> {
     let text = |path: &Path| {
         path.to_str().map(str::to_owned).ok_or_else(|| format!("{} is not UTF-8", path.display()))
     };
-    let mut arguments = vec!["--id".to_owned(), id.to_string(), "-f".to_owned(), text(file)?];
+    let mut arguments = vec!["--id".to_owned(), id.to_string(), "-f".to_owned(), text(settings.conf_file())?];
     if let Some(data) = &settings.data {
         arguments.extend(["--data".to_owned(), text(data)?]);
     }
@@ -144,23 +158,22 @@ fn node_arguments(id: u64, file: &Path, settings: &SettingArguments) -> Result<V
     Ok(arguments)
 }
 
-fn start(
-    program: &Path,
-    id: u64,
-    arguments: &[String],
-    settings: &SettingArguments,
-    log_dir: Option<&Path>,
-) -> Result<Node, String> {
+fn start<'a>(program: &Path, shard: &'a Shard, id: u64, log_dir: Option<&Path>) -> Result<Node<'a>, String> {
+    let (settings, name) = (&shard.settings, shard.node_name(id));
     let mut command = Command::new(program);
     for (key, secret) in settings.set.iter().filter(|(key, _)| is_secret(key)) {
         command.env(format!("{ENVIRONMENT_PREFIX}{}", key.to_uppercase().replace('-', "_")), secret);
     }
     // A group of its own: Ctrl-C in a terminal reaches this process only, which then shuts the
     // nodes down gracefully.
-    command.args(arguments).arg("--stop-with-stdin").stdin(Stdio::piped()).process_group(0);
+    command
+        .args(node_arguments(id, settings)?)
+        .arg("--stop-with-stdin")
+        .stdin(Stdio::piped())
+        .process_group(0);
     match log_dir {
         Some(dir) => {
-            let path = dir.join(format!("node-{id}.log"));
+            let path = dir.join(format!("{}.log", name.replace(' ', "-")));
             let log = File::options().create(true).append(true).open(&path);
             let log = log.and_then(|log| Ok((log.try_clone()?, log)));
             let (out, err) = log.map_err(|error| format!("cannot open {}: {error}", path.display()))?;
@@ -170,24 +183,24 @@ fn start(
             command.stdout(Stdio::piped()).stderr(Stdio::piped());
         }
     }
-    let mut child = command.spawn().map_err(|error| format!("cannot start node {id}: {error}"))?;
+    let mut child = command.spawn().map_err(|error| format!("cannot start {name}: {error}"))?;
     if let Some(out) = child.stdout.take() {
-        relay(id, out);
+        relay(name.clone(), out);
     }
     if let Some(err) = child.stderr.take() {
-        relay(id, err);
+        relay(name, err);
     }
-    Ok(Node { id, child, ended: false })
+    Ok(Node { shard, id, child, ended: false })
 }
 
-/// Copies a node's lines to standard error with its number before them, until the node closes its
+/// Copies a node's lines to standard error with its name before them, until the node closes its
 /// end.
-fn relay(id: u64, from: impl Read + Send + 'static) {
+fn relay(name: String, from: impl Read + Send + 'static) {
     std::thread::spawn(move || {
         let mut lines = BufReader::new(from);
         let mut line = Vec::new();
         while lines.read_until(b'\n', &mut line).is_ok_and(|length| length > 0) {
-            let mut out = format!("node {id} | ").into_bytes();
+            let mut out = format!("{name} | ").into_bytes();
             out.extend_from_slice(line.strip_suffix(b"\n").unwrap_or(&line));
             out.push(b'\n');
             // An error means that standard error is closed. The loop goes on reading, because the
@@ -198,40 +211,33 @@ fn relay(id: u64, from: impl Read + Send + 'static) {
     });
 }
 
-/// Waits for a signal to stop and gives the time by which the nodes must have ended; nothing if all
-/// ended before.
-fn watch(
-    signals: &mut Signals,
-    nodes: &mut [Node],
-    config: &Config,
-    program: &Path,
-    file: &Path,
-    settings: &SettingArguments,
-) -> Option<Instant> {
+/// Waits for a signal to stop. False if all nodes ended before.
+fn watch(signals: &mut Signals, nodes: &mut [Node<'_>], program: &Path) -> bool {
     for signal in signals.forever() {
         if signal != SIGCHLD {
-            return Some(Instant::now() + config.settings.stop_timeout_ms + STOP_MARGIN);
+            return true;
         }
         for node in nodes.iter_mut().filter(|node| !node.ended) {
             let Ok(Some(status)) = node.child.try_wait() else { continue };
             node.ended = true;
-            let mut again = node_arguments(node.id, file, settings).unwrap_or_default();
+            let settings = &node.shard.settings;
+            let mut again = node_arguments(node.id, settings).unwrap_or_default();
             for (key, _) in settings.set.iter().filter(|(key, _)| is_secret(key)) {
                 again.extend(["--set".to_owned(), format!("{key}=...")]);
             }
             say!(
-                "kvserver: node {} (pid {}) {}. It is not started again; to do so:\n  {}",
-                node.id,
+                "kvserver: {} (pid {}) {}. It is not started again; to do so:\n  {}",
+                node.name(),
                 node.child.id(),
                 describe(status),
                 command_line(program, &again),
             );
         }
         if nodes.iter().all(|node| node.ended) {
-            return None;
+            break;
         }
     }
-    None
+    false
 }
 
 /// A command as it is typed in a shell.
@@ -256,7 +262,7 @@ fn describe(status: ExitStatus) -> String {
 
 /// Lets the nodes stop, kills those that do not, and says which did not end well. A second signal
 /// kills at once.
-fn stop(mut nodes: Vec<Node>, deadline: Instant, signals: &mut Signals) -> Result<(), String> {
+fn stop(mut nodes: Vec<Node<'_>>, deadline: Instant, signals: &mut Signals) -> Result<(), String> {
     say!("kvserver: stopping {} nodes", nodes.iter().filter(|node| !node.ended).count());
     let mut bad = Vec::new();
     for node in nodes.iter_mut().filter(|node| !node.ended) {
@@ -271,7 +277,7 @@ fn stop(mut nodes: Vec<Node>, deadline: Instant, signals: &mut Signals) -> Resul
                 Ok(Some(status)) => {
                     node.ended = true;
                     if !status.success() {
-                        bad.push(format!("node {} {}", node.id, describe(status)));
+                        bad.push(format!("{} {}", node.name(), describe(status)));
                     }
                 }
                 Ok(None) if hurry => {
@@ -281,7 +287,7 @@ fn stop(mut nodes: Vec<Node>, deadline: Instant, signals: &mut Signals) -> Resul
                 Ok(None) => {}
                 Err(error) => {
                     node.ended = true;
-                    bad.push(format!("node {}: {error}", node.id));
+                    bad.push(format!("{}: {error}", node.name()));
                 }
             }
         }
@@ -290,23 +296,50 @@ fn stop(mut nodes: Vec<Node>, deadline: Instant, signals: &mut Signals) -> Resul
     if bad.is_empty() { Ok(()) } else { Err(bad.join("; ")) }
 }
 
-/// Waits for a leader and prints the addresses of all nodes. The process ids show that the answers
-/// come from these nodes, and not from others at the same addresses.
-fn announce(config: &Config, file: &Path, pids: &[u32], stopping: &AtomicBool) {
-    // Each node listens on the first address of its name.
-    let address = |id: &u64| look_up(&config.member(*id)?.rpc).ok()?.first().copied();
-    let endpoints: Vec<SocketAddr> =
-        config.nodes.iter().map(|(id, node)| address(id).unwrap_or(node.rpc)).collect();
-    let attempt = Duration::from_millis(500);
-    let clerk_config = ClerkConfig { attempt_timeout: attempt, ..Default::default() };
+/// Waits for the leaders, with `joins` makes one store of the shards, and prints the addresses of
+/// all nodes.
+fn announce(shards: &[Shard], joins: bool, pids: &[u32], stopping: &AtomicBool) {
+    let is_stopping = || stopping.load(Ordering::Acquire);
+    let config = &shards[0].config;
+    let attempt_timeout = Duration::from_millis(500);
+    let clerk_config = ClerkConfig { attempt_timeout, ..Default::default() };
     let clerk = config.client_tls().map_err(std::io::Error::other).and_then(|tls| {
         let credentials = Credentials::Secret(config.settings.read_cluster_secret()?);
-        BlockingClerk::with_credentials(endpoints.clone(), clerk_config, tls, credentials)
+        BlockingClerk::with_credentials(endpoints(config), clerk_config, tls, credentials)
     });
     let clerk = match clerk {
         Ok(clerk) => clerk,
         Err(error) => return say!("kvserver: cannot ask the nodes for their state: {error}"),
     };
+    let await_one = |(shard, pids)| await_leader(&clerk, shard, pids, stopping);
+    let states = shards.iter().zip(pids.chunks(config.nodes.len())).map(await_one).collect();
+    let Some::<Vec<_>>(states) = states else { return };
+    if joins && let Err(problem) = shards::join(shards, &clerk, PATIENCE, &is_stopping) {
+        if !is_stopping() {
+            say!("kvserver: cannot set up the shards: {problem}. The nodes keep running");
+        }
+        return;
+    }
+    print_table(shards, &states);
+}
+
+/// The peer ports of the nodes.
+fn endpoints(config: &Config) -> Vec<SocketAddr> {
+    // Each node listens on the first address of its name.
+    let address = |id: &u64| look_up(&config.member(*id)?.rpc).ok()?.first().copied();
+    config.nodes.iter().map(|(id, node)| address(id).unwrap_or(node.rpc)).collect()
+}
+
+/// Returns the states of the nodes once they agree on a leader, or `None` if they are stopped first.
+/// The process ids show that the answers come from these nodes, and not from others at the same
+/// addresses.
+fn await_leader(
+    clerk: &BlockingClerk,
+    shard: &Shard,
+    pids: &[u32],
+    stopping: &AtomicBool,
+) -> Option<Vec<NodeStatus>> {
+    let (config, endpoints) = (&shard.config, endpoints(&shard.config));
     let started = Instant::now();
     let mut remarked = false;
     while !stopping.load(Ordering::Acquire) {
@@ -318,7 +351,7 @@ fn announce(config: &Config, file: &Path, pids: &[u32], stopping: &AtomicBool) {
         let leader = states.iter().flatten().find_map(|state| state.leader_id);
         let all = states.iter().flatten().filter(|state| state.leader_id == leader).count();
         if leader.is_some() && all == config.nodes.len() {
-            return print_table(config, file, &states);
+            return states.into_iter().collect();
         }
         if started.elapsed() > PATIENCE && !remarked {
             remarked = true;
@@ -330,17 +363,18 @@ fn announce(config: &Config, file: &Path, pids: &[u32], stopping: &AtomicBool) {
                 .map(|(id, _)| id.to_string())
                 .collect();
             let who = if missing.is_empty() { "none".to_owned() } else { missing.join(", ") };
-            say!("kvserver: still waiting for a leader; nodes that do not answer: {who}");
+            let of = shard.number.map(|number| format!(" of shard {number}")).unwrap_or_default();
+            say!("kvserver: still waiting for a leader{of}; nodes that do not answer: {who}");
         }
         std::thread::sleep(Duration::from_millis(50));
     }
+    None
 }
 
-fn print_table(config: &Config, file: &Path, states: &[Option<NodeStatus>]) {
-    let mut hint = String::new();
-    let mut out = format!("\n{:<5} {:<9} {:<22} {:<22} {:<22} pid\n", "node", "role", "rpc", "redis", "http");
-    let shown = |place: String| if place.is_empty() { "-".to_owned() } else { place };
-    let nodes: Vec<Member> = config.nodes.keys().filter_map(|id| config.member(*id)).collect();
+fn print_table(shards: &[Shard], states: &[Vec<NodeStatus>]) {
+    let members = |config: &Config| Vec::from_iter(config.nodes.keys().filter_map(|id| config.member(*id)));
+    let (first, mut hint) = (&shards[0], String::new());
+    let (config, file, nodes) = (&first.config, first.settings.conf_file(), members(&first.config));
     let redis = nodes.iter().find_map(|node| node.resp.rsplit_once(':'));
     if let Some((host, port)) = redis {
         let host = host.trim_matches(['[', ']']);
@@ -363,10 +397,22 @@ fn print_table(config: &Config, file: &Path, states: &[Option<NodeStatus>]) {
         let scheme = if config.settings.tls_cert.is_some() { "https" } else { "http" };
         hint.insert_str(0, &format!("\nDashboard: {scheme}://{}/\n", node.http));
     }
-    for (Member { id, rpc, resp, http }, state) in nodes.into_iter().zip(states) {
-        let (role, pid) = state.as_ref().map_or(("?", 0), |state| (state.role.as_str(), state.pid));
-        let (resp, http) = (shown(resp), shown(http));
-        out += &format!("{id:<5} {role:<9} {rpc:<22} {resp:<22} {http:<22} {pid}\n");
+    let line = |[shard, node, role, rpc, redis, cluster, http, pid]: [&str; 8]| match first.number {
+        None => format!("{node:<5} {role:<9} {rpc:<22} {redis:<22} {http:<22} {pid}\n"),
+        Some(_) => {
+            format!("{shard:<5} {node:<4} {role:<9} {rpc:<16} {redis:<16} {cluster:<16} {http:<16} {pid}\n")
+        }
+    };
+    let mut out =
+        format!("\n{}", line(["shard", "node", "role", "rpc", "redis", "redis cluster", "http", "pid"]));
+    let shown = |place: String| if place.is_empty() { "-".to_owned() } else { place };
+    for (number, (shard, states)) in shards.iter().zip(states).enumerate() {
+        for (Member { id, rpc, resp, http }, state) in members(&shard.config).into_iter().zip(states) {
+            let cluster = shown(shard.cluster_place(&resp).unwrap_or_default());
+            let (number, id, pid) = (number.to_string(), id.to_string(), state.pid.to_string());
+            out +=
+                &line([&number, &id, state.role.as_str(), &rpc, &shown(resp), &cluster, &shown(http), &pid]);
+        }
     }
     out += &hint;
     // As this program was started, so that the line works in the same place.

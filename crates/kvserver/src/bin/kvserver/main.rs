@@ -11,6 +11,7 @@ macro_rules! say {
 mod cluster;
 mod habits;
 mod recover;
+mod shards;
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Write as _};
@@ -40,6 +41,7 @@ const SINGLE_DATA: &str = "data/single";
     after_help = "Examples:\n  \
         kvserver                             one node on 127.0.0.1, Redis port 21930\n  \
         kvserver cluster -n 3                three nodes on this machine\n  \
+        kvserver cluster -n 3 --shards 3     three shards of three nodes each\n  \
         kvserver cluster -f conf/test.conf   all nodes of a conf file\n  \
         kvserver --id 0 -f conf/test.conf    one of them\n\n\
         SIGTERM and SIGINT shut a node down gracefully; a second signal ends it at once. SIGHUP reloads the log level, the \
@@ -103,7 +105,12 @@ enum Command {
         /// How many nodes; must be what the conf file says. Without a conf file 3 by default
         #[arg(short = 'n', long = "nodes", value_name = "COUNT")]
         nodes: Option<usize>,
-        /// Write each node's output to DIR/node-<ID>.log instead of standard error
+        /// Run so many shards, each with these nodes, and spread the slots over them. The ports of
+        /// each are 100 above those of the one before. By default as many as the data directory has
+        #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..=64))]
+        shards: Option<u8>,
+        /// Write each node's output to DIR/node-<ID>.log, or DIR/shard-<N>-node-<ID>.log,
+        /// instead of standard error
         #[arg(long, value_name = "DIR")]
         log_dir: Option<PathBuf>,
         #[command(flatten)]
@@ -235,7 +242,9 @@ fn main() -> ExitCode {
     };
     let result = match arguments.command {
         None => run_node(&arguments.node),
-        Some(Command::Cluster { nodes, log_dir, settings }) => cluster::run(nodes, log_dir, &settings),
+        Some(Command::Cluster { nodes, shards, log_dir, settings }) => {
+            cluster::run(nodes, shards.map(usize::from), log_dir, &settings)
+        }
         Some(Command::Check { conf, settings }) => {
             check(&SettingArguments { file: conf.or(settings.file.clone()), ..settings })
         }

@@ -159,15 +159,16 @@ impl Node {
 
     /// Describes a cluster that is to become a shard, by its leader.
     fn candidate(&self, places: &[String], cluster: u64) -> Result<Description, Status> {
+        let not_ready = |problem: String| Status::not_executed(Code::Unavailable, problem);
         let problem = |problem| {
-            unavailable(format!("the new shard does not answer, or runs a release before 0.3.0: {problem}"))
+            not_ready(format!("the new shard does not answer, or runs a release before 0.3.0: {problem}"))
         };
         let found = self.describe_nodes(places, |_| true).map_err(problem)?;
         match &found.ownership {
             Some(own) if own.cluster != cluster => {
                 Err(Status::invalid_argument("these nodes are a shard of another cluster"))
             }
-            _ if found.leader_place().is_none() => Err(unavailable("the new shard has no leader")),
+            _ if found.leader_place().is_none() => Err(not_ready("the new shard has no leader".to_owned())),
             None if found.keys > 0 => Err(Status::invalid_argument(format!(
                 "a new shard must be empty, and this one has {} keys",
                 found.keys

@@ -1,0 +1,248 @@
+//! What `kvctl status` and `kvctl top` print: a table of nodes for each shard.
+
+use std::io;
+
+use serde_json::{Value, json};
+
+use super::output::Output;
+use super::survey::{Look, Survey, Surveys};
+use super::top::Figures;
+use super::{shards, table, terminal};
+use crate::command::{Health, NodeStatus};
+use crate::wire::shards::Listed;
+
+impl Output {
+    /// The state of each node.
+    pub(super) fn nodes(&self, surveys: &Surveys) {
+        // A reader that went away does not want the rest.
+        let _ = self.shards(surveys, nodes_json, |survey| {
+            self.nodes_table(survey);
+            Ok(())
+        });
+    }
+
+    /// What the nodes have done lately.
+    ///
+    /// # Errors
+    /// Its reader has closed it.
+    pub(super) fn figures(&self, surveys: &Surveys, of: impl Fn(&Look) -> Figures) -> io::Result<()> {
+        let figures = |survey: &Survey| Vec::from_iter(survey.nodes.iter().map(&of));
+        self.shards(
+            surveys,
+            |survey| figures_json(&figures(survey), &survey.health),
+            |survey| self.figures_table(&figures(survey), &survey.health),
+        )
+    }
+
+    /// Prints each shard. The JSON object is that of the given nodes, and has all shards in `shards`.
+    fn shards(
+        &self,
+        surveys: &Surveys,
+        json: impl Fn(&Survey) -> Value,
+        table: impl Fn(&Survey) -> io::Result<()>,
+    ) -> io::Result<()> {
+        if self.is_json() {
+            let shard = |(shard, survey): (Option<&Listed>, &Survey)| {
+                let (shard, mut object) = (shard?, json(survey));
+                (object["id"], object["slot_count"]) = (shard.id.into(), shard.slot_count.into());
+                Some(object)
+            };
+            let mut all = json(&surveys.given);
+            if surveys.report.is_some() {
+                all["shards"] = surveys.each().filter_map(shard).collect();
+            }
+            return self.write(all.to_string().as_bytes());
+        }
+        for (place, (shard, survey)) in surveys.each().enumerate() {
+            if let Some(Listed { id, cluster, slot_count, .. }) = shard {
+                let gap = if place > 0 { "\n" } else { "" };
+                self.write(format!("{gap}shard {id} ({cluster}), slots: {slot_count}").as_bytes())?;
+            }
+            table(survey)?;
+        }
+        surveys.report.iter().flat_map(shards::notes).try_for_each(|note| self.write(note.as_bytes()))
+    }
+
+    fn nodes_table(&self, survey: &Survey) {
+        let mut rows = vec![
+            [
+                "node",
+                "address",
+                "role",
+                "term",
+                "leader",
+                "commit",
+                "applied",
+                "last log",
+                "snapshot",
+                "keys",
+                "state hash",
+                "zone",
+                "RTT",
+                "lag",
+            ]
+            .map(str::to_owned),
+        ];
+        let (mut silent, mut notes) = (Vec::new(), Vec::new());
+        for Look { id, place: address, status, .. } in &survey.nodes {
+            let node = match status {
+                Ok(node) => node,
+                Err(error) => {
+                    let node = id.map(|id| format!("node {id} at ")).unwrap_or_default();
+                    silent.push(format!("kvctl: {node}{address} does not answer: {error}"));
+                    rows.push(silent_row(*id, address));
+                    continue;
+                }
+            };
+            if survey.health.is_down(node.id) {
+                notes.push(format!("node {}: down: it does not answer the leader", node.id));
+            }
+            if !node.note.is_empty() {
+                notes.push(format!("node {}: {}", node.id, node.note));
+            }
+            if let Some(backup) = node.backup.as_ref().filter(|backup| !backup.problem.is_empty()) {
+                notes.push(format!("node {}: the last backup has failed: {}", node.id, backup.problem));
+            }
+            let member = survey.health.get(node.id);
+            let round_trip = member.map(|member| member.round_trip_us).filter(|it| *it > 0);
+            rows.push([
+                node.id.to_string(),
+                address.to_string(),
+                node.role.as_str().to_owned(),
+                node.term.to_string(),
+                node.leader_id.map_or("-".to_owned(), |leader| leader.to_string()),
+                node.commit_index.to_string(),
+                node.applied_index.to_string(),
+                node.last_log_index.to_string(),
+                node.snapshot_index.to_string(),
+                node.keys.to_string(),
+                node.state_hash.clone(),
+                survey.health.zones.get(&node.id).map_or("-", String::as_str).to_owned(),
+                round_trip.map_or("-".to_owned(), |it| format!("{:.1}ms", it as f64 / 1000.0)),
+                member.map_or("-".to_owned(), |member| member.lag.to_string()),
+            ]);
+        }
+        self.table(&rows, &["state hash", "snapshot", "last log", "applied", "zone", "RTT", "leader"]);
+        for note in notes {
+            self.line(note.as_bytes());
+        }
+        // Programs read the output as one line for each node.
+        for line in silent.into_iter().chain(tolerance(&survey.health)) {
+            say!("{line}");
+        }
+    }
+
+    fn figures_table(&self, figures: &[Figures], health: &Health) -> io::Result<()> {
+        let titles = [
+            "node",
+            "address",
+            "role",
+            "requests/s",
+            "avg µs",
+            "applied/s",
+            "clients",
+            "CPU",
+            "memory",
+            "keys",
+            "lag",
+        ];
+        let newest =
+            figures.iter().filter_map(|figures| Some(figures.status.as_ref().ok()?.commit_index)).max();
+        let row = |figures: &Figures| {
+            let Ok(status) = &figures.status else { return silent_row(figures.id, &figures.place) };
+            let down = if is_up(status, health) { "" } else { " (down)" };
+            [
+                status.id.to_string(),
+                figures.place.clone(),
+                format!("{}{down}", status.role.as_str()),
+                format!("{:.0}", figures.requests),
+                format!("{:.0}", figures.request_us),
+                format!("{:.0}", figures.applied),
+                status.activity.clients.to_string(),
+                format!("{:.0} %", figures.processors * 100.0),
+                format!("{} MiB", status.activity.memory_bytes >> 20),
+                status.keys.to_string(),
+                newest.unwrap_or(0).saturating_sub(status.applied_index).to_string(),
+            ]
+        };
+        let rows: Vec<[String; 11]> =
+            [titles.map(str::to_owned)].into_iter().chain(figures.iter().map(row)).collect();
+        let lines = table::lines(&rows, &["address", "applied/s", "keys"], terminal::width());
+        lines.iter().try_for_each(|line| self.write(line.as_bytes()))
+    }
+}
+
+fn nodes_json(survey: &Survey) -> Value {
+    let node = |look: &Look| {
+        let mut object = match &look.status {
+            Ok(status) => serde_json::to_value(status).unwrap_or_default(),
+            Err(error) => json!({ "id": look.id, "error": error }),
+        };
+        object["address"] = look.place.clone().into();
+        object["up"] = look.status.as_ref().is_ok_and(|it| is_up(it, &survey.health)).into();
+        let member = look.id.and_then(|id| survey.health.get(id));
+        object["zone"] = json!(look.id.and_then(|id| survey.health.zones.get(&id)));
+        object["lag"] = json!(member.map(|member| member.lag));
+        object["round_trip_us"] = json!(member.map(|member| member.round_trip_us));
+        object
+    };
+    let nodes: Vec<Value> = survey.nodes.iter().map(node).collect();
+    let (spare_voters, (spare_zones, _)) = (survey.health.spare_voters(), survey.health.spare_zones());
+    json!({ "nodes": nodes, "spare_voters": spare_voters, "spare_zones": spare_zones })
+}
+
+fn figures_json(figures: &[Figures], health: &Health) -> Value {
+    let node = |figures: &Figures| match &figures.status {
+        Ok(status) => json!({
+            "address": figures.place,
+            "id": status.id,
+            "role": status.role,
+            "up": is_up(status, health),
+            "requests_per_second": figures.requests,
+            "request_us": figures.request_us,
+            "applied_per_second": figures.applied,
+            "clients": status.activity.clients,
+            "processors": figures.processors,
+            "memory_bytes": status.activity.memory_bytes,
+            "keys": status.keys,
+        }),
+        Err(error) => {
+            json!({ "address": figures.place, "id": figures.id, "up": false, "error": error })
+        }
+    };
+    let nodes: Vec<Value> = figures.iter().map(node).collect();
+    json!({ "nodes": nodes })
+}
+
+/// Says how many nodes and which zones may fail, if a leader has reported the members.
+fn tolerance(health: &Health) -> Option<String> {
+    let mut line = match health.spare_voters()? {
+        0 => "no voter may fail".to_owned(),
+        1 => "1 voter may fail".to_owned(),
+        spare => format!("{spare} voters may fail"),
+    };
+    let (spare, needed) = health.spare_zones();
+    for (title, zones) in
+        [("; one of these zones may fail: ", spare), ("; these zones must not fail: ", needed)]
+    {
+        if !zones.is_empty() {
+            line = line + title + &Vec::from_iter(zones.into_iter().map(String::as_str)).join(", ");
+        }
+    }
+    Some(line)
+}
+
+/// Whether a node that answers takes part: it knows a leader, and is not down for that leader.
+fn is_up(status: &NodeStatus, health: &Health) -> bool {
+    status.leader_id.is_some() && !health.is_down(status.id)
+}
+
+/// The row of a node that does not answer, in a table that begins with node, address and role.
+fn silent_row<const COLUMNS: usize>(id: Option<u64>, place: &str) -> [String; COLUMNS] {
+    std::array::from_fn(|column| match (column, id) {
+        (0, Some(id)) => id.to_string(),
+        (1, _) => place.to_owned(),
+        (2, _) => "no answer".to_owned(),
+        _ => "-".to_owned(),
+    })
+}
