@@ -1,0 +1,512 @@
+//! A model of StatefulSets, volumes, Raft groups and slot moves, with the operator in its loop.
+//!
+//! Pods crash, volumes vanish, nodes are silent towards the operator, the map is stale, and actions
+//! fail before or after their effect. The assertions use the true state, not the observed one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use fastrand::Rng;
+use moon_plan::{
+    Action, Claim, Facts, Leader, Load, Map, MapShard, NodeId, Observed, Phase, Pod, Record, Restore, Shard,
+    ShardId, Standing, Step, Trends, Wish, decide,
+};
+
+/// Fewer slots than the store has, so that a move takes a few ticks.
+const SLOTS: u32 = 12;
+
+/// The load of the whole cluster. `memory` is in units of one shard's limit.
+#[derive(Clone, Copy, Default)]
+pub struct Demand {
+    pub memory: f64,
+    pub writes: f64,
+    pub reads: f64,
+    pub is_hot: bool,
+}
+
+pub struct Process {
+    template: usize,
+    may_found: bool,
+    pub is_running: bool,
+    is_terminating: bool,
+}
+
+pub struct Volume {
+    pub claim: Claim,
+    pub has_data: bool,
+    noted_number: Option<String>,
+}
+
+#[derive(Default)]
+pub struct Group {
+    /// The size of the StatefulSet, and whether its nodes start without `--join`.
+    set: Option<(u32, bool)>,
+    pub pods: BTreeMap<NodeId, Process>,
+    pub volumes: BTreeMap<NodeId, Volume>,
+    pub number: Option<u64>,
+    pub members: BTreeMap<NodeId, Standing>,
+    pub leader: Option<NodeId>,
+    pub slots: u32,
+    has_served: bool,
+}
+
+impl Group {
+    fn has_data(&self, node: NodeId) -> bool {
+        self.volumes.get(&node).is_some_and(|volume| volume.has_data)
+    }
+
+    fn runs(&self, node: NodeId) -> bool {
+        self.pods.get(&node).is_some_and(|pod| pod.is_running && !pod.is_terminating)
+    }
+
+    fn is_up(&self, node: NodeId) -> bool {
+        self.runs(node) && self.has_data(node) && self.members.contains_key(&node)
+    }
+
+    fn voters(&self) -> impl Iterator<Item = NodeId> {
+        self.members.iter().filter(|(_, it)| **it == Standing::Voter).map(|(node, _)| *node)
+    }
+
+    fn is_majority(&self, counts: impl Fn(NodeId) -> bool) -> bool {
+        2 * self.voters().filter(|node| counts(*node)).count() > self.voters().count()
+    }
+
+    fn has_quorum(&self) -> bool {
+        self.is_majority(|node| self.is_up(node))
+    }
+
+    /// Whether a majority has data on volumes that nobody has deleted.
+    fn is_durable(&self, without: Option<NodeId>) -> bool {
+        self.is_majority(|node| {
+            Some(node) != without && self.has_data(node) && self.volumes[&node].claim == Claim::Bound
+        })
+    }
+}
+
+pub struct World {
+    seed: u64,
+    random: Rng,
+    now: u64,
+    pub wish: Wish,
+    pub demand: Demand,
+    pub fault_percent: u32,
+    /// Whether volumes may be lost beyond a minority.
+    pub has_disasters: bool,
+    /// For each template so far, whether its pods start.
+    templates: Vec<bool>,
+    pub groups: BTreeMap<ShardId, Group>,
+    map: Map,
+    goal: BTreeMap<ShardId, u32>,
+    older_map: Map,
+    restore: Restore,
+    deleted: BTreeSet<ShardId>,
+    pub record: Record,
+    pub trends: Trends,
+    pub step: Step,
+    pub actions: Vec<Action>,
+}
+
+impl Drop for World {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let last: Vec<String> = self.actions.iter().rev().take(12).rev().map(Action::to_string).collect();
+            eprintln!(
+                "MOON_SEED={}, at {} s: {}\n{last:#?}\n{:?}",
+                self.seed, self.now, self.step, self.record
+            );
+        }
+    }
+}
+
+impl World {
+    pub fn new(seed: u64, wish: Wish) -> World {
+        let first = MapShard { store_id: 0, slots: SLOTS, is_leaving: false };
+        let map = Map { shards: [(0, first)].into(), ..Map::default() };
+        World {
+            seed,
+            random: Rng::with_seed(!seed),
+            now: 0,
+            wish,
+            demand: Demand::default(),
+            fault_percent: 0,
+            has_disasters: false,
+            templates: vec![true],
+            groups: BTreeMap::new(),
+            older_map: map.clone(),
+            map,
+            goal: [(0, SLOTS)].into(),
+            restore: Restore::Absent,
+            deleted: BTreeSet::new(),
+            record: Record::default(),
+            trends: Trends::default(),
+            step: Step::Idle,
+            actions: Vec::new(),
+        }
+    }
+
+    pub fn change_template(&mut self, works: bool) {
+        self.templates.push(works);
+    }
+
+    /// Deletes the resource with its pods, and creates it again. The status is lost.
+    pub fn recreate_resource(&mut self) {
+        // Left out: a shard that has left the map would be adopted until its claims are retired.
+        if self.has_lost_a_majority()
+            || self.record.shards.values().any(|it| matches!(it.phase, Phase::Leaving | Phase::Removed))
+        {
+            return;
+        }
+        for group in self.groups.values_mut() {
+            group.set = None;
+            group.pods.clear();
+            group.volumes.retain(|_, volume| !matches!(volume.claim, Claim::Terminating | Claim::Lost));
+        }
+        // A name of which nothing is left is free again.
+        self.groups.retain(|_, group| !group.volumes.is_empty());
+        self.deleted.retain(|id| self.groups.contains_key(id));
+        (self.record, self.trends, self.restore) = Default::default();
+        self.older_map = self.map.clone();
+    }
+
+    pub fn has_lost_a_majority(&self) -> bool {
+        let mut groups = self.groups.iter().filter(|(id, _)| !self.deleted.contains(id));
+        groups.any(|(_, group)| group.number.is_some() && !group.is_durable(None))
+    }
+
+    /// Runs until the operator has been idle for longer than the delays of autoscaling, and asserts
+    /// that the cluster is as wished.
+    pub fn settle(&mut self) {
+        let (end, mut idle) = (self.now + 2000, 0);
+        while idle < 15 {
+            self.tick();
+            idle = if self.step == Step::Idle { idle + 1 } else { 0 };
+            assert!(self.now < end, "the operator does not converge");
+        }
+        let observed = Observed::default();
+        let facts = Facts { wish: &self.wish, record: &self.record, observed: &observed };
+        assert_eq!(self.record.shards.len(), facts.wanted_shards() as usize);
+        assert!(self.record.shards.keys().eq(self.map.shards.keys()));
+        let size = self.wish.voters + facts.wanted_replicas();
+        for id in self.record.shards.keys() {
+            let group = &self.groups[id];
+            assert!(self.record.serves(*id) && group.slots > 0);
+            assert!(group.voters().eq(0..self.wish.voters), "{:?}", group.members);
+            assert!(group.members.keys().copied().eq(0..size), "{:?}", group.members);
+            assert!(group.pods.keys().copied().eq(0..size) && group.volumes.keys().copied().eq(0..size));
+            assert!(group.pods.values().all(|pod| pod.template == self.templates.len() - 1));
+        }
+    }
+
+    /// One second: a fault, Kubernetes and the store, and one pass of the operator.
+    pub fn tick(&mut self) {
+        self.now += 1;
+        if self.fails() {
+            self.break_something();
+        }
+        for id in self.groups.keys().copied().collect::<Vec<_>>() {
+            self.run_kubernetes(id);
+            self.run_raft(id);
+        }
+        self.move_a_slot();
+        self.restore = match self.restore {
+            Restore::Running if self.random.bool() => Restore::Complete,
+            other => other,
+        };
+        if self.fails() && self.fails() {
+            // The operator is killed.
+            self.trends = Trends::default();
+            return;
+        }
+        self.apply_objects();
+        let observed = self.observe();
+        let facts = Facts { wish: &self.wish, record: &self.record, observed: &observed };
+        self.trends.update(facts, Duration::from_secs(self.now));
+        self.step = decide(facts, &self.trends);
+        if let Step::Act(action) = self.step.clone()
+            && !self.fails()
+        {
+            self.actions.push(action.clone());
+            self.execute(action);
+        }
+    }
+
+    fn fails(&mut self) -> bool {
+        self.random.u32(..100) < self.fault_percent
+    }
+
+    fn break_something(&mut self) {
+        let Some(id) = self.random.choice(self.record.shards.keys().copied()) else { return };
+        let Some(group) = self.groups.get_mut(&id) else { return };
+        let Some(node) = self.random.choice(group.pods.keys().copied()) else { return };
+        // With fewer than three voters, any loss is the loss of a majority.
+        let all_durable = group.members.keys().all(|it| {
+            group.has_data(*it) && group.volumes[it].claim == Claim::Bound && group.voters().count() > 2
+        });
+        let may_lose = self.has_disasters || all_durable;
+        let (Some(pod), Some(volume)) = (group.pods.get_mut(&node), group.volumes.get_mut(&node)) else {
+            return;
+        };
+        match self.random.u8(..12) {
+            0 if may_lose => volume.claim = Claim::Terminating,
+            1 if may_lose => (volume.claim, volume.has_data, pod.is_running) = (Claim::Lost, false, false),
+            2 if may_lose => (volume.has_data, pod.is_running) = (false, false),
+            3 => group.pods.values_mut().for_each(|pod| pod.is_running = false),
+            4..7 => pod.is_terminating = true,
+            _ => pod.is_running = false,
+        }
+    }
+
+    fn run_kubernetes(&mut self, id: ShardId) {
+        let group = self.groups.get_mut(&id).unwrap();
+        let (size, may_found) = group.set.unwrap_or_default();
+        group.pods.retain(|_, pod| !pod.is_terminating || self.random.bool());
+        group
+            .volumes
+            .retain(|node, volume| volume.claim != Claim::Terminating || group.pods.contains_key(node));
+        for (node, pod) in &mut group.pods {
+            pod.is_terminating |= *node >= size;
+            let volume = group.volumes.get_mut(node).unwrap();
+            if volume.claim == Claim::Pending {
+                volume.claim = Claim::Bound;
+            }
+            if !pod.is_running
+                && self.templates[pod.template]
+                && volume.claim != Claim::Lost
+                && self.random.bool()
+            {
+                (pod.is_running, pod.may_found) = (true, may_found);
+            }
+        }
+        for node in 0..size {
+            if !group.pods.contains_key(&node) && self.random.bool() {
+                let template = self.templates.len() - 1;
+                group
+                    .pods
+                    .insert(node, Process { template, may_found, is_running: false, is_terminating: false });
+                group.volumes.entry(node).or_insert(Volume {
+                    claim: Claim::Pending,
+                    has_data: false,
+                    noted_number: None,
+                });
+            }
+        }
+        for volume in group.volumes.values_mut().filter(|volume| volume.claim == Claim::Retired) {
+            volume.claim = if self.random.u8(..20) == 0 { Claim::Expired } else { Claim::Retired };
+        }
+    }
+
+    fn run_raft(&mut self, id: ShardId) {
+        let group = self.groups.get_mut(&id).unwrap();
+        let (size, _) = group.set.unwrap_or_default();
+        let is_founder = |node| group.runs(node) && group.pods[&node].may_found && !group.has_data(node);
+        if size > 0 && (0..size).all(is_founder) {
+            assert!(!group.has_served, "shard {id} is founded a second time");
+            group.number = Some(self.now);
+            group.members = (0..size).map(|node| (node, Standing::Voter)).collect();
+            group.volumes.values_mut().for_each(|volume| volume.has_data = true);
+            group.slots = if id == 0 { SLOTS } else { 0 };
+        }
+        if !group.has_quorum() {
+            group.leader = None;
+            return;
+        }
+        if !group.leader.is_some_and(|node| group.is_up(node) && group.members[&node] == Standing::Voter) {
+            let candidates: Vec<NodeId> = group.voters().filter(|node| group.is_up(*node)).collect();
+            group.leader = self.random.choice(candidates);
+        }
+        for (node, standing) in group.members.clone() {
+            if !group.runs(node) || self.random.bool() {
+                continue;
+            }
+            if group.has_data(node) && standing == Standing::CatchingUp {
+                group.members.insert(node, Standing::Voter);
+            }
+            group.volumes.get_mut(&node).unwrap().has_data = true;
+        }
+    }
+
+    fn move_a_slot(&mut self) {
+        let leads = |id: &ShardId| self.groups.get(id).is_some_and(|group| group.leader.is_some());
+        if !leads(&0) {
+            return;
+        }
+        let surplus = |id: &ShardId| i64::from(self.map.shards[id].slots) - i64::from(self.goal[id]);
+        let from = self.goal.keys().copied().find(|id| surplus(id) > 0);
+        let to = self.goal.keys().copied().find(|id| surplus(id) < 0);
+        if let Some((from, to)) = from.zip(to) {
+            let is_possible = leads(&from) && leads(&to);
+            self.map.problem = if is_possible { "" } else { "a shard has no leader" }.to_owned();
+            for (id, change) in [(from, -1), (to, 1)].into_iter().filter(|_| is_possible) {
+                let group = self.groups.get_mut(&id).unwrap();
+                group.slots = group.slots.strict_add_signed(change);
+                self.map.shards.get_mut(&id).unwrap().slots = group.slots;
+                self.map.version += 1;
+            }
+        } else if self.map.is_moving {
+            self.map.shards.retain(|_, shard| !shard.is_leaving);
+            self.goal.retain(|id, _| self.map.shards.contains_key(id));
+            self.map.is_moving = false;
+            self.map.version += 1;
+        }
+    }
+
+    fn set_goal(&mut self) {
+        let staying = self.map.shards.values().filter(|shard| !shard.is_leaving).count() as u32;
+        let slots = |shard: &MapShard| if shard.is_leaving { 0 } else { SLOTS / staying };
+        self.goal = self.map.shards.iter().map(|(id, shard)| (*id, slots(shard))).collect();
+        self.map.is_moving = true;
+        self.map.version += 1;
+    }
+
+    fn apply_objects(&mut self) {
+        for (id, entry) in self.record.shards.iter().filter(|(_, entry)| entry.phase != Phase::Removed) {
+            let group = self.groups.entry(*id).or_default();
+            assert!(!self.deleted.contains(id), "the name of shard {id} is used again");
+            let before = group.set.map_or(0, |(size, _)| size);
+            let dropped = group.voters().find(|node| (entry.size..before).contains(node));
+            assert_eq!(dropped, None, "a voter of shard {id} loses its pod");
+            group.set = Some((entry.size, entry.phase == Phase::Founding));
+            for volume in group.volumes.values_mut().filter(|_| !self.record.is_restoring) {
+                volume.noted_number.clone_from(&entry.number);
+            }
+            if self.record.serves(*id) && entry.number.is_some() {
+                assert!(self.map.shards.contains_key(id), "clients reach shard {id} outside the map");
+                group.has_served = true;
+            }
+        }
+    }
+
+    fn observe(&mut self) -> Observed {
+        let mut shards = BTreeMap::new();
+        for id in self.groups.keys().copied().collect::<Vec<_>>() {
+            let is_cut_off = self.fails() && self.fails();
+            let silent: Vec<NodeId> = (0..8).filter(|_| is_cut_off || self.fails() && self.fails()).collect();
+            let group = &self.groups[&id];
+            let is_ready = |node: NodeId| {
+                let is_caught_up = group.members.get(&node) != Some(&Standing::CatchingUp);
+                group.leader.is_some() && group.is_up(node) && is_caught_up && !silent.contains(&node)
+            };
+            let pod = |(node, pod): (&NodeId, &Process)| {
+                let is_current = pod.template == self.templates.len() - 1;
+                let (is_running, is_terminating) = (pod.is_running, pod.is_terminating);
+                (*node, Pod { is_current, is_running, is_ready: is_ready(*node), is_terminating })
+            };
+            let share = f64::from(group.slots) / f64::from(SLOTS);
+            let Demand { memory, writes, reads, is_hot } = self.demand;
+            let leader = group.leader.filter(|node| is_ready(*node)).map(|node| Leader {
+                node,
+                number: format!("{:x}", group.number.unwrap()),
+                members: group.members.clone(),
+                keys: u64::from(group.has_served),
+                slots: Some(group.slots),
+                load: Load {
+                    memory: memory * share,
+                    writes: Some(if is_hot { writes * f64::from(id == 0) } else { writes * share }),
+                    reads: Some(reads * share),
+                    busiest_slot: 7,
+                    busiest_share: if is_hot { 0.9 } else { 0.01 },
+                },
+            });
+            let pods = group.pods.iter().map(pod).collect();
+            let claims = group.volumes.iter().map(|(node, volume)| (*node, volume.claim)).collect();
+            let noted_number = group.volumes.values().find_map(|volume| volume.noted_number.clone());
+            let shard = Shard { has_set: group.set.is_some(), pods, claims, noted_number, leader };
+            if shard != Shard::default() {
+                shards.insert(id, shard);
+            }
+        }
+        if !self.fails() && self.random.bool() {
+            self.older_map = self.map.clone();
+        }
+        let map = if self.fails() { self.older_map.clone() } else { self.map.clone() };
+        let answers = shards.get(&0).is_some_and(|shard| shard.leader.is_some());
+        Observed { shards, map: answers.then_some(map), restore: self.restore }
+    }
+
+    fn execute(&mut self, action: Action) {
+        match action {
+            Action::Record { record, .. } => self.record = record,
+            Action::EnableSharding => self.map.is_enabled = true,
+            Action::AddShard(id) => {
+                assert!(self.map.is_enabled && !self.deleted.contains(&id));
+                let shard = MapShard { store_id: u64::from(id) + 100, ..MapShard::default() };
+                self.map.shards.entry(id).or_insert(shard);
+                self.goal.entry(id).or_insert(0);
+                self.map.version += 1;
+            }
+            Action::Rebalance => self.set_goal(),
+            Action::DrainShard(id, store_id) => {
+                assert!(id != 0 && store_id == u64::from(id) + 100 && !self.record.serves(id));
+                if let Some(shard) = self.map.shards.get_mut(&id) {
+                    shard.is_leaving = true;
+                    self.set_goal();
+                }
+            }
+            Action::DeleteShard(id) => {
+                let is_interrupted = self.fails();
+                let group = self.groups.get_mut(&id).unwrap();
+                assert!(group.slots == 0 && !self.map.shards.contains_key(&id), "shard {id} is in use");
+                self.deleted.insert(id);
+                group.volumes.values_mut().for_each(|volume| volume.claim = Claim::Retired);
+                group.set = group.set.filter(|_| is_interrupted);
+            }
+            Action::StartRestore => {
+                assert!(!self.groups[&0].has_served, "the restore overwrites the keys of clients");
+                self.restore = Restore::Running;
+            }
+            _ => self.execute_at_node(&action),
+        }
+    }
+
+    fn execute_at_node(&mut self, action: &Action) {
+        let is_interrupted = self.fails();
+        let (Action::RestartPod(id, node)
+        | Action::Transfer(id, node)
+        | Action::ReplaceVolume(id, node)
+        | Action::DeleteClaim(id, node)
+        | Action::AddLearner(id, node)
+        | Action::Promote(id, node)
+        | Action::Demote(id, node)
+        | Action::RemoveMember(id, node)) = *action
+        else {
+            unreachable!("{action} names no node")
+        };
+        let group = self.groups.get_mut(&id).unwrap();
+        let (had_quorum, is_alone) = (group.has_quorum(), group.voters().count() == 1);
+        match action {
+            Action::RestartPod(..) => {
+                assert!(is_alone || group.leader != Some(node), "the leader is restarted");
+                group.pods.get_mut(&node).unwrap().is_terminating = true;
+            }
+            Action::Transfer(..) => {
+                assert!(group.is_up(node) && group.members[&node] == Standing::Voter);
+                group.leader = Some(node);
+            }
+            Action::ReplaceVolume(..) => {
+                let is_spare = had_quorum && group.leader != Some(node);
+                assert!(is_spare || !group.runs(node), "one of the last copies is replaced");
+                let volume = group.volumes.get_mut(&node).unwrap();
+                assert_ne!(volume.claim, Claim::Bound);
+                volume.claim = Claim::Terminating;
+                group.pods.get_mut(&node).unwrap().is_terminating |= !is_interrupted;
+            }
+            Action::DeleteClaim(..) => {
+                assert!(self.deleted.contains(&id) || !group.members.contains_key(&node));
+                group.volumes.get_mut(&node).unwrap().claim = Claim::Terminating;
+            }
+            Action::AddLearner(..) => assert_eq!(group.members.insert(node, Standing::Learner), None),
+            Action::Promote(..) => drop(group.members.insert(node, Standing::CatchingUp)),
+            Action::Demote(..) => {
+                assert_ne!(group.leader, Some(node));
+                group.members.insert(node, Standing::Learner);
+                // The operator cannot tell a silent voter from a dead one. The store refuses.
+                if !group.has_quorum() {
+                    group.members.insert(node, Standing::Voter);
+                }
+            }
+            _ => assert_eq!(group.members.remove(&node), Some(Standing::Learner)),
+        }
+        let is_only_voter = is_alone && matches!(action, Action::RestartPod(..));
+        assert!(group.has_quorum() || !had_quorum || is_only_voter, "{action} takes the majority away");
+    }
+}

@@ -1,0 +1,182 @@
+//! Makes the Kubernetes objects match the spec and the record. Nothing here stops a pod that the
+//! record still has, so no order is needed beyond that of one pass.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::time::{Duration, Instant};
+
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
+use kube::api::{Patch, PatchParams, PostParams};
+use kube::{Resource, ResourceExt as _};
+use moon_plan::{Phase, Record};
+use ring::rand::{SystemRandom, generate};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, MANAGER, NUMBER, SERVING, hex, shard_of};
+use crate::error::Error;
+use crate::nodes::Credentials;
+use crate::objects::{self, typed};
+use crate::{pod, quantity};
+
+/// An object is applied again after this time, in case someone has changed or deleted it.
+const REFRESH: Duration = Duration::from_secs(30);
+
+/// The objects that were applied lately, by kind and name.
+#[derive(Default)]
+pub struct Applied(BTreeMap<String, (Value, Instant)>);
+
+/// Reads the Secrets. Creates that of the operator if no pod depends on an earlier one.
+pub async fn credentials(cluster: &Cluster<'_>) -> Result<Credentials, Error> {
+    let (secrets, name) = (cluster.api::<Secret>(), cluster.credentials_name());
+    let read = async |name: &str| {
+        secrets
+            .get_opt(name)
+            .await?
+            .ok_or_else(|| Error::Invalid(format!("the Secret {name} does not exist")))
+    };
+    let generated = match secrets.get_opt(&name).await? {
+        Some(secret) => secret,
+        None if cluster.api::<Pod>().list(&cluster.of_shards()).await?.items.is_empty() => {
+            let random = || {
+                hex(&generate::<[u8; 24]>(&SystemRandom::new()).expect("the kernel has randomness").expose())
+            };
+            // It has no owner: like the volumes, it outlives the resource.
+            let secret = json!({
+                "metadata": {"name": name, "labels": cluster.labels()},
+                "stringData": {"password": random(), "cluster-secret": random()},
+            });
+            secrets.create(&PostParams::default(), &typed(secret)).await?
+        }
+        None => {
+            return Err(Error::Invalid(format!(
+                "the Secret {name} is gone: restore it, or delete the StatefulSets to get new credentials"
+            )));
+        }
+    };
+    let password = match &cluster.spec.password_secret {
+        Some(name) => entry(&read(name).await?, "password")?,
+        None => entry(&generated, "password")?,
+    };
+    let mut tls = None;
+    if let Some(wanted) = &cluster.spec.tls {
+        let secret = read(&wanted.secret).await?;
+        let [authority, certificate, key] = Credentials::TLS_FILES.map(|key| entry(&secret, key));
+        tls = Some([authority?, certificate?, key?]);
+    }
+    Ok(Credentials { cluster_secret: entry(&generated, "cluster-secret")?, password, tls })
+}
+
+fn entry(secret: &Secret, key: &str) -> Result<Vec<u8>, Error> {
+    let value = secret.data.as_ref().and_then(|data| data.get(key)).filter(|value| !value.0.is_empty());
+    let missing = || Error::Invalid(format!("the Secret {} has no key {key}", secret.name_any()));
+    value.map(|value| value.0.clone()).ok_or_else(missing)
+}
+
+/// Applies the services and the objects of each shard, and labels the pods that serve.
+pub async fn objects(
+    cluster: &Cluster<'_>,
+    credentials: &Credentials,
+    record: &Record,
+    applied: &mut Applied,
+) -> Result<(), Error> {
+    note_numbers(cluster, record).await?;
+    applied.0.retain(|_, (_, time)| time.elapsed() < REFRESH);
+    applied.apply(cluster, objects::nodes_service(cluster), |_, _| {}).await?;
+    for service in objects::client_services(cluster) {
+        applied.apply(cluster, service, |_, _| {}).await?;
+    }
+    for (&id, entry) in record.shards.iter().filter(|(_, entry)| entry.phase != Phase::Removed) {
+        // First, so that a new pod finds its node in the conf file.
+        applied.apply(cluster, objects::config_map(cluster, id, entry), |_, _| {}).await?;
+        let template = pod::template(cluster, credentials, id, record.serves(id));
+        applied
+            .apply(cluster, objects::stateful_set(cluster, id, entry, &template), keep_claim_templates)
+            .await?;
+        applied.apply(cluster, objects::disruption_budget(cluster, id), |_, _| {}).await?;
+    }
+    let pods = cluster.api::<Pod>();
+    for pod in pods.list_metadata(&cluster.of_shards()).await? {
+        let serves = shard_of(&pod).is_some_and(|id| record.serves(id)).to_string();
+        if pod.labels().get(SERVING) != Some(&serves) {
+            let patch = Patch::Merge(json!({"metadata": {"labels": {SERVING: serves}}}));
+            pods.patch(&pod.name_any(), &PatchParams::default(), &patch).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Notes the cluster numbers on the claims, before any client writes. A later resource of the same
+/// name then knows that it must not found these shards.
+async fn note_numbers(cluster: &Cluster<'_>, record: &Record) -> Result<(), Error> {
+    let claims = cluster.api::<PersistentVolumeClaim>();
+    for claim in claims.list_metadata(&cluster.of_shards()).await? {
+        let number = shard_of(&claim).and_then(|id| record.shards.get(&id)?.number.as_ref());
+        if number.is_some() && !record.is_restoring && claim.annotations().get(NUMBER) != number {
+            let patch = Patch::Merge(json!({"metadata": {"annotations": {NUMBER: number}}}));
+            claims.patch(&claim.name_any(), &PatchParams::default(), &patch).await?;
+        }
+    }
+    Ok(())
+}
+
+/// These templates are immutable. [`grow_volumes`] changes the claims instead.
+fn keep_claim_templates(wanted: &mut StatefulSet, existing: StatefulSet) {
+    if let Some((wanted, existing)) = wanted.spec.as_mut().zip(existing.spec) {
+        wanted.volume_claim_templates = existing.volume_claim_templates;
+    }
+}
+
+/// Raises the request of each bound claim that is smaller than the spec says.
+pub async fn grow_volumes(cluster: &Cluster<'_>, record: &Record) -> Result<(), Error> {
+    let (claims, size) = (cluster.api::<PersistentVolumeClaim>(), &cluster.spec.storage.size);
+    let requested = |claim: &PersistentVolumeClaim| {
+        claim.status.as_ref()?.phase.as_ref().filter(|phase| *phase == "Bound")?;
+        record.shards.get(&shard_of(claim)?).filter(|entry| entry.phase.is_formed())?;
+        quantity::bytes(&claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")?.0)
+    };
+    for claim in claims.list(&cluster.of_shards()).await? {
+        if requested(&claim).is_some_and(|bytes| Some(bytes) < quantity::bytes(size)) {
+            let patch = Patch::Merge(json!({"spec": {"resources": {"requests": {"storage": size}}}}));
+            claims.patch(&claim.name_any(), &PatchParams::default(), &patch).await?;
+            cluster.publish("Normal", "GrowVolume", &format!("growing {} to {size}", claim.name_any())).await;
+        }
+    }
+    Ok(())
+}
+
+impl Applied {
+    /// Applies an object, unless that was done lately. `merge` takes over parts of an existing one.
+    async fn apply<K>(
+        &mut self,
+        cluster: &Cluster<'_>,
+        mut object: K,
+        merge: fn(&mut K, K),
+    ) -> Result<(), Error>
+    where
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+            + Clone
+            + Debug
+            + Serialize
+            + DeserializeOwned,
+    {
+        let (api, name, contents) = (cluster.api::<K>(), object.name_any(), json!(object));
+        let key = format!("{} {name}", K::kind(&()));
+        if self.0.get(&key).is_some_and(|(known, _)| *known == contents) {
+            return Ok(());
+        }
+        match api.get_opt(&name).await? {
+            Some(existing) if cluster.has_made(&existing) => merge(&mut object, existing),
+            Some(_) => {
+                return Err(Error::Invalid(format!("the {key} exists, and belongs to something else")));
+            }
+            None => {}
+        }
+        api.patch(&name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(object)).await?;
+        self.0.insert(key, (contents, Instant::now()));
+        Ok(())
+    }
+}

@@ -1,0 +1,97 @@
+//! Executes one action. A record is stored with the status; see `reconcile`.
+
+use std::fmt::Debug;
+
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
+use kube::{Resource, ResourceExt as _};
+use moon_plan::{Action, NodeId, Record, ShardId};
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::json;
+
+use crate::cluster::{Cluster, HTTP_PORT, PEER_PORT, REDIS_PORT, RETIRED};
+use crate::error::Error;
+use crate::nodes::Nodes;
+use crate::observe::Observation;
+use crate::pod;
+
+/// Executes an action that was decided from `seen` and `record`.
+pub async fn execute(
+    action: &Action,
+    cluster: &Cluster<'_>,
+    nodes: &Nodes<'_>,
+    record: &Record,
+    seen: &Observation,
+) -> Result<(), Error> {
+    let kvctl = async |shard: ShardId, command: String| {
+        let leader = seen.leaders.get(&shard).expect("an action for the store is decided from its leader");
+        nodes.kvctl::<IgnoredAny>(&leader.to_string(), &command).await.map(drop)
+    };
+    let endpoints = |shard| cluster.endpoints(shard, record.shards[&shard].size);
+    match *action {
+        Action::Record { .. } => Ok(()),
+        Action::RestartPod(id, node) => delete_seen(cluster, &seen.pods[&(id, node)]).await,
+        Action::DeleteClaim(id, node) => delete_seen(cluster, &seen.claims[&(id, node)]).await,
+        Action::ReplaceVolume(id, node) => {
+            delete_seen(cluster, &seen.claims[&(id, node)]).await?;
+            delete_seen(cluster, &seen.pods[&(id, node)]).await
+        }
+        Action::Transfer(id, node) => kvctl(id, format!("transfer {node}")).await,
+        Action::AddLearner(id, node) => {
+            let host = cluster.host(id, node);
+            let ports = format!("{host}:{PEER_PORT} --resp={host}:{REDIS_PORT} --http={host}:{HTTP_PORT}");
+            kvctl(id, format!("member add {node} {ports} --learner")).await
+        }
+        Action::Promote(id, node) => kvctl(id, format!("member promote {node}")).await,
+        Action::Demote(id, node) => kvctl(id, format!("member demote {node}")).await,
+        Action::RemoveMember(id, node) => kvctl(id, format!("member remove {node}")).await,
+        Action::EnableSharding => kvctl(0, "shard enable".to_owned()).await,
+        Action::AddShard(id) => kvctl(0, format!("shard add {}", endpoints(id))).await,
+        Action::Rebalance => kvctl(0, "shard rebalance --no-wait".to_owned()).await,
+        Action::DrainShard(_, store_id) => kvctl(0, format!("shard remove {store_id} --no-wait")).await,
+        Action::DeleteShard(id) => delete_shard(cluster, id, seen).await,
+        Action::StartRestore => {
+            let restore = cluster.spec.restore.as_ref().expect("a restore is decided from the spec");
+            let job = pod::restore_job(cluster, restore, &endpoints(0));
+            Ok(cluster.api().create(&PostParams::default(), &job).await.map(drop)?)
+        }
+    }
+}
+
+/// The StatefulSet goes last: while it exists, the decision repeats this action.
+async fn delete_shard(cluster: &Cluster<'_>, id: ShardId, seen: &Observation) -> Result<(), Error> {
+    let patch = Patch::Merge(json!({"metadata": {"annotations": {RETIRED: Timestamp::now().to_string()}}}));
+    for (_, claim) in seen.claims.range((id, 0)..=(id, NodeId::MAX)) {
+        cluster
+            .api::<PersistentVolumeClaim>()
+            .patch(&claim.name_any(), &PatchParams::default(), &patch)
+            .await?;
+    }
+    let name = cluster.set_name(id);
+    delete::<PodDisruptionBudget>(cluster, &name, None).await?;
+    delete::<ConfigMap>(cluster, &name, None).await?;
+    delete::<StatefulSet>(cluster, &name, None).await
+}
+
+/// Deletes this object, and never a newer one of the same name.
+async fn delete_seen<K>(cluster: &Cluster<'_>, object: &K) -> Result<(), Error>
+where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
+{
+    delete::<K>(cluster, &object.name_any(), object.uid()).await
+}
+
+async fn delete<K>(cluster: &Cluster<'_>, name: &str, uid: Option<String>) -> Result<(), Error>
+where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
+{
+    let parameters = DeleteParams::background().preconditions(Preconditions { uid, resource_version: None });
+    match cluster.api::<K>().delete(name, &parameters).await {
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+        result => Ok(result.map(drop)?),
+    }
+}

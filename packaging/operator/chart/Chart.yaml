@@ -1,0 +1,7 @@
+apiVersion: v2
+name: moon-operator
+description: Runs Moon, a replicated store for Redis clients, and scales it with the load
+type: application
+version: 0.3.0
+appVersion: 0.3.0
+kubeVersion: ">=1.30.0-0"

@@ -1,0 +1,10 @@
+apiVersion: moon.internal/v1alpha1
+kind: MoonCluster
+metadata:
+  name: demo
+spec:
+  image: kvserver:0.3.0
+  storage: {size: 5Gi}
+  resources:
+    requests: {cpu: 100m}
+    limits: {memory: 1Gi}
