@@ -47,7 +47,7 @@ impl Shards {
     fn try_kvctl(&self, arguments: &str) -> Output {
         let mut command = Command::new(self.0[0].command(0).get_program());
         command
-            .args(["ctl", "--json", "-f"])
+            .args(["ctl", "--json", "--timeout-ms", "30000", "-f"])
             .arg(self.0[0].conf())
             .arg("shard")
             .args(arguments.split(' '))
@@ -58,7 +58,7 @@ impl Shards {
     #[track_caller]
     fn kvctl(&self, arguments: &str) -> Value {
         let output = self.try_kvctl(arguments);
-        assert!(output.status.success(), "{arguments}: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(output.status.success(), "{arguments}: {output:?}");
         serde_json::from_slice(&output.stdout).unwrap()
     }
 
@@ -141,7 +141,7 @@ fn a_cluster_counts_crossslot_first_and_becomes_shard_0_in_place() {
 
     expect(&mut shards.plain(1), &["SET own 1 => OK"]);
     let refused = shards.try_kvctl(&format!("add {}", shards.0[1].addresses(0).rpc));
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("must be empty"), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.stdout).contains("must be empty"), "{refused:?}");
     expect(&mut shards.plain(1), &["DEL own => 1"]);
     for _ in 0..2 {
         assert_eq!(shards.add(1)["shards"].as_array().unwrap().len(), 2);
