@@ -7,9 +7,9 @@ use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::time;
 use serde::Serialize;
 
-use crate::command::Program;
 use crate::command::program::encode_answers;
 use crate::command::reply::Types;
+use crate::command::{Backend as _, Program};
 use crate::node::Node;
 use crate::service::gate::audit;
 use crate::slots;
@@ -41,6 +41,10 @@ impl KvShards for ShardsService {
     }
 
     fn list(&self, _: &CallContext, _: ShardsRequest) -> Result<ShardsResponse, Status> {
+        if self.0.group.store.routes().is_none() && !self.0.knows_users() {
+            let message = "the node has not caught up, so it cannot tell whether there are shards";
+            return Err(Status::not_executed(Code::Unavailable, message));
+        }
         answer(&self.0.report_shards(true))
     }
 

@@ -85,8 +85,10 @@ impl Node {
 
     /// Sets the goal, or with `dry_run` only reports it.
     pub(super) fn grant(&self, wish: &Wish, dry_run: bool) -> Result<Report, Status> {
-        // Another node may have enabled the shards.
-        self.await_own_state(self.group.call_deadline(STEP_TIME));
+        if self.group.store.routes().is_none() {
+            // This node may be behind the entry that has enabled the shards.
+            self.state_now(self.group.call_deadline(STEP_TIME)).map_err(unavailable)?;
+        }
         let Some(routes) = self.group.store.routes() else {
             return match wish {
                 Wish::Enable if !self.group.understands(SHARDS_SINCE) => {
