@@ -109,7 +109,7 @@ pub(super) fn rows() -> Vec<Spec> {
     let subcommand = |line, variant| local(line, Local::Cluster(variant)).flags(STALE);
     let cluster = family("cluster", "", 2, [
         container("cluster").doc("Describes the cluster.")
-            .differs("The leader of a [shard](shards.md) is its master. See [health](operating.md#health-of-the-members)."),
+            .differs("The leader of a [shard](shards.md) is its master. See [health](monitoring.md#health-of-the-members)."),
         subcommand("cluster|countkeysinslot slot", Cluster::CountKeys).doc("Counts the keys of a slot.").differs("This and `GETKEYSINSLOT` look at all keys of the shard."),
         subcommand("cluster|getkeysinslot slot count", Cluster::GetKeys).doc("Returns keys of a slot."),
         subcommand("cluster|myshardid", Cluster::MyShardId).doc("Returns the ID of this node's shard."),
