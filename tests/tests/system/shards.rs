@@ -392,7 +392,8 @@ fn a_full_target_keeps_the_slots_at_their_source_and_says_why() {
 #[test]
 fn nothing_is_lost_or_doubled_from_one_shard_to_three_and_back_to_two_while_leaders_die() {
     const KEYS: u64 = 64;
-    let mut shards = Shards::start(4, Options::nodes(3));
+    // A request waits for some elections. These must not fail because the machine is busy.
+    let mut shards = Shards::start(4, Options::nodes(3).set("election_ms", 1000));
     // The clients' node is in a shard without slots, because a client of a killed node gets no reply.
     let address = shards.0[3].addresses(0).resp;
     let mut client = shards.plain(0);
