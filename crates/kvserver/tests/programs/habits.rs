@@ -30,7 +30,7 @@ fn without_arguments_kvserver_starts_a_node_and_kvctl_finds_it() {
         in_own_network(&format!(r#""$KVSERVER" {server} >&2 & {stop}; "$KVCTL" --timeout-ms 30000 {client}"#))
     };
     assert_fails(&with("", "put k single"), 0, "redis-cli -h 127.0.0.1 -p 21930");
-    assert_fails(&with("cluster", "put k cluster"), 0, "OK");
+    assert_fails(&with("cluster -n 1", "put k cluster"), 0, "OK");
     assert_eq!(with("", "get k").stdout, b"single\n");
     let written = std::fs::read_to_string(folder.path().join("data/cluster.conf")).unwrap();
     assert!(written.contains("\n#election_ms=300\n"), "{written}");

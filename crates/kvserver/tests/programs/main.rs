@@ -341,7 +341,7 @@ fn sighup_reloads_and_only_a_closed_terminal_stops_a_node() {
     for reloads in 1..=2 {
         signal(status["nodes"][0]["pid"].as_u64().unwrap() as u32, "HUP");
         wait_until("a reload", || {
-            std::fs::read_to_string(&log).unwrap().matches("read again").count() == reloads
+            std::fs::read_to_string(&log).unwrap().matches("reloaded the").count() == reloads
         });
     }
     place.wait_until_served();
