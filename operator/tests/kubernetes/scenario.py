@@ -168,6 +168,9 @@ def hot_slot() -> None:
 def memory() -> None:
     """Data adds a shard, which goes when the data is deleted. The operator is killed in both directions."""
     keys = [f"fill:{n}" for n in range(1600)]
+    demo.patch(settings={"max_memory": "16MiB"})
+    demo.settle(3)
+    known = len(demo.events())
     demo.patch(autoscaling={"shards": {"max": 2}, **DELAYS})
     client = demo.client()
     for first in range(0, len(keys), 20):
@@ -176,7 +179,6 @@ def memory() -> None:
     def has_had(step: str) -> bool:
         return any(reason == step for reason, _ in demo.events()[known:])
 
-    known = len(demo.events())
     until("slots move to a second shard", lambda: has_had("Rebalance"))
     kill_operator()
     status = demo.settle(6, shards=2)
