@@ -1,18 +1,15 @@
 //! Reads all keys of a cluster, and writes many keys.
 
-use std::time::Duration;
-
+use fiber_rpc::{CallError, Code};
 use fiber_runtime::time;
 
 use super::{Clerk, ClerkError};
 use crate::command::backend::Capacity;
 use crate::command::{KvError, Program, Reply};
-use crate::wire::is_refusal;
 use crate::wire::programs::Failure;
 use crate::wire::proto::{DumpRequest, KvBackupClient, KvClient, StatusRequest};
-
-/// Time for a whole dump. The answer to each part is waited for as long as the connection lives.
-const DUMP: Duration = Duration::from_secs(24 * 60 * 60);
+use crate::wire::shards::{self, Listed};
+use crate::wire::{DUMP_TIME, is_refusal};
 
 /// Why a dump is not complete.
 #[derive(Debug, thiserror::Error)]
@@ -28,7 +25,7 @@ pub enum DumpError {
 impl Clerk {
     /// Gives `take` all keys as they are at one moment, which is not before the call: commands of
     /// Redis that make them, in parts. The last part is `ECHO` with the number of keys and a
-    /// checksum.
+    /// checksum. In a cluster with shards, each shard has its own moment.
     ///
     /// # Errors
     /// See [`DumpError`]. Parts may have been given before.
@@ -36,7 +33,8 @@ impl Clerk {
         let mut attempts = self.attempts();
         let mut parts = loop {
             let request = |channel| {
-                let mut parts = KvBackupClient::new(channel).dump(&DumpRequest {}, time::now() + DUMP)?;
+                let mut parts =
+                    KvBackupClient::new(channel).dump(&DumpRequest {}, time::now() + DUMP_TIME)?;
                 let first = parts.recv()?;
                 Ok((first, parts))
             };
@@ -56,7 +54,7 @@ impl Clerk {
                 return Err(ClerkError::NotAppended { reason: attempts.reason }.into());
             }
         };
-        let broken = |error: fiber_rpc::CallError| ClerkError::NotAppended { reason: error.to_string() };
+        let broken = |error: CallError| ClerkError::NotAppended { reason: error.to_string() };
         while let Some(part) = parts.recv().map_err(broken)? {
             take(&part.commands)?;
         }
@@ -82,6 +80,28 @@ impl Clerk {
             {
                 Ok(status) => {
                     return Ok(serde_json::from_str(&status.json).ok().map(|Answer { capacity }| capacity));
+                }
+                Err(error) => attempts.note_silence(error.to_string()),
+            }
+            if !attempts.pause() {
+                return Err(ClerkError::NotAppended { reason: attempts.reason });
+            }
+        }
+    }
+
+    /// The shards with their slots and limits; none if the cluster has none.
+    ///
+    /// # Errors
+    /// No node answers.
+    pub(crate) fn shard_capacities(&self) -> Result<Vec<Listed>, ClerkError> {
+        let mut attempts = self.attempts();
+        loop {
+            // The node waits for shards that are down.
+            let deadline = attempts.deadline.min(time::now() + self.shared.config.timeout / 2);
+            match self.shared.endpoints.ask(|channel| shards::list(channel, deadline)) {
+                Ok(report) => return Ok(if report.enabled { report.shards } else { Vec::new() }),
+                Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
+                    return Ok(Vec::new());
                 }
                 Err(error) => attempts.note_silence(error.to_string()),
             }

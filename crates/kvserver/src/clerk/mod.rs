@@ -6,6 +6,10 @@
 //! answers a repetition with the first outcome. If the clerk does not learn the outcome before the
 //! deadline, it returns [`ClerkError::OutcomeUnknown`], never success and never failure.
 //!
+//! In a cluster with shards, the addresses of any shard are enough. A write or a transaction must
+//! keep to one slot there, and a read of several keys is linearizable for each key, not as a whole.
+//! Revisions of different shards have no order.
+//!
 //! ```no_run
 //! use kvserver::clerk::{BlockingClerk, ClerkConfig};
 //!
@@ -20,14 +24,20 @@ mod backup;
 
 mod blocking;
 
+mod coverage;
+
 mod endpoints;
 mod members;
 
 mod sessions;
 
+mod stream;
+
 mod transactions;
 
 mod watch;
+
+mod writes;
 
 #[cfg(test)]
 mod tests;
@@ -48,9 +58,11 @@ pub use transactions::{Lifetime, Operation, Transaction, TransactionOutcome};
 pub use watch::{Watch, WatchError};
 
 use crate::command::{
-    Command, CommandError, Health, KvError, NodeStatus, Outcome, Read, ReadMode, ReadOutcome, Refusal,
-    Request, Response, ScanPage, Session, Write,
+    CommandError, Health, KvError, NodeStatus, Outcome, Read, ReadMode, ReadOutcome, Refusal, Request,
+    Response, ScanPage, Write,
 };
+use crate::redis::Route;
+use crate::slots::ShardId;
 pub use crate::wire::login::Credentials;
 use endpoints::{Attempt, Endpoints};
 use sessions::Sessions;
@@ -284,9 +296,10 @@ impl Clerk {
     /// [`ClerkError::NotAppended`] when the deadline passed, [`ClerkError::Invalid`].
     pub fn read(&self, read: Read) -> Result<ReadOutcome, ClerkError> {
         let batch = [Request::Read(read)];
+        let route = Route::of_request(&batch[0]);
         let mut attempts = self.attempts();
         loop {
-            match self.attempt(&batch, &attempts) {
+            match self.attempt(self.shared.endpoints.owner(route), &batch, &attempts) {
                 Attempt::Answered(Ok(Response::Read(outcome))) => return Ok(outcome),
                 Attempt::Answered(Ok(other)) => return Err(unexpected(&other)),
                 Attempt::Answered(Err(KvError::Invalid { message })) => {
@@ -297,44 +310,6 @@ impl Clerk {
             }
             if !attempts.pause() {
                 return Err(ClerkError::NotAppended { reason: attempts.reason });
-            }
-        }
-    }
-
-    /// Any write, exactly once.
-    ///
-    /// # Errors
-    /// See [`ClerkError`].
-    pub fn write(&self, write: Write) -> Result<Outcome, ClerkError> {
-        let mut attempts = self.attempts();
-        loop {
-            let mut session = match self.shared.sessions.take() {
-                Some(session) => session,
-                None => self.open_session(&mut attempts)?,
-            };
-            session.sequence += 1;
-            let result = self.write_in(session, &write, &mut attempts);
-            match result {
-                // The table has lost this session, and no attempt of this write can have been
-                // applied.
-                Ok(Outcome::Failed(CommandError::UnknownSession)) => {
-                    attempts.note(CommandError::UnknownSession.to_string());
-                    if !attempts.pause() {
-                        return Err(ClerkError::NotAppended { reason: attempts.reason });
-                    }
-                }
-                Ok(outcome) => {
-                    self.shared.sessions.put_back(session);
-                    return match outcome {
-                        Outcome::Failed(error) => Err(error.into()),
-                        outcome => Ok(outcome),
-                    };
-                }
-                Err(error @ ClerkError::OutcomeUnknown { .. }) => return Err(error),
-                Err(error) => {
-                    self.shared.sessions.put_back(session);
-                    return Err(error);
-                }
             }
         }
     }
@@ -369,66 +344,12 @@ impl Clerk {
         }
     }
 
-    fn attempt(&self, batch: &[Request], attempts: &Attempts) -> Attempt {
-        let deadline = attempts.deadline.min(time::now() + self.shared.config.attempt_timeout);
-        self.shared.endpoints.execute(batch, deadline, self.read_mode)
+    fn attempt_deadline(&self, attempts: &Attempts) -> Instant {
+        attempts.deadline.min(time::now() + self.shared.config.attempt_timeout)
     }
 
-    /// Registers a new session. Repeating it is harmless, so every failure is one without effect.
-    fn open_session(&self, attempts: &mut Attempts) -> Result<Session, ClerkError> {
-        let session = self.shared.sessions.make();
-        match self.write_in(session, &Write::OpenSession, attempts) {
-            Ok(Outcome::Done { .. }) => Ok(session),
-            Ok(other) => Err(unexpected(&other)),
-            Err(ClerkError::OutcomeUnknown { reason }) => Err(ClerkError::NotAppended { reason }),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Sends one write of a session until there is an answer or no time.
-    fn write_in(
-        &self,
-        session: Session,
-        write: &Write,
-        attempts: &mut Attempts,
-    ) -> Result<Outcome, ClerkError> {
-        let batch = [Request::Write(Command { session: Some(session), write: write.clone() })];
-        // Whether some attempt may have been appended.
-        let mut uncertain = false;
-        loop {
-            match self.attempt(&batch, attempts) {
-                Attempt::Answered(Ok(Response::Written(outcome))) => match outcome {
-                    Outcome::Failed(CommandError::UnknownSession | CommandError::StaleSequence)
-                        if uncertain =>
-                    {
-                        let reason = "the session was lost before the outcome was known".to_owned();
-                        return Err(ClerkError::OutcomeUnknown { reason });
-                    }
-                    outcome => return Ok(outcome),
-                },
-                Attempt::Answered(Ok(other)) => return Err(unexpected(&other)),
-                Attempt::Answered(Err(KvError::Invalid { message })) if !uncertain => {
-                    return Err(ClerkError::Invalid { message });
-                }
-                Attempt::Answered(Err(error)) => {
-                    uncertain |= matches!(error, KvError::OutcomeUnknown { .. });
-                    attempts.note(error.to_string());
-                }
-                Attempt::NotSent(reason) => attempts.note_silence(reason),
-                Attempt::Lost(reason) => {
-                    uncertain = true;
-                    attempts.note_silence(reason);
-                }
-            }
-            if !attempts.pause() {
-                let reason = std::mem::take(&mut attempts.reason);
-                return Err(if uncertain {
-                    ClerkError::OutcomeUnknown { reason }
-                } else {
-                    ClerkError::NotAppended { reason }
-                });
-            }
-        }
+    fn attempt(&self, shard: Option<ShardId>, batch: &[Request], attempts: &Attempts) -> Attempt {
+        self.shared.endpoints.execute(shard, batch, self.attempt_deadline(attempts), self.read_mode)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The clerk's sessions: each is used by one write at a time, and kept for the next one.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -7,11 +8,14 @@ use fiber_runtime::sim;
 use fiber_runtime::sync::Spin;
 
 use crate::command::Session;
+use crate::slots::ShardId;
 
 /// Sessions that no write uses now.
 #[derive(Debug)]
 pub(super) struct Sessions {
-    idle: Spin<Vec<Session>>,
+    /// By the shard that has registered them.
+    idle: Spin<BTreeMap<ShardId, Vec<Session>>>,
+    /// For each shard.
     most: usize,
     /// Drawn at random once; the low half counts the sessions made from it.
     base: u128,
@@ -20,11 +24,11 @@ pub(super) struct Sessions {
 
 impl Sessions {
     pub(super) fn new(most: usize) -> io::Result<Sessions> {
-        Ok(Sessions { idle: Spin::new(Vec::new()), most, base: random()?, made: AtomicU64::new(0) })
+        Ok(Sessions { idle: Spin::default(), most, base: random()?, made: AtomicU64::new(0) })
     }
 
-    pub(super) fn take(&self) -> Option<Session> {
-        self.idle.lock(Vec::pop)
+    pub(super) fn take(&self, shard: ShardId) -> Option<Session> {
+        self.idle.lock(|idle| idle.get_mut(&shard)?.pop())
     }
 
     /// Makes a session with a unique id. It is not registered yet.
@@ -34,8 +38,9 @@ impl Sessions {
     }
 
     /// Keeps a session for later writes; beyond the limit it is left to be evicted.
-    pub(super) fn put_back(&self, session: Session) {
+    pub(super) fn put_back(&self, shard: ShardId, session: Session) {
         self.idle.lock(|idle| {
+            let idle = idle.entry(shard).or_default();
             if idle.len() < self.most {
                 idle.push(session);
             }

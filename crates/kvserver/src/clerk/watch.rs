@@ -16,26 +16,20 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-use std::time::Duration;
 
 use bytes::Bytes;
-use fiber_rpc::{CallError, Channel, Code};
-use fiber_runtime::{time, with_timeout};
+use fiber_runtime::JoinHandle;
+use fiber_runtime::sync::{channel, oneshot};
 
-use super::{Clerk, sessions};
-use crate::command::Change;
-use crate::wire::is_refusal;
-use crate::wire::proto::{KvWatchClient, WatchRequest};
-use crate::wire::{SIGN_OF_LIFE, change};
-
-/// Time for one stream. The next one continues it.
-const STREAM: Duration = Duration::from_secs(24 * 60 * 60);
-
-/// A node that says nothing for so long is left. A large value takes its time on a slow line; a
-/// connection that is broken ends earlier.
-const SILENCE: Duration = SIGN_OF_LIFE.saturating_mul(30);
+use super::Clerk;
+use super::coverage::Coverage;
+use super::stream::{News, Stream};
+use crate::command::change::Scope;
+use crate::command::{Change, Event};
+use crate::slots::{Holding, SHARD_BIT, ShardId, Slots};
+use crate::wire::proto::WatchRequest;
 
 /// Which changes to watch. Keys of the first database are watched.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,7 +79,8 @@ pub enum WatchError {
         /// Where to continue; 0 if the watch has not begun.
         next: u64,
     },
-    /// The clerk has not logged in, or its user may not read the keys.
+    /// The clerk has not logged in, or its user may not read the keys. Or the shard of the first
+    /// revision did not have all of the keys then.
     #[error("{reason}")]
     Refused {
         /// What the node says.
@@ -97,17 +92,6 @@ fn continuation(next: &u64) -> String {
     if *next == 0 { String::new() } else { format!(". The next revision is {next}") }
 }
 
-/// How a stream has ended without an error.
-enum End {
-    /// The caller wants no more.
-    Enough,
-    Compacted {
-        oldest: u64,
-    },
-    /// The node has ended it, or says nothing.
-    Other(&'static str),
-}
-
 impl Clerk {
     /// Gives `see` every change of some keys in the order of their revisions, until it breaks off.
     /// The second argument is the revision with which a later watch can continue; some of its
@@ -117,6 +101,11 @@ impl Clerk {
     /// If a node is lost, another one continues the watch. The nodes keep a limited number of
     /// changes (`watch_history_bytes` in the conf file).
     ///
+    /// In a cluster with shards, the watch follows its keys when they move. The changes of each key
+    /// and of each shard keep their order, but revisions of different shards have none. If several
+    /// shards have keys of a prefix, no revision continues the watch, and the removal of all keys of
+    /// one shard ends it with [`WatchError::Compacted`]. A prefix with a hash tag is in one shard.
+    ///
     /// # Errors
     /// See [`WatchError`].
     pub fn watch(
@@ -125,78 +114,125 @@ impl Clerk {
         mut see: impl FnMut(&[Change], u64) -> ControlFlow<()>,
     ) -> Result<(), WatchError> {
         let Watch { key, is_prefix, from } = watch;
-        let mut request = WatchRequest { key, is_prefix, from, skip: 0 };
-        let endpoints = &self.shared.endpoints;
-        // Any node will do, so watches are spread over them.
-        let mut node = (sessions::fraction() * endpoints.count() as f64) as usize;
-        let mut attempts = self.attempts();
-        let (mut without, mut oldest) = (BTreeSet::new(), u64::MAX);
+        let (mut streams, mut coverage) = self.begin_watch(Scope { key, is_prefix }, from)?;
+        // Where a later watch can continue, if anywhere.
+        let mut resumption = from;
         loop {
-            node = (node + 1) % endpoints.count();
-            let mut has_answered = false;
-            let end = follow(endpoints.watching_channel(node), &mut request, |changes, next| {
-                has_answered = true;
-                see(changes, next)
-            });
-            if has_answered {
-                attempts = self.attempts();
-                (without, oldest) = (BTreeSet::new(), u64::MAX);
-            }
-            match end {
-                Ok(End::Enough) => return Ok(()),
-                Ok(End::Compacted { oldest: found }) => {
-                    oldest = oldest.min(found);
-                    without.insert(node);
-                    if without.len() < endpoints.count() {
-                        // Another node may have more.
-                        continue;
+            match streams.next() {
+                (_, News::Holding(holding, answer)) => {
+                    streams.waiting.push((holding, answer));
+                    let lost =
+                        |reason: &str| WatchError::Lost { reason: reason.to_owned(), next: resumption };
+                    streams.follow(&mut coverage).map_err(lost)?;
+                }
+                (shard, News::Changes(changes, next)) => {
+                    let is_whole = coverage.is_whole(shard);
+                    // It would stand for the keys of the other shards, too.
+                    let flush = changes.iter().position(|it| !is_whole && it.event == Event::AllRemoved);
+                    if see(&changes[..flush.unwrap_or(changes.len())], next).is_break() {
+                        return Ok(());
                     }
-                    return Err(WatchError::Compacted { from: request.from, oldest });
+                    if let Some(from) = flush.map(|place| changes[place].revision) {
+                        return Err(WatchError::Compacted { from, oldest: from + 1 });
+                    }
+                    resumption = if is_whole { next } else { 0 };
                 }
-                Ok(End::Other(reason)) => attempts.note_silence(reason.to_owned()),
-                Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
-                    attempts.note_silence("the node runs 0.1.0, which has no watches".to_owned());
+                (_, News::Failed(WatchError::Lost { reason, .. })) => {
+                    return Err(WatchError::Lost { reason, next: resumption });
                 }
-                Err(CallError::Remote(status)) if is_refusal(&status) => {
-                    return Err(WatchError::Refused { reason: status.to_string() });
+                (_, News::Failed(WatchError::Compacted { from: 0, oldest })) => {
+                    return Err(WatchError::Compacted { from: resumption, oldest });
                 }
-                Err(error) => attempts.note_silence(error.to_string()),
+                (_, News::Failed(error)) => return Err(error),
             }
+        }
+    }
+
+    /// Opens streams that together have each slot of `scope` once.
+    fn begin_watch(&self, scope: Scope, from: u64) -> Result<(Streams<'_>, Coverage), WatchError> {
+        let (watched, endpoints) = (Slots::of_scope(&scope), &self.shared.endpoints);
+        let mut attempts = self.attempts();
+        loop {
+            let (sender, news) = channel::bounded(1);
+            let (scope, fibers) = (scope.clone(), BTreeMap::new());
+            let mut streams = Streams { clerk: self, scope, fibers, waiting: Vec::new(), sender, news };
+            let shards =
+                if from == 0 { endpoints.owners(&watched) } else { vec![(from >> SHARD_BIT) as ShardId] };
+            shards.iter().for_each(|shard| streams.open(*shard, from, None));
+            while streams.waiting.len() < shards.len() {
+                match streams.next().1 {
+                    News::Holding(holding, answer) => streams.waiting.push((holding, answer)),
+                    News::Failed(error) => return Err(error),
+                    News::Changes(..) => unreachable!("a stream waits at its first holding"),
+                }
+            }
+            if let Some(mut coverage) = Coverage::begin(&watched, streams.waiting.iter().map(|(it, _)| it)) {
+                streams.follow(&mut coverage).expect("the first holdings change nothing");
+                return Ok((streams, coverage));
+            }
+            if from != 0 {
+                let reason = format!(
+                    "the cluster is sharded, and revision {from} is of shard {}, which did not have all of these \
+                     keys: watch from now on, and read the keys again",
+                    shards[0]
+                );
+                return Err(WatchError::Refused { reason });
+            }
+            endpoints.ask_for_map(self.attempt_deadline(&attempts));
             if !attempts.pause() {
-                return Err(match oldest {
-                    u64::MAX => WatchError::Lost { reason: attempts.reason, next: request.from },
-                    _ => WatchError::Compacted { from: request.from, oldest },
-                });
+                return Err(WatchError::Lost { reason: "a move of slots does not end".to_owned(), next: 0 });
             }
         }
     }
 }
 
-/// Takes the changes of one stream. `request` says where the next one continues.
-fn follow(
-    channel: Channel,
-    request: &mut WatchRequest,
-    mut see: impl FnMut(&[Change], u64) -> ControlFlow<()>,
-) -> Result<End, CallError> {
-    // The pool may close a channel that nothing else holds.
-    let client = KvWatchClient::new(channel);
-    let mut parts = client.watch(request, time::now() + STREAM)?;
-    loop {
-        let Ok(part) = with_timeout(SILENCE, || parts.recv()) else {
-            return Ok(End::Other("the node does not answer"));
-        };
-        let Some(part) = part? else { return Ok(End::Other("the node has ended the watch")) };
-        if part.oldest > 0 {
-            return Ok(End::Compacted { oldest: part.oldest });
+/// The streams of one watch, each on a fiber. They end when this is dropped.
+struct Streams<'a> {
+    clerk: &'a Clerk,
+    scope: Scope,
+    fibers: BTreeMap<ShardId, JoinHandle<()>>,
+    /// The holdings at which streams wait.
+    waiting: Vec<(Holding, oneshot::Sender<()>)>,
+    sender: channel::Sender<(ShardId, News)>,
+    news: channel::Receiver<(ShardId, News)>,
+}
+
+impl Streams<'_> {
+    fn open(&mut self, shard: ShardId, from: u64, after_move: Option<u64>) {
+        let (Scope { key, is_prefix }, clerk) = (self.scope.clone(), self.clerk.clone());
+        let request = WatchRequest { key, is_prefix, from, skip: 0 };
+        let stream = Stream { shard, request, after_move, news: self.sender.clone() };
+        self.fibers.insert(shard, fiber_runtime::spawn(move || stream.run(&clerk)));
+    }
+
+    fn next(&self) -> (ShardId, News) {
+        self.news.recv().expect("it has a sender itself")
+    }
+
+    /// Lets the streams go on that may, ends those without slots, and opens those of new owners.
+    fn follow(&mut self, coverage: &mut Coverage) -> Result<(), &'static str> {
+        let mut place = 0;
+        while let Some((holding, _)) = self.waiting.get(place) {
+            if !coverage.pass(holding)? {
+                place += 1;
+                continue;
+            }
+            let (holding, answer) = self.waiting.swap_remove(place);
+            // Without an answer, the stream ends.
+            if coverage.needs(holding.shard) {
+                let _ = answer.send(());
+            }
+            place = 0;
         }
-        let Some(changes) = part.changes.into_iter().map(change).collect::<Option<Vec<Change>>>() else {
-            return Ok(End::Other(
-                "the node runs a newer release, and reports changes that this one does not know",
-            ));
-        };
-        (request.from, request.skip) = (part.from, part.skip);
-        if see(&changes, request.from).is_break() {
-            return Ok(End::Enough);
+        while let Some((shard, after_move)) = coverage.next_stream() {
+            self.open(shard, 0, Some(after_move));
         }
+        Ok(())
+    }
+}
+
+impl Drop for Streams<'_> {
+    fn drop(&mut self) {
+        self.fibers.values().for_each(JoinHandle::cancel);
     }
 }

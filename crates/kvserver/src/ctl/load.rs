@@ -15,8 +15,10 @@ use crate::command::backend::Capacity;
 use crate::command::program::{Call, DATABASES};
 use crate::command::{DatabaseCounts, Limits, Program};
 use crate::keyspace::{RESERVED_DATABASE, is_hidden};
+use crate::slots::slot;
 use crate::value::Value;
 use crate::value::record::RECORD_BYTES;
+use crate::wire::shards::Listed;
 
 /// Most commands that are sent at a time.
 const COMMANDS: usize = 1000;
@@ -80,6 +82,8 @@ pub(super) struct Preflight {
     capacity: Capacity,
     /// The keys that the cluster can hold.
     counts: DatabaseCounts,
+    /// In place of that, in a cluster with shards: those of each shard.
+    shards: Vec<(Listed, DatabaseCounts)>,
     libraries: Vec<Bytes>,
     loaded: Loaded,
 }
@@ -95,7 +99,9 @@ impl Preflight {
         let mut capacity = capacity.unwrap_or(Capacity::new(assumed, 0, now_ms));
         // One wrong date must not cost a key.
         capacity.time_ms = capacity.time_ms.min(now_ms);
+        let shards = clerk.shard_capacities().map_err(|error| error.to_string())?;
         Ok(Preflight {
+            shards: shards.into_iter().map(|shard| (shard, DatabaseCounts::default())).collect(),
             capacity,
             counts: DatabaseCounts::default(),
             libraries: Vec::new(),
@@ -110,9 +116,12 @@ impl Preflight {
             (_, Ok(_)) if has_expired(&self.capacity, expiry) => {}
             (Some(reason), _) => *self.loaded.left_out.entry(reason).or_default() += 1,
             (None, _) => {
-                self.counts.keys += 1;
-                self.counts.bytes += (key.len() + value.unwrap_or_default().bytes) as u64;
-                self.counts.ending += u64::from(!matches!(expiry, Expiry::Never));
+                let slot = slot(key);
+                let owner = self.shards.iter_mut().find(|(shard, _)| shard.slots.contains(slot));
+                let counts = owner.map_or(&mut self.counts, |(_, counts)| counts);
+                counts.keys += 1;
+                counts.bytes += (key.len() + value.unwrap_or_default().bytes) as u64;
+                counts.ending += u64::from(!matches!(expiry, Expiry::Never));
             }
         }
     }
@@ -135,7 +144,7 @@ impl Preflight {
     /// The cluster cannot hold the keys, or refuses a library. No key is written then. With
     /// `skips_others`, single keys that it cannot hold are no error.
     pub(super) fn admit(self, clerk: &Clerk, skips_others: bool) -> Result<Loader<'_>, String> {
-        let Preflight { capacity, counts, libraries, loaded } = self;
+        let Preflight { capacity, counts, shards, libraries, loaded } = self;
         if !skips_others && !loaded.left_out.is_empty() {
             let others = loaded.left_out.iter().map(|(reason, count)| counted(*count, reason));
             let others = others.collect::<Vec<_>>().join(", ");
@@ -143,10 +152,13 @@ impl Preflight {
                 "nothing is written, because the cluster cannot hold {others}; --skip-others leaves them out"
             ));
         }
-        let (needed, most) = (counts.memory_bytes(), capacity.memory_bytes);
-        if most > 0 && needed > most {
+        let shards = shards.iter().map(|(shard, counts)| {
+            (format!(" of shard {}", shard.id), counts.memory_bytes(), shard.max_memory.unwrap_or(0))
+        });
+        let mut all = shards.chain([(String::new(), counts.memory_bytes(), capacity.memory_bytes)]);
+        if let Some((whose, needed, most)) = all.find(|(_, needed, most)| *most > 0 && needed > most) {
             return Err(format!(
-                "nothing is written: the keys need {needed} bytes, and max_memory is {most}"
+                "nothing is written: the keys{whose} need {needed} bytes, and max_memory is {most}"
             ));
         }
         for code in libraries {

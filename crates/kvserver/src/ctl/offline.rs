@@ -58,6 +58,9 @@ impl OfflineBackup {
         let write = |mut file: File| {
             let mut machine = KvMachine::new();
             let members = stopped.replay(&mut machine, until).map_err(unreadable)?;
+            if let Some(routes) = machine.store().routes() {
+                say!("kvctl: this is shard {}: the file gets only the keys of its slots", routes.own.shard);
+            }
             let mut dump = Dump::new(machine.store().view().pin());
             let written = dump.try_for_each(|part| file.write_all(&part));
             written.map_err(|error| format!("cannot write {}: {error}", self.file.display()))?;

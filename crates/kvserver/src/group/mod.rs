@@ -36,7 +36,7 @@ mod presence;
 
 mod reads;
 
-mod requests;
+pub(crate) mod requests;
 
 mod scripts;
 

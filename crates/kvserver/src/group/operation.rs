@@ -32,7 +32,7 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     fn answer_bytes(answer: &Answer<Self>) -> usize;
 
     /// Executes it. If the draft is stopped afterwards, the answer has no meaning. After an error
-    /// the draft has no changes.
+    /// the draft has changed no key.
     fn execute(&self, draft: &mut Draft<'_>, context: &mut Context<'_>) -> Answer<Self>;
 
     /// The answer if it was stopped, and has changed nothing.

@@ -9,6 +9,7 @@ use fiber_runtime::{offload, time};
 
 use super::job::Job;
 use super::operation::{Answer, Chore, Context, Operation};
+use super::requests::NOT_ROUTED;
 use super::{Group, Terms};
 use crate::command::backend::answer_bytes;
 use crate::command::{KvError, Program, Read, ReadOutcome, Refusal, Request, Response};
@@ -111,7 +112,8 @@ impl Group {
                 break;
             }
         }
-        answers
+        // Last, because the cluster may have become a shard meanwhile.
+        if self.store.routes().is_some() { vec![Err(NOT_ROUTED.error())] } else { answers }
     }
 
     /// Waits until the applied state is current, and has no expired key that `reads` would meet.

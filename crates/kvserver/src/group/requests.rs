@@ -10,11 +10,20 @@ use crate::command::program::encode_replies;
 use crate::command::since::EFFECTS_SINCE;
 use crate::command::{
     Call, Command, CommandError, Condition, KvError, Outcome, Program, Read, ReadOutcome, Reply, Request,
-    Response, Write,
+    Response, Session, Write,
 };
 use crate::keyspace::Draft;
 use crate::keyspace::sessions::{self, Admission};
-use crate::redis::{self, Needs, Route};
+use crate::redis::{self, CROSS_SLOT, Needs, Route};
+use crate::slots::{Elsewhere, FIRST_SHARD};
+
+/// "Not my slot", as the table of sessions has it. [`Outcome`] is public and cannot grow, and no
+/// write that could be decoded has this one.
+const NOT_MY_SLOT: Outcome = Outcome::Failed(CommandError::Malformed);
+
+/// The answer of a shard to a read. A node that knows of the shards sends commands of Redis instead,
+/// and another one waits until it does.
+pub(super) const NOT_ROUTED: Elsewhere = Elsewhere { slot: 0, owner: None };
 
 /// The errors of the commands below.
 const ERRORS: [CommandError; 4] = [
@@ -44,10 +53,11 @@ impl Operation for Request {
     }
 
     fn execute(&self, draft: &mut Draft<'_>, context: &mut Context<'_>) -> Answer<Request> {
-        let invalid = |error: &str| KvError::Invalid { message: error.trim_start_matches("ERR ").to_owned() };
         let Command { session, write: change } = match self {
+            Request::Read(_) if draft.ownership().is_some() => return Err(NOT_ROUTED.error()),
             Request::Read(question) => {
-                return read(draft, question).map(Response::Read).map_err(|error| invalid(&error));
+                let answer = read(question, |call| run(draft, call));
+                return answer.map(Response::Read).map_err(|error| invalid(&error));
             }
             Request::Write(command) => command,
         };
@@ -59,10 +69,19 @@ impl Operation for Request {
                 // Only the log knows the sessions then, see `Operation::is_opaque`.
                 draft.claim_revision();
             }
+            if outcome == NOT_MY_SLOT
+                && let (Some(own), Route::Slot(slot)) = (draft.ownership(), self.route())
+            {
+                // If the slot has come back, the clerk begins again with its next number.
+                let owner = draft.elsewhere(slot).and_then(|it| it.owner).unwrap_or(own.shard);
+                return Err(Elsewhere { slot, owner: Some(owner) }.error());
+            }
             return Ok(Response::Written(outcome));
         }
+        check_slot(draft, self, *session)?;
         // Clerks compare revisions, so each of their writes has one.
-        let revision = draft.claim_revision();
+        let index = draft.claim_revision();
+        let revision = draft.shown_revision(index);
         let outcome = match write(draft, change, revision) {
             Ok(outcome) => outcome,
             Err(error) => {
@@ -132,11 +151,50 @@ impl Operation for Request {
     }
 }
 
+/// Refuses a write that is not for this shard. If another one has its slot, the session remembers
+/// that: a late copy of the request must not be executed when the slot has come back.
+fn check_slot(draft: &mut Draft<'_>, request: &Request, session: Option<Session>) -> Result<(), KvError> {
+    let Some(shard) = draft.ownership().map(|own| own.shard) else { return Ok(()) };
+    let elsewhere = match request.route() {
+        Route::Slot(slot) => draft.elsewhere(slot),
+        Route::Shared if shard != FIRST_SHARD => {
+            return Err(invalid("only shard 0 changes what shards share"));
+        }
+        Route::Any | Route::Shared => None,
+        Route::Cut | Route::All | Route::Refused => return Err(invalid(CROSS_SLOT)),
+    };
+    let Some(elsewhere) = elsewhere else { return Ok(()) };
+    if let Some(session) = session.filter(|_| elsewhere.owner.is_some()) {
+        draft.apply(Effect::Remember(Box::new(Remembered { session, outcome: NOT_MY_SLOT, value_of: None })));
+    }
+    Err(elsewhere.error())
+}
+
+/// The error of a command, for a clerk.
+pub(crate) fn invalid(error: &str) -> KvError {
+    KvError::Invalid { message: error.trim_start_matches("ERR ").to_owned() }
+}
+
 fn reads(batch: &[Request]) -> Vec<&Read> {
     batch
         .iter()
         .filter_map(|request| if let Request::Read(read) = request { Some(read) } else { None })
         .collect()
+}
+
+/// A command in the first database.
+fn command<'a>(name: &'static str, arguments: impl IntoIterator<Item = &'a Bytes>) -> Call {
+    Call {
+        database: 0,
+        words: [Bytes::from(name)].into_iter().chain(arguments.into_iter().cloned()).collect(),
+    }
+}
+
+fn run(draft: &mut Draft<'_>, call: Call) -> Result<Reply, String> {
+    match redis::run(draft, &Program::Single(call)) {
+        Reply::Error(error) => Err(error.into_owned()),
+        reply => Ok(reply),
+    }
 }
 
 /// Executes a command in the first database.
@@ -145,37 +203,31 @@ fn call<'a>(
     name: &'static str,
     arguments: impl IntoIterator<Item = &'a Bytes>,
 ) -> Result<Reply, String> {
-    let words: Vec<Bytes> = [Bytes::from(name)].into_iter().chain(arguments.into_iter().cloned()).collect();
-    match redis::run(draft, &Program::Single(Call { database: 0, words })) {
-        Reply::Error(error) => Err(error.into_owned()),
-        reply => Ok(reply),
-    }
-}
-
-/// The same for a command on any number of keys, which gives null for none.
-fn call_all(draft: &mut Draft<'_>, name: &'static str, keys: &[Bytes]) -> Result<Reply, String> {
-    if keys.is_empty() { Ok(Reply::Null) } else { call(draft, name, keys) }
+    run(draft, command(name, arguments))
 }
 
 fn value(reply: Reply) -> Option<Bytes> {
     if let Reply::Bulk(value) = reply { Some(value) } else { None }
 }
 
-fn number(reply: &Reply) -> i64 {
+pub(crate) fn number(reply: &Reply) -> i64 {
     if let Reply::Integer(number) = reply { *number } else { 0 }
 }
 
-fn read(draft: &mut Draft<'_>, read: &Read) -> Result<ReadOutcome, String> {
+/// Answers a read with a command that `run` executes.
+pub(crate) fn read<E>(read: &Read, run: impl FnOnce(Call) -> Result<Reply, E>) -> Result<ReadOutcome, E> {
     Ok(match read {
-        Read::Get { key } => ReadOutcome::Value(value(call(draft, "get", [key])?)),
-        Read::MultiGet { keys } => match call_all(draft, "mget", keys)? {
+        Read::Get { key } => ReadOutcome::Value(value(run(command("get", [key]))?)),
+        Read::MultiGet { keys } if keys.is_empty() => ReadOutcome::Values(Vec::new()),
+        Read::MultiGet { keys } => match run(command("mget", keys))? {
             Reply::Array(values) => ReadOutcome::Values(values.into_iter().map(value).collect()),
             _ => ReadOutcome::Values(Vec::new()),
         },
-        Read::Exists { keys } => ReadOutcome::Count(number(&call_all(draft, "exists", keys)?) as u64),
-        Read::Length { key } => ReadOutcome::Length(number(&call(draft, "strlen", [key])?) as u64),
-        Read::Count => ReadOutcome::Count(number(&call(draft, "dbsize", [])?) as u64),
-        Read::Scan { .. } => unreachable!("a page is not read together with a write"),
+        Read::Exists { keys } if keys.is_empty() => ReadOutcome::Count(0),
+        Read::Exists { keys } => ReadOutcome::Count(number(&run(command("exists", keys))?) as u64),
+        Read::Length { key } => ReadOutcome::Length(number(&run(command("strlen", [key]))?) as u64),
+        Read::Count => ReadOutcome::Count(number(&run(command("dbsize", []))?) as u64),
+        Read::Scan { .. } => unreachable!("a page is read from the applied state"),
     })
 }
 
@@ -183,7 +235,8 @@ fn write(draft: &mut Draft<'_>, write: &Write, revision: u64) -> Result<Outcome,
     Ok(match write {
         Write::Put { key, value } => call(draft, "set", [key, value]).map(|_| Outcome::Done { revision })?,
         Write::Append { key, value } => Outcome::Length(number(&call(draft, "append", [key, value])?) as u64),
-        Write::Delete { keys } => Outcome::Count(number(&call_all(draft, "del", keys)?) as u64),
+        Write::Delete { keys } if keys.is_empty() => Outcome::Count(0),
+        Write::Delete { keys } => Outcome::Count(number(&call(draft, "del", keys)?) as u64),
         Write::CompareAndSwap { key, expected, value: new } => match value(call(draft, "get", [key])?) {
             current if current != *expected => Outcome::Swapped { swapped: false, current },
             _ => call(draft, "set", [key, new]).map(|_| Outcome::Swapped { swapped: true, current: None })?,

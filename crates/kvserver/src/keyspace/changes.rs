@@ -22,6 +22,7 @@ use fiber_runtime::sync::{Notified, Notify, Spin};
 
 use super::contents::{Item, Value};
 use crate::command::change::{Change, Event, Scope};
+use crate::slots::Holding;
 
 /// Bytes of changes that are kept unless the node says otherwise.
 const DEFAULT_LIMIT: usize = 32 << 20;
@@ -44,6 +45,9 @@ const MAX_FRESH_BYTES: usize = 1 << 30;
 
 /// What a batch takes beside its changes, about.
 const BATCH_BYTES: usize = 256;
+
+/// Most holdings that are kept. A watch that needs an older one is told that its changes are gone.
+const MAX_HOLDINGS: usize = 1024;
 
 /// One change. Its key stands in [`Batch::packed`] from `start` on, and its value behind the key.
 #[derive(Debug)]
@@ -203,9 +207,15 @@ pub(crate) struct Fresh {
     batch: Batch,
     /// Changes until this revision were too many to keep.
     lost: u64,
+    holdings: Vec<Arc<Holding>>,
 }
 
 impl Fresh {
+    /// The shard has gained or lost slots.
+    pub(crate) fn note_holding(&mut self, holding: Holding) {
+        self.holdings.push(Arc::new(holding));
+    }
+
     pub(crate) fn note_set(&mut self, revision: u64, key: &[u8], item: &Item) {
         match &item.value {
             Value::String(value) if value.len() < LARGE_BYTES => {
@@ -230,7 +240,7 @@ impl Fresh {
     /// until `revision`, the entry before, if they take more than twice the limit.
     pub(crate) fn bound(&mut self, revision: u64, limit: usize) {
         if self.batch.filled_bytes() > limit.saturating_mul(2).min(MAX_FRESH_BYTES) {
-            *self = Fresh { batch: Batch::default(), lost: revision };
+            (self.batch, self.lost) = (Batch::default(), revision);
         }
     }
 }
@@ -287,14 +297,17 @@ struct Kept {
     bytes: usize,
     oldest: u64,
     next: u64,
+    /// In the order of the log, and never none. What has led to the first one is not known.
+    holdings: VecDeque<Arc<Holding>>,
     /// Memory of a batch that is gone.
     spare: Batch,
 }
 
 impl Kept {
-    /// No changes before `next`.
-    fn since(next: u64) -> Kept {
-        Kept { batches: VecDeque::new(), bytes: 0, oldest: next, next, spare: Batch::default() }
+    /// No changes up to the entry of `holding`.
+    fn after(holding: Holding) -> Kept {
+        let (next, holdings) = (holding.index + 1, [Arc::new(holding)].into());
+        Kept { batches: VecDeque::new(), bytes: 0, oldest: next, next, holdings, spare: Batch::default() }
     }
 
     /// Adds the changes of a publication: to the last batch, if that has at most `joined` bytes
@@ -328,7 +341,7 @@ impl Default for Changes {
     fn default() -> Changes {
         Changes {
             limit: AtomicUsize::new(DEFAULT_LIMIT),
-            kept: Spin::new(Kept::since(1)),
+            kept: Spin::new(Kept::after(Holding::of(0, None))),
             watches: AtomicUsize::new(0),
             news: Notify::new(),
             told: Notify::new(),
@@ -352,8 +365,8 @@ impl Changes {
     }
 
     /// Another state takes the place of the present one. What has led to it is not known.
-    pub(crate) fn restart(&self, applied: u64) {
-        let fresh = Kept::since(applied + 1);
+    pub(crate) fn restart(&self, applied: Holding) {
+        let fresh = Kept::after(applied);
         let old = self.kept.lock(|kept| std::mem::replace(kept, fresh));
         drop(old);
         self.tell();
@@ -362,13 +375,15 @@ impl Changes {
     /// Everything until entry `index` is applied, and `fresh` has the changes since the last call.
     pub(crate) fn publish(&self, index: u64, fresh: &mut Fresh) {
         let lost = std::mem::take(&mut fresh.lost);
-        let has_news = !fresh.batch.records.is_empty() || lost > 0;
+        let has_news = !fresh.batch.records.is_empty() || lost > 0 || !fresh.holdings.is_empty();
         let limit = self.limit();
         let joined = JOINED_BYTES.min(limit / MIN_BATCHES);
         // Freed behind the lock.
         let mut gone = Vec::new();
         self.kept.lock(|kept| {
             kept.next = kept.next.max(index + 1);
+            kept.holdings.extend(fresh.holdings.drain(..));
+            kept.holdings.drain(..kept.holdings.len().saturating_sub(MAX_HOLDINGS));
             if lost > 0 {
                 gone.extend(kept.batches.drain(..));
                 (kept.bytes, kept.oldest) = (0, lost + 1);
@@ -425,6 +440,29 @@ impl Changes {
     /// A wait for changes: it sees those that are published from now on.
     pub(crate) fn told(&self) -> Notified<'_> {
         self.told.notified()
+    }
+
+    /// The holding after the one with the index `known`. Without that, the last one before `place`.
+    ///
+    /// # Errors
+    /// If holdings from `place` on are gone.
+    pub(crate) fn next_holding(
+        &self,
+        known: Option<u64>,
+        place: Place,
+    ) -> Result<Option<Arc<Holding>>, Compacted> {
+        self.kept.lock(|Kept { holdings, oldest, .. }| {
+            let Some(before) = holdings.partition_point(|it| it.index < place.revision).checked_sub(1) else {
+                return Err(Compacted { oldest: (*oldest).max(holdings[0].index + 1) });
+            };
+            let next = known.map_or(before, |known| holdings.partition_point(|it| it.index <= known));
+            Ok(holdings.get(next).cloned())
+        })
+    }
+
+    /// The entry with which the shard has gained slots first after the move with this number.
+    pub(crate) fn first_gain_after(&self, number: u64) -> Option<u64> {
+        self.kept.lock(|kept| kept.holdings.iter().find(|it| it.gained > number).map(|it| it.index))
     }
 
     /// Some changes of `scope` from `place` on, and where to go on. If there is nothing new, that

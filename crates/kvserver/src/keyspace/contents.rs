@@ -38,7 +38,7 @@ use crate::command::program::DATABASES;
 use crate::command::read::{MAX_SCAN_BYTES, MAX_SCAN_KEYS};
 use crate::command::{DatabaseCounts, KeyPage, Read, ReadOutcome, ScanPage};
 use crate::per_thread::{self, PerThread};
-use crate::slots::Routes;
+use crate::slots::{Routes, Slots, slot};
 pub(crate) use crate::value::{Collection, Value};
 
 /// How often a point read is tried without a pin.
@@ -614,6 +614,18 @@ impl Pin {
 
     /// A page of keys at this revision, see [`Read::Scan`].
     pub fn page(&self, after: Option<&Bytes>, prefix: &Bytes, limit: u32, values: bool) -> ScanPage {
+        self.page_within(None, after, prefix, limit, values)
+    }
+
+    /// The same with only the keys of some slots.
+    pub(crate) fn page_within(
+        &self,
+        slots: Option<&Slots>,
+        after: Option<&Bytes>,
+        prefix: &Bytes,
+        limit: u32,
+        values: bool,
+    ) -> ScanPage {
         let limit = limit.min(MAX_SCAN_KEYS) as usize;
         let from = match after {
             Some(after) if after >= prefix => Bound::Excluded(after),
@@ -625,6 +637,9 @@ impl Pin {
         self.contents.database(0).visit(from, self.revision, |key, _, string| {
             if !key.starts_with(prefix) {
                 return false;
+            }
+            if slots.is_some_and(|slots| !slots.contains(slot(key))) {
+                return true;
             }
             let Some(item) = Some(string.datum().item).filter(|item| item.lasts(time)) else { return true };
             if page.entries.len() >= limit || bytes >= MAX_SCAN_BYTES {

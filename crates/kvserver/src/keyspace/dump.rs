@@ -20,6 +20,7 @@ use bytes::Bytes;
 use super::contents::{Item, Pin, Value};
 use super::reserved::{is_data, is_hidden};
 use crate::command::program::DATABASES;
+use crate::slots::{FIRST_SHARD, Ownership, Slots, slot};
 
 /// Bytes of keys and values that are gathered at a time.
 const PART_BYTES: usize = 256 << 10;
@@ -34,10 +35,17 @@ const LAST_COMMAND: u64 = 256;
 const LAST_BEGINS: &[u8] = b"*2\r\n$4\r\nECHO\r\n";
 const TITLE: &str = "kvserver backup ";
 
+/// A backup in parts. Its last command is a part of its own.
+pub(crate) type Parts = Box<dyn Iterator<Item = io::Result<Bytes>> + Send>;
+
 /// Gives the commands in parts. Values that are replaced meanwhile stay in memory until the dump is
 /// dropped.
 pub(crate) struct Dump {
     pin: Pin,
+    /// In a shard, the keys of other slots are left out.
+    slots: Option<Slots>,
+    /// Whether it has the users, the functions and the scripts.
+    has_shared: bool,
     database: u8,
     after: Option<Bytes>,
     /// The next keys, and the next rank of the first one.
@@ -74,10 +82,14 @@ impl Totals {
     /// Returns the number of keys if `command` is the last one of a backup, and states the checksum
     /// of the bytes that were counted.
     pub(crate) fn confirmed_by(&self, command: &[u8]) -> Option<u64> {
+        self.completed_by(command).map(|totals| totals.keys)
+    }
+
+    fn completed_by(&self, command: &[u8]) -> Option<Totals> {
         let text = std::str::from_utf8(command.strip_prefix(LAST_BEGINS)?).ok()?;
         let (version, rest) = text.split_once(TITLE)?.1.split_once(": ")?;
         let keys = rest.split_once(' ')?.0.parse().ok()?;
-        (Totals { keys, has_collections: version == "2", ..*self }.command() == command).then_some(keys)
+        Some(Totals { keys, has_collections: version == "2", ..*self }).filter(|it| it.command() == command)
     }
 
     /// Reads a file, and returns what its last command says. `None` if it is no complete backup.
@@ -117,6 +129,8 @@ impl Totals {
 impl Dump {
     pub(crate) fn new(pin: Pin) -> Dump {
         Dump {
+            slots: pin.routes().map(|routes| routes.own.slots.clone()),
+            has_shared: true,
             pin,
             database: 0,
             after: None,
@@ -125,6 +139,23 @@ impl Dump {
             selected: 0,
             totals: Totals::default(),
             is_complete: false,
+        }
+    }
+
+    /// The part of one shard in a [`Joined`] backup. `own` is its ownership at `pin`.
+    pub(crate) fn of_shard(pin: Pin, own: &Ownership) -> Dump {
+        Dump { slots: Some(own.served()), has_shared: own.shard == FIRST_SHARD, ..Dump::new(pin) }
+    }
+
+    pub(crate) fn into_parts(self) -> Parts {
+        Box::new(self.map(|commands| Ok(commands.into())))
+    }
+
+    fn includes(&self, key: &[u8]) -> bool {
+        if is_hidden(self.database, key) {
+            self.has_shared && is_data(self.database, key)
+        } else {
+            self.slots.as_ref().is_none_or(|slots| slots.contains(slot(key)))
         }
     }
 
@@ -146,7 +177,7 @@ impl Iterator for Dump {
                 self.database += u8::from(self.after.is_none());
                 continue;
             };
-            if !item.has_ended(self.pin.time()) && is_data(self.database, key) {
+            if !item.has_ended(self.pin.time()) && self.includes(key) {
                 if self.selected != self.database {
                     self.selected = self.database;
                     put(&mut commands, &[b"SELECT", self.database.to_string().as_bytes()]);
@@ -168,6 +199,52 @@ impl Iterator for Dump {
         }
         self.totals.add(&commands);
         Some(commands)
+    }
+}
+
+/// The backups of several shards as one. Each is checked against its own last command.
+pub(crate) struct Joined {
+    /// Those that have not ended.
+    backups: VecDeque<Parts>,
+    /// What the first of them has given so far.
+    first: Totals,
+    all: Totals,
+}
+
+impl Joined {
+    pub(crate) fn new(backups: impl Iterator<Item = Parts>) -> Joined {
+        Joined { backups: backups.collect(), first: Totals::default(), all: Totals::default() }
+    }
+}
+
+impl Iterator for Joined {
+    type Item = io::Result<Bytes>;
+
+    fn next(&mut self) -> Option<io::Result<Bytes>> {
+        let incomplete = || Err(io::Error::other("the backup of a shard is incomplete or damaged"));
+        let mut part = match self.backups.front_mut()?.next().unwrap_or_else(incomplete) {
+            Ok(part) => part,
+            Err(error) => {
+                self.backups.clear();
+                return Some(Err(error));
+            }
+        };
+        if let Some(ended) = self.first.completed_by(&part) {
+            self.backups.pop_front();
+            self.all.keys += ended.keys;
+            self.all.has_collections |= ended.has_collections;
+            if self.backups.is_empty() {
+                return Some(Ok(self.all.command().into()));
+            }
+            // The next one begins in the first database.
+            let mut select = Vec::new();
+            put(&mut select, &[b"SELECT", b"0"]);
+            (self.first, part) = (Totals::default(), select.into());
+        } else {
+            self.first.add(&part);
+        }
+        self.all.add(&part);
+        Some(Ok(part))
     }
 }
 

@@ -31,7 +31,7 @@ pub(crate) mod database;
 
 pub(crate) mod contents;
 
-mod dump;
+pub(crate) mod dump;
 
 pub(crate) mod hashes;
 

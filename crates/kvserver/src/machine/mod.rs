@@ -178,7 +178,7 @@ impl KvMachine {
         let store = &self.store;
         store.receipts.note_gap();
         store.replace(Arc::clone(&self.contents));
-        store.changes().restart(self.index);
+        store.changes().restart(self.shard.holding(self.index));
         store.set_routes(&self.shard.routes);
         store.notices.shared_changes.fetch_add(1, Ordering::SeqCst);
         store.notices.relay.restart(self.index);

@@ -9,7 +9,7 @@ use crate::keyspace::Draft;
 use crate::keyspace::notices::Notice;
 use crate::keyspace::reserved::{MAP, OWNERSHIP, is_shared};
 use crate::keyspace::tap::Tapped;
-use crate::slots::{Routes, slot};
+use crate::slots::{Holding, Routes, slot};
 
 #[derive(Debug, Default)]
 pub(super) struct Shard {
@@ -24,6 +24,11 @@ pub(super) struct Shard {
 }
 
 impl Shard {
+    /// Its slots from entry `index` on.
+    pub(super) fn holding(&self, index: u64) -> Holding {
+        Holding::of(index, self.routes.as_ref().map(|routes| &*routes.own))
+    }
+
     /// Whether a key is on its way in or out. Its owner tells clients about it.
     pub(super) fn is_foreign(&self, key: &[u8]) -> bool {
         self.routes.as_ref().is_some_and(|it| it.own.foreign.is_some() && !it.own.slots.contains(slot(key)))
@@ -46,8 +51,12 @@ impl KvMachine {
 
     /// Takes over what entry `index` has changed about the shards.
     pub(super) fn follow_routes(&mut self, index: u64) {
-        let former = self.shard.routes.take();
+        let (held, former) = (self.shard.holding(index).slots, self.shard.routes.take());
         self.load_routes();
+        let holding = self.shard.holding(index);
+        if holding.slots != held {
+            self.fresh.note_holding(holding);
+        }
         (self.shard.has_changed, self.shard.is_unpublished) = (false, true);
         let Some((former, new)) = former.zip(self.shard.routes.as_ref()) else { return };
         if new.own.slots.len() < former.own.slots.len() && self.store.notices.wants_changes() {

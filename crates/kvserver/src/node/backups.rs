@@ -10,7 +10,8 @@
 //! ```
 //!
 //! Nodes that see different members may both write. Then there is a backup more. `archive.rs`
-//! decides which files of the directory are backups of this cluster.
+//! decides which files of the directory are backups of this cluster. In a cluster with shards, the
+//! members of shard 0 write the keys of all shards, and the others write nothing.
 
 mod archive;
 
@@ -29,7 +30,9 @@ use super::Node;
 use super::space::{free_and_total, needed_bytes};
 use crate::command::{BackupStatus, NodeStatus, Role};
 use crate::durable::{self, NewFile};
-use crate::keyspace::{Dump, Pin, Totals};
+use crate::keyspace::Totals;
+use crate::keyspace::dump::Parts;
+use crate::slots::FIRST_SHARD;
 
 /// Pauses between two looks at the members.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
@@ -55,8 +58,12 @@ pub(super) struct Backups(Spin<BackupStatus>);
 impl Node {
     /// The backups in the directory of this node. `None` if it writes none.
     pub(super) fn backup_status(&self) -> Option<BackupStatus> {
-        self.config.settings.backup_dir.as_ref()?;
+        self.config.settings.backup_dir.as_ref().filter(|_| !self.is_later_shard())?;
         Some(self.backups.0.lock(|status| status.clone()))
+    }
+
+    fn is_later_shard(&self) -> bool {
+        self.group.store.routes().is_some_and(|routes| routes.own.shard != FIRST_SHARD)
     }
 }
 
@@ -70,6 +77,11 @@ pub(super) fn write_backups(node: &Arc<Node>) {
         node.pause(SHORTEST_PAUSE);
     }
     while !node.is_stopping() {
+        if node.is_later_shard() {
+            return tracing::info!(
+                "this node writes no scheduled backups: shard 0 writes those of all shards"
+            );
+        }
         // A cluster that began with 0.1.0 gets its number while it runs.
         let number = node.group.replica.get().map_or(0, |replica| replica.cluster());
         let archive = Archive::new(directory, &settings.cluster, number, node.id.0);
@@ -126,9 +138,9 @@ fn next_step(own: u64, members: &[NodeStatus], now_ms: u64, interval: Duration) 
 /// Makes a backup, notes how that went, and returns whether there is one.
 fn write_one(node: &Arc<Node>, archive: &Archive) -> bool {
     let began = time::now();
-    let result = node.state_now(began + PATIENCE).map_err(|error| error.to_string()).and_then(|state| {
+    let result = node.dump_all(began + PATIENCE).and_then(|parts| {
         let (node, archive) = (Arc::clone(node), archive.clone());
-        offload(move || write(&node, &archive, state)).map_err(|error| error.to_string())
+        offload(move || write(&node, &archive, parts)).map_err(|error| error.to_string())
     });
     match result {
         Ok((status, keys, bytes)) => {
@@ -153,11 +165,11 @@ fn write_one(node: &Arc<Node>, archive: &Archive) -> bool {
 ///
 /// # Errors
 /// Why there is no new backup. The earlier ones are still there.
-fn write(node: &Node, archive: &Archive, state: Pin) -> io::Result<(BackupStatus, u64, u64)> {
+fn write(node: &Node, archive: &Archive, parts: Parts) -> io::Result<(BackupStatus, u64, u64)> {
     let (directory, last_ms) = (&archive.directory, now_ms());
     durable::create_directory(directory, 0o700)?;
     let new = NewFile::at(archive.part())?;
-    let bytes = fill(node, state, directory, new.file())?;
+    let bytes = fill(node, parts, directory, new.file())?;
     let totals = Totals::verify(new.file())?;
     let file = archive.name(last_ms);
     new.finish(&directory.join(&file))?;
@@ -170,10 +182,11 @@ fn write(node: &Node, archive: &Archive, state: Pin) -> io::Result<(BackupStatus
 }
 
 /// Writes all keys, and returns the number of bytes.
-fn fill(node: &Node, state: Pin, directory: &Path, mut file: &File) -> io::Result<u64> {
+fn fill(node: &Node, parts: Parts, directory: &Path, mut file: &File) -> io::Result<u64> {
     check_room(node, directory, node.group.store.summary().live_bytes)?;
     let (mut bytes, mut looked) = (0, 0);
-    for commands in Dump::new(state) {
+    for commands in parts {
+        let commands = commands?;
         if node.is_stopping() {
             return Err(io::Error::other("the node stops"));
         }

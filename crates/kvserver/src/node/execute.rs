@@ -16,6 +16,7 @@ use super::routes::{Routed, Trouble};
 use crate::command::{APPLICATION_VERSION, KvError, ReadMode, Refusal, Request};
 use crate::group::Answer;
 use crate::service::{ExecuteOptions, Forwarding};
+use crate::slots::FIRST_SHARD;
 
 /// Where a request is sent.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +43,7 @@ impl Node {
         let options = ExecuteOptions::new(deadline, self.reply_bytes(), ReadMode::Configured, forwarding);
         let mut answers = Vec::with_capacity(batch.len());
         while answers.len() < batch.len() {
-            answers.extend(self.execute_first(&batch[answers.len()..], options));
+            answers.extend(self.route_requests(&batch[answers.len()..], FIRST_SHARD, options));
         }
         answers
     }

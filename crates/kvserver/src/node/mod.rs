@@ -122,7 +122,8 @@ use crate::members::Roster;
 use crate::metrics::{Counter, Registry};
 use crate::redis::monitor::Monitors;
 use crate::service::{ExecuteOptions, Forwarding};
-use crate::shards::{KnownScripts, Port};
+use crate::shards::{KnownScripts, Port, cross_slot_counter};
+use crate::slots::FIRST_SHARD;
 use crate::traces::Traces;
 use crate::wire::programs::ProgramAnswer;
 use crate::wire::requests::Answer;
@@ -174,6 +175,7 @@ pub struct Node {
     metrics: Registry,
     clerk_metrics: service::ClerkMetrics,
     forwarded: Arc<Counter>,
+    cross_slot: Arc<Counter>,
     follower_reads: Arc<Counter>,
     local_reads: Arc<Counter>,
     /// Calls to the other nodes, by method.
@@ -243,6 +245,7 @@ impl Node {
             known_scripts: KnownScripts::default(),
             started: time::now(),
             clerk_metrics: service::ClerkMetrics::new(&metrics),
+            cross_slot: cross_slot_counter(&metrics),
             metrics,
             forwarded,
             follower_reads,
@@ -314,7 +317,11 @@ impl Backend for Node {
         read_mode: ReadMode,
     ) -> Vec<Answer> {
         let forwarding = self.forwarding();
-        self.execute_first(batch, ExecuteOptions::new(deadline, reply_bytes, read_mode, forwarding))
+        self.route_requests(
+            batch,
+            FIRST_SHARD,
+            ExecuteOptions::new(deadline, reply_bytes, read_mode, forwarding),
+        )
     }
 
     fn scan(

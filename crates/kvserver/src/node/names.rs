@@ -28,7 +28,7 @@ pub(super) fn target_at(place: &str) -> Option<Target> {
 }
 
 /// The address of a channel's peer, once its name has been looked up.
-fn peer(channel: &Channel) -> Option<SocketAddr> {
+pub(super) fn peer(channel: &Channel) -> Option<SocketAddr> {
     Some(channel.peer()).filter(|address| address.port() != 0)
 }
 

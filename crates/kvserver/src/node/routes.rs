@@ -20,6 +20,7 @@ use crate::command::{
 use crate::group::{Answer, Operation};
 use crate::redis::{self, Needs};
 use crate::service::ExecuteOptions;
+use crate::wire::Tagged;
 use crate::wire::programs::{self, Failure};
 use crate::wire::proto::{KvClient, StatusRequest};
 use crate::wire::requests::{self, Options};
@@ -107,9 +108,9 @@ impl Routed for Request {
         caller: &C,
         batch: &[Request],
         options: Options,
-        _: Origin,
+        origin: Origin,
     ) -> Result<(Vec<Answer<Request>>, u64), Failure> {
-        match requests::execute(caller, batch, options) {
+        match requests::execute(&Tagged::on(caller.clone(), programs::ORIGIN, Some(origin)), batch, options) {
             Ok(answers) => Ok((answers.answers, 0)),
             Err(requests::Failure::BadReply(reason)) => Err(Failure::Unknown(reason)),
             Err(requests::Failure::Call(CallError::Remote(status)))

@@ -22,6 +22,7 @@ use super::execute::Hop;
 use super::routes::Trouble;
 use crate::command::{KeyPage, KvError, NodeStatus, Read, ReadMode, Refusal, Request};
 use crate::service::{ExecuteOptions, Forwarding};
+use crate::slots::Elsewhere;
 use crate::wire::proto::{self, KvClient, KvScanClient, PageRequest, StatusRequest};
 
 /// Pause between two looks at a state.
@@ -35,9 +36,13 @@ impl Node {
         limit: u32,
         options: ExecuteOptions,
     ) -> Result<KeyPage, KvError> {
+        self.refuse_in_shard()?;
         let here = |_| {
             let ready = self.group.prepare_reads(&[&Read::Count], options.terms());
-            Trouble::split(ready.map(|()| self.group.store.view().scan(from, limit)))
+            Trouble::split(ready.and_then(|()| {
+                let page = self.group.store.view().scan(from, limit);
+                self.refuse_in_shard().map(|()| page)
+            }))
         };
         let there = |Hop { to, must_lead }| {
             let read_mode = proto::ReadMode::from(options.read_mode).into();
@@ -45,6 +50,12 @@ impl Node {
             Trouble::split(self.scan_at(to, request, options.deadline))
         };
         self.at_leader(options.deadline, options.forwarding, here, there).map_err(Trouble::error)?
+    }
+
+    /// A shard has only some of the keys. `SCAN` as a program has those of all shards.
+    fn refuse_in_shard(&self) -> Result<(), KvError> {
+        let message = || "the cluster is sharded: use the command SCAN".to_owned();
+        self.group.store.routes().map_or(Ok(()), |_| Err(KvError::Invalid { message: message() }))
     }
 
     /// Asks the leader for a page, or a member that reaches it.
@@ -78,7 +89,11 @@ impl Node {
         let began = time::now();
         let options = ExecuteOptions::new(deadline, 1, ReadMode::Configured, Forwarding::Off);
         let answers = self.forward(Hop::to_leader(leader), &[Request::Read(Read::Count)], options);
-        answers.map_err(Trouble::error)?.remove(0)?;
+        let answer = answers.map_err(Trouble::error)?.remove(0);
+        // A shard refuses the read, but only after the barrier.
+        if Elsewhere::of(&answer).is_none() {
+            answer?;
+        }
         let status = self.status_at(leader, deadline)?;
         let since = time::now().saturating_duration_since(began);
         if u128::from(status.uptime_ms) <= since.as_millis() {

@@ -8,16 +8,21 @@ use fiber_runtime::time;
 use raft_core::core::NodeId;
 
 use super::Node;
+use super::names::peer;
+use super::routes::Routed;
 use super::shards::identity;
 use crate::acl::Directory;
 use crate::command::backend::Capacity;
 use crate::command::{KeyPage, KvError, Program, Refusal, Request};
 use crate::config::ClusterSecret;
-use crate::group::{Answer, Group};
+use crate::group::{Answer, Group, Operation};
 use crate::keyspace::Pin;
+use crate::keyspace::dump::Parts;
 use crate::metrics::{Counter, Histogram, Registry};
+use crate::redis::Route;
 use crate::service::{ExecuteOptions, Forwarding, Host, KvService};
 use crate::shards::Port;
+use crate::slots::{Elsewhere, ShardId};
 use crate::traces::Traces;
 use crate::wire::proto::{self, ChangeMemberRequest, MemberEntry, TransferRequest};
 
@@ -80,19 +85,30 @@ impl ClerkMetrics {
 
 impl Node {
     /// Executes requests from the peer port, and counts them unless the node of their client has.
-    fn counted<T>(
+    fn counted<T: Operation>(
         &self,
+        batch: &[T],
         forwarding: Forwarding,
-        execute: impl FnOnce() -> Vec<Result<T, KvError>>,
-    ) -> Vec<Result<T, KvError>> {
+        execute: impl FnOnce() -> Vec<Answer<T>>,
+    ) -> Vec<Answer<T>> {
         if self.config.settings.forward && matches!(forwarding, Forwarding::Off) {
             return execute();
         }
         let (start, ClerkMetrics { duration, errors }) = (time::now(), &self.clerk_metrics);
         let answers = execute();
         duration.observe_many(time::now().saturating_duration_since(start), answers.len() as u64);
-        errors.add(answers.iter().filter(|answer| answer.is_err()).count() as u64);
+        errors.add(answers.iter().filter(|it| it.is_err() && Elsewhere::of(it).is_none()).count() as u64);
+        let refused = batch.iter().take(answers.len()).filter(|it| it.route() == Route::Refused);
+        refused.for_each(|_| self.cross_slot.increment());
         answers
+    }
+
+    /// Executes the first operations of another node, unless it means another shard.
+    fn execute_for_node<T: Routed>(&self, batch: &[T], options: ExecuteOptions) -> Vec<Answer<T>> {
+        if options.origin.shard != 0 && !self.is_shard(options.origin.shard) {
+            return vec![Err(KvError::refused(Refusal::NotLeader))];
+        }
+        self.execute_first(batch, options)
     }
 }
 
@@ -109,8 +125,19 @@ impl Host for Node {
         Node::reply_bytes(self)
     }
 
-    fn leader_text(&self) -> String {
-        self.leader_address().map(|address| address.to_string()).unwrap_or_default()
+    fn leader_text(&self, shard: Option<ShardId>) -> String {
+        let address = match shard.zip(self.group.store.routes()) {
+            Some((shard, routes)) if shard != routes.own.shard => {
+                let leader = self.remote_leader(shard).filter(|_| routes.map.shards.contains_key(&shard));
+                leader.and_then(|leader| peer(&self.pool.channel_to(&leader)))
+            }
+            _ => self.leader_address(),
+        };
+        address.map(|address| address.to_string()).unwrap_or_default()
+    }
+
+    fn is_shard(&self, meant: u64) -> bool {
+        self.group.store.routes().is_some_and(|it| identity(it.own.cluster, it.own.shard) == meant)
     }
 
     fn status_text(&self) -> String {
@@ -121,20 +148,25 @@ impl Host for Node {
         json.to_string()
     }
 
+    fn route_requests(
+        &self,
+        batch: &[Request],
+        sessions: ShardId,
+        options: ExecuteOptions,
+    ) -> Vec<Answer<Request>> {
+        self.counted(batch, options.forwarding, || Node::route_requests(self, batch, sessions, options))
+    }
+
     fn execute_requests(&self, batch: &[Request], options: ExecuteOptions) -> Vec<Answer<Request>> {
-        self.counted(options.forwarding, || self.execute_first(batch, options))
+        self.execute_for_node(batch, options)
     }
 
     fn execute_programs(&self, batch: &[Program], options: ExecuteOptions) -> Vec<Answer<Program>> {
-        let own = || self.group.store.routes().map(|it| identity(it.own.cluster, it.own.shard));
-        if options.origin.shard != 0 && own() != Some(options.origin.shard) {
-            return vec![Err(KvError::refused(Refusal::NotLeader))];
-        }
-        self.execute_first(batch, options)
+        self.execute_for_node(batch, options)
     }
 
     fn route_programs(&self, batch: &[Program], options: ExecuteOptions) -> Vec<Answer<Program>> {
-        self.counted(options.forwarding, || Node::route_programs(self, batch, options, Port::Plain))
+        self.counted(batch, options.forwarding, || Node::route_programs(self, batch, options, Port::Plain))
     }
 
     fn shown_index(&self) -> u64 {
@@ -147,6 +179,10 @@ impl Host for Node {
 
     fn current_state(&self, deadline: Instant) -> Result<Pin, KvError> {
         self.state_now(deadline)
+    }
+
+    fn dump(&self, deadline: Instant) -> Result<Parts, String> {
+        self.dump_all(deadline)
     }
 
     fn await_visible(&self, index: u64) -> Result<(), KvError> {

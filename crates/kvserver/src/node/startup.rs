@@ -289,7 +289,7 @@ fn open_resp(
     Ok((handle, FiberBuilder::new().name("resp").spawn(move || server.serve())))
 }
 
-fn channel_config(settings: &Settings, tls: Option<&NodeTls>) -> ChannelConfig {
+pub(super) fn channel_config(settings: &Settings, tls: Option<&NodeTls>) -> ChannelConfig {
     let mut config = ChannelConfig::lan();
     config.tls = tls.map(|tls| tls.peers.clone());
     // A node that was started again is to be heard soon.

@@ -2,6 +2,7 @@
 
 mod backup;
 mod clerk;
+mod clerks_in_shards;
 mod clock;
 mod comparison;
 mod disks;

@@ -281,11 +281,7 @@ impl Metrics {
             requests: redis::commands().map(|spec| requests(spec.name)).collect(),
             times: redis::commands().map(|spec| times(spec.name)).collect(),
             unknown: requests("unknown"),
-            cross_slot: registry.counter(
-                "kv_cross_slot_commands_total",
-                "Commands and transactions that get CROSSSLOT in a cluster with shards, or would get it.",
-                &[],
-            ),
+            cross_slot: crate::shards::cross_slot_counter(registry),
             protocol_errors: registry.counter(
                 "kv_protocol_errors_total",
                 "Connections of Redis clients that were closed because they broke the protocol.",

@@ -1,4 +1,4 @@
-//! All keys of a node, sent as commands that make them again.
+//! All keys of a cluster, sent as commands that make them again.
 
 use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Code, Status};
@@ -8,6 +8,12 @@ use super::gate;
 use super::proto::{self, DumpPart, DumpRequest};
 use super::server::{DEFAULT_DEADLINE, KvService};
 use crate::keyspace::Dump;
+use crate::wire::shards::SHARD;
+use crate::wire::tag;
+
+fn unavailable(reason: impl ToString) -> Status {
+    Status::new(Code::Unavailable, reason.to_string())
+}
 
 impl proto::KvBackup for KvService {
     fn dump(
@@ -16,11 +22,20 @@ impl proto::KvBackup for KvService {
         _request: DumpRequest,
         parts: TypedOutgoing<DumpPart>,
     ) -> Result<(), Status> {
-        let state = self.node.current_state(time::now() + DEFAULT_DEADLINE);
-        let state = state.map_err(|error| Status::new(Code::Unavailable, error.to_string()))?;
+        let deadline = time::now() + DEFAULT_DEADLINE;
+        let dump = match tag(cx, SHARD) {
+            None => self.node.dump(deadline).map_err(unavailable)?,
+            Some(identity) => {
+                let state = self.node.current_state(deadline).map_err(unavailable)?;
+                let routes = state.routes().filter(|_| self.node.is_shard(identity));
+                let own = routes.ok_or_else(|| unavailable("this node is not of that shard"))?.own;
+                parts.send(&DumpPart { commands: own.served().to_string().into() })?;
+                Dump::of_shard(state, &own).into_parts()
+            }
+        };
         gate::audit(cx, format_args!("backup: all keys are read"));
-        for commands in Dump::new(state) {
-            parts.send(&DumpPart { commands: commands.into() })?;
+        for commands in dump {
+            parts.send(&DumpPart { commands: commands.map_err(unavailable)? })?;
             // A client that always has room would keep the others of this worker from running.
             yield_now();
         }

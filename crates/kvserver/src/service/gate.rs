@@ -51,6 +51,7 @@ const FOR_USERS: &[(&str, &str, Needs)] = &[
     ("moon.kv.KvMembers", "Change", Needs::Rights(Rights::check_member_change)),
     ("moon.kv.KvMembers", "Transfer", Needs::Rights(Rights::check_transfer)),
     ("moon.kv.KvShards", "Describe", Needs::Password),
+    ("moon.kv.KvShards", "KnownMap", Needs::Password),
     ("moon.kv.KvShards", "List", Needs::Password),
     ("moon.kv.KvShards", "Change", Needs::Rights(Rights::check_shard_change)),
     ("moon.kv.KvBackup", "Dump", Needs::Rights(Rights::check_backup)),

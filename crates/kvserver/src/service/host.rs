@@ -12,6 +12,8 @@ use crate::command::{Backend, KeyPage, KvError, Origin, Program, ReadMode, Reque
 use crate::config::ClusterSecret;
 use crate::group::{Answer, Group, Terms};
 use crate::keyspace::Pin;
+use crate::keyspace::dump::Parts;
+use crate::slots::ShardId;
 use crate::traces::Traces;
 
 /// A node, as far as [`Backend`] does not describe it.
@@ -23,13 +25,25 @@ pub(crate) trait Host: Backend + fmt::Debug {
     /// Bytes that the answers to one call may take.
     fn reply_bytes(&self) -> usize;
 
-    /// Where the known leader listens for clerks; empty if none is known.
-    fn leader_text(&self) -> String;
+    /// Where the known leader of a shard listens for clerks, by default that of the node's own. Empty
+    /// if none is known.
+    fn leader_text(&self, shard: Option<ShardId>) -> String;
+
+    /// Whether another shard means this one by `identity`.
+    fn is_shard(&self, identity: u64) -> bool;
 
     /// The status with the limits that an import must keep to, as JSON.
     fn status_text(&self) -> String;
 
-    /// Executes the first requests of a batch.
+    /// Executes the first requests of a clerk's batch. `sessions` is the shard that has its sessions.
+    fn route_requests(
+        &self,
+        batch: &[Request],
+        sessions: ShardId,
+        options: ExecuteOptions,
+    ) -> Vec<Answer<Request>>;
+
+    /// Executes the first requests of another node's batch in this shard.
     fn execute_requests(&self, batch: &[Request], options: ExecuteOptions) -> Vec<Answer<Request>>;
 
     /// Executes the first programs of a clerk's batch, in whichever shards have their keys.
@@ -46,6 +60,9 @@ pub(crate) trait Host: Backend + fmt::Debug {
 
     /// Returns a view that includes every write that was acknowledged before the call.
     fn current_state(&self, deadline: Instant) -> Result<Pin, KvError>;
+
+    /// Returns a backup of all shards with the same writes, or why it cannot begin.
+    fn dump(&self, deadline: Instant) -> Result<Parts, String>;
 
     /// Waits until no read can see the state before entry `index`.
     fn await_visible(&self, index: u64) -> Result<(), KvError>;

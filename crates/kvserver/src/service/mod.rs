@@ -14,3 +14,4 @@ pub(crate) mod login;
 pub use crate::wire::proto;
 pub(crate) use host::{ExecuteOptions, Forwarding, Host};
 pub use server::KvService;
+pub(crate) use server::options;

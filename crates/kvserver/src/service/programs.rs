@@ -4,13 +4,12 @@ use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Status};
 
 use super::proto::{self, ExecuteRequest, ExecuteResponse};
-use super::server::{KvService, options};
+use super::server::{KvService, options, origin};
 use super::{ExecuteOptions, gate};
-use crate::command::Origin;
 use crate::command::program::{decode_programs, encode_answers};
 use crate::command::reply::Types;
 use crate::redis;
-use crate::wire::programs::{ORIGIN, TYPED};
+use crate::wire::programs::TYPED;
 
 /// Bytes of replies in one message.
 const PART_BYTES: usize = 512 << 10;
@@ -29,7 +28,7 @@ impl proto::KvProgram for KvService {
             programs = limited.collect::<Result<_, _>>().map_err(gate::denied)?;
         }
         programs.iter().for_each(|program| gate::audit_users(cx, program.calls()));
-        let origin = cx.metadata().get(ORIGIN).and_then(|text| Origin::parse(str::from_utf8(text).ok()?));
+        let origin = origin(cx);
         let options =
             ExecuteOptions { origin: origin.unwrap_or_default(), ..options(&*self.node, cx, &request) };
         let answers = self.traced(&request, programs.iter().map(redis::name_of_program), || match origin {

@@ -13,9 +13,15 @@ use fiber_runtime::time;
 use super::proto::{self, ExecuteRequest, ExecuteResponse};
 use super::{ExecuteOptions, Forwarding, Host, gate};
 use crate::command::backend::{answer_bytes, encode_answers_in_parts};
-use crate::command::{Command, KvError, ReadMode, Request, Response, Write, decode_requests, encode_answers};
+use crate::command::{
+    Command, KvError, Origin, ReadMode, Request, Response, Write, decode_requests, encode_answers,
+};
+use crate::slots::FIRST_SHARD;
 use crate::traces::{Traces, names};
+use crate::wire::programs::ORIGIN;
 use crate::wire::requests::Answer;
+use crate::wire::shards::SHARD;
+use crate::wire::tag;
 
 /// Time for a call whose caller gave no deadline.
 pub(super) const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
@@ -58,9 +64,27 @@ impl KvService {
         Ok(batch)
     }
 
+    /// Executes the first requests of a batch: those of another node in this shard, and those of a
+    /// clerk wherever they belong.
+    fn execute_first(&self, cx: &CallContext, batch: &[Request], options: ExecuteOptions) -> Vec<Answer> {
+        match origin(cx) {
+            Some(Origin { shard, .. }) => {
+                let origin = Origin { shard, ..Origin::default() };
+                self.node.execute_requests(batch, ExecuteOptions { origin, ..options })
+            }
+            None => self.node.route_requests(batch, tag(cx, SHARD).unwrap_or(FIRST_SHARD), options),
+        }
+    }
+
     /// Answers the whole batch within `room` bytes, as callers of the last release expect it.
     /// Requests whose answers would not fit are not started.
-    fn answer_all(&self, batch: &[Request], options: ExecuteOptions, room: usize) -> Vec<Answer> {
+    fn answer_all(
+        &self,
+        cx: &CallContext,
+        batch: &[Request],
+        options: ExecuteOptions,
+        room: usize,
+    ) -> Vec<Answer> {
         let mut answers: Vec<Answer> = Vec::with_capacity(batch.len());
         let mut left = room;
         while answers.len() < batch.len() {
@@ -75,7 +99,7 @@ impl KvService {
                 answers.push(Err(too_long()));
                 continue;
             }
-            let some = self.node.execute_requests(rest, ExecuteOptions { reply_bytes: left, ..options });
+            let some = self.execute_first(cx, rest, ExecuteOptions { reply_bytes: left, ..options });
             answers.extend(some.into_iter().map(|answer| {
                 let is_read = matches!(answer, Ok(Response::Read(_)));
                 let bytes = answer_bytes(&answer);
@@ -90,8 +114,13 @@ impl KvService {
     }
 }
 
+/// `None` if the caller is a clerk, or a node before 0.3.0.
+pub(super) fn origin(cx: &CallContext) -> Option<Origin> {
+    Origin::parse(str::from_utf8(cx.metadata().get(ORIGIN)?).ok()?)
+}
+
 /// How the batch of a call is executed.
-pub(super) fn options(node: &dyn Host, cx: &CallContext, request: &ExecuteRequest) -> ExecuteOptions {
+pub(crate) fn options(node: &dyn Host, cx: &CallContext, request: &ExecuteRequest) -> ExecuteOptions {
     let mut deadline = cx.deadline().unwrap_or_else(|| time::now() + DEFAULT_DEADLINE);
     if request.timeout_ms > 0 {
         deadline = deadline.min(time::now() + Duration::from_millis(request.timeout_ms));
@@ -134,14 +163,17 @@ impl proto::Kv for KvService {
         let room = self.node.reply_bytes();
         let answers = self.traced(&request, batch.iter().map(names::of_request), || {
             if request.reply_bytes == 0 {
-                return self.answer_all(&batch, options, room);
+                return self.answer_all(cx, &batch, options, room);
             }
             let reply_bytes = options.reply_bytes.min(room);
-            let mut answers = self.node.execute_requests(&batch, ExecuteOptions { reply_bytes, ..options });
+            let mut answers = self.execute_first(cx, &batch, ExecuteOptions { reply_bytes, ..options });
             cut(&mut answers, room);
             answers
         });
-        Ok(ExecuteResponse { answers: encode_answers(&answers), leader: self.node.leader_text() })
+        Ok(ExecuteResponse {
+            answers: encode_answers(&answers),
+            leader: self.node.leader_text(tag(cx, SHARD)),
+        })
     }
 
     fn status(
@@ -179,11 +211,11 @@ impl proto::KvStream for KvService {
         let batch = self.permitted(cx, &request)?;
         let options = options(&*self.node, cx, &request);
         let answers = self.traced(&request, batch.iter().map(names::of_request), || {
-            self.node.execute_requests(&batch, options)
+            self.execute_first(cx, &batch, options)
         });
         let part_bytes = PART_BYTES.min(self.node.reply_bytes() / 2);
         encode_answers_in_parts(&answers, part_bytes, |part| {
-            replies.send(&ExecuteResponse { answers: part, leader: self.node.leader_text() })
+            replies.send(&ExecuteResponse { answers: part, leader: self.node.leader_text(tag(cx, SHARD)) })
         })
     }
 }

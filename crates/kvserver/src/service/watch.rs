@@ -6,6 +6,10 @@
 //!        ▲                                              │
 //!        └───────────── the next revision ◄─────────────┘   one part is kept for it meanwhile
 //! ```
+//!
+//! A shard has the changes of its own slots only. A clerk that names the shard gets its
+//! [holdings](crate::slots::Holding) among the changes, and follows the slots. Another watch ends
+//! with an error as soon as the shard lacks one of its slots.
 
 use std::time::Duration;
 
@@ -20,7 +24,9 @@ use super::server::{DEFAULT_DEADLINE, KvService};
 use crate::acl::clerks::Rights;
 use crate::command::change::Scope;
 use crate::keyspace::{Compacted, Place};
-use crate::wire::SIGN_OF_LIFE;
+use crate::slots::{FIRST_SHARD, SHARD_BIT, ShardId, Slots};
+use crate::wire::shards::{AFTER_MOVE, SHARD};
+use crate::wire::{SIGN_OF_LIFE, tag};
 
 /// Most watches of a node.
 const MAX_WATCHES: usize = 10_000;
@@ -36,6 +42,41 @@ const LARGE_PATIENCE: Duration = Duration::from_secs(60);
 
 fn unavailable(reason: impl ToString) -> Status {
     Status::new(Code::Unavailable, reason.to_string())
+}
+
+impl KvService {
+    /// Returns where a watch begins in the log of this shard, and the shard's id as revisions have it.
+    fn first_place(&self, cx: &CallContext, request: &WatchRequest) -> Result<(Place, u64), Status> {
+        let store = &self.node.group().store;
+        let own = store.routes().map(|routes| routes.own.shard);
+        let shard = own.unwrap_or(FIRST_SHARD);
+        let bits = u64::from(shard) << SHARD_BIT;
+        if tag(cx, SHARD).is_some_and(|named: ShardId| named != shard)
+            || (request.from != 0 && (request.from ^ bits) >> SHARD_BIT != 0)
+        {
+            return Err(Status::invalid_argument(format!("the watch is for another shard than {shard}")));
+        }
+        let applied = || {
+            let now = self.node.current_state(time::now() + DEFAULT_DEADLINE);
+            now.map(|now| now.revision()).map_err(unavailable)
+        };
+        let place = match (request.from, tag(cx, AFTER_MOVE)) {
+            (0, None) => Place::at(applied()? + 1),
+            (0, Some(number)) => {
+                let gain = || store.changes().first_gain_after(number);
+                let gain = if gain().is_some() { gain() } else { applied().map(|_| gain())? };
+                Place::at(gain.ok_or_else(|| unavailable("the node has not applied the move yet"))?)
+            }
+            (revision, _) => {
+                // The holdings up to there must be known.
+                if own.is_some() && revision ^ bits > store.view().published() + 1 {
+                    applied()?;
+                }
+                Place { revision: revision ^ bits, seen: usize::try_from(request.skip).unwrap_or(usize::MAX) }
+            }
+        };
+        Ok((place, bits))
+    }
 }
 
 impl proto::KvWatch for KvService {
@@ -55,26 +96,47 @@ impl proto::KvWatch for KvService {
         let too_many =
             || Status::new(Code::Overloaded, format!("this node has {MAX_WATCHES} watches already"));
         let _watching = changes.begin_watch(MAX_WATCHES).ok_or_else(too_many)?;
-        let scope = Scope { key: request.key, is_prefix: request.is_prefix };
+        let scope = Scope { key: request.key.clone(), is_prefix: request.is_prefix };
         let check =
             |rights: Option<Rights>| rights.map_or(Ok(()), |it| it.check_watch(&scope).map_err(gate::denied));
         check(gate::rights(&*self.node, cx)?)?;
-        let mut place = match request.from {
-            0 => {
-                let now = self.node.current_state(time::now() + DEFAULT_DEADLINE).map_err(unavailable)?;
-                Place::at(now.revision() + 1)
-            }
-            revision => Place { revision, seen: usize::try_from(request.skip).unwrap_or(usize::MAX) },
+        let (mut place, shard_bits) = self.first_place(cx, &request)?;
+        let part = |changes, place: Place| WatchPart {
+            changes,
+            from: place.revision | shard_bits,
+            skip: place.seen as u64,
+            oldest: 0,
         };
-        let mut next_sign = time::now();
+        let (mut next_sign, mut last_holding) = (time::now(), None);
         loop {
             let told = changes.told();
-            let (found, next) = match changes.after(place, &scope, PART_BYTES) {
-                Ok(found) => found,
+            // In this order, so that no holding among the changes is missed.
+            let news = changes.after(place, &scope, PART_BYTES);
+            let news = news.and_then(|found| Ok((found, changes.next_holding(last_holding, place)?)));
+            let ((mut found, mut next), holding) = match news {
+                Ok(news) => news,
                 Err(Compacted { oldest }) => {
-                    return parts.send(&WatchPart { oldest, ..WatchPart::default() });
+                    return parts.send(&WatchPart { oldest: oldest | shard_bits, ..WatchPart::default() });
                 }
             };
+            match holding {
+                Some(holding) if holding.index <= place.revision => {
+                    if cx.metadata().get(SHARD).is_some() {
+                        parts.send(&part(vec![KeyChange::from(&*holding)], place))?;
+                    } else if !Slots::of_scope(&scope).without(&holding.slots).is_empty() {
+                        let reason = "the cluster is sharded, and other shards have keys of this watch: use a \
+                                      client of 0.3.0 or later";
+                        return Err(Status::invalid_argument(reason));
+                    }
+                    last_holding = Some(holding.index);
+                    continue;
+                }
+                Some(holding) if holding.index <= next.revision => {
+                    found.retain(|change| change.revision < holding.index);
+                    next = Place::at(holding.index);
+                }
+                _ => {}
+            }
             let has_moved = next != place;
             place = next;
             if self.node.group().stop.has_begun() {
@@ -98,10 +160,10 @@ impl proto::KvWatch for KvService {
             if gate::known_rights(&*self.node, cx).and_then(check).is_err() {
                 check(gate::rights(&*self.node, cx)?)?;
             }
+            found.iter_mut().for_each(|change| change.revision |= shard_bits);
             let changes: Vec<KeyChange> = found.into_iter().map(KeyChange::from).collect();
-            let (from, skip) = (place.revision, place.seen as u64);
             let is_large = changes.iter().any(|change| change.value.len() > PART_BYTES);
-            let part = WatchPart { changes, from, skip, oldest: 0 };
+            let part = part(changes, place);
             if is_large {
                 let _room = LARGE_PARTS.acquire();
                 with_timeout(LARGE_PATIENCE, || parts.send(&part))

@@ -33,7 +33,7 @@ use crate::command::{Call, KvError, Origin, Program, ReadMode, Reply};
 use crate::group::{Answer, Group, Terms};
 use crate::keyspace::RESERVED_DATABASE;
 use crate::slots::{Move, Routes, ShardId};
-pub(crate) use router::Port;
+pub(crate) use router::{Backoff, Port, cross_slot_counter};
 pub(crate) use shared::KnownScripts;
 
 /// Time for one command between shards, with its retries. It covers an election.

@@ -4,6 +4,7 @@
 //! shards work at the same time. A program is sent again only after [`Elsewhere`].
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
@@ -12,6 +13,7 @@ use super::{Shards, at_once};
 use crate::command::program::MAX_PROGRAMS;
 use crate::command::{KvError, Program, Refusal, Reply};
 use crate::group::{Answer, Operation, Terms};
+use crate::metrics::{Counter, Registry};
 use crate::redis::{CROSS_SLOT, Route};
 use crate::slots::{Elsewhere, Routes, ShardId};
 
@@ -29,17 +31,23 @@ pub(crate) enum Port {
     Cluster,
 }
 
+/// Counts what has [`Route::Refused`], on all ports and also in a cluster without shards.
+pub(crate) fn cross_slot_counter(registry: &Registry) -> Arc<Counter> {
+    let help = "Commands and transactions that get CROSSSLOT in a cluster with shards, or would get it.";
+    registry.counter("kv_cross_slot_commands_total", help, &[])
+}
+
 /// Pauses that grow, until a deadline.
-pub(super) struct Backoff(Duration, Terms);
+pub(crate) struct Backoff(Duration, Terms);
 
 impl Backoff {
-    pub(super) fn new(terms: Terms) -> Backoff {
+    pub(crate) fn new(terms: Terms) -> Backoff {
         Backoff(PAUSES[0], terms)
     }
 
     /// # Errors
     /// No time is left for another attempt.
-    pub(super) fn pause(&mut self) -> Result<(), KvError> {
+    pub(crate) fn pause(&mut self) -> Result<(), KvError> {
         if time::now() + 2 * self.0 >= self.1.deadline {
             return Err(KvError::refused(Refusal::DeadlineExceeded));
         }

@@ -100,7 +100,7 @@ impl Shards<'_> {
     }
 
     /// The ids of the shards; with `has_slots`, of those that may have slots.
-    pub(super) fn ids(self, has_slots: bool) -> Vec<ShardId> {
+    pub(crate) fn ids(self, has_slots: bool) -> Vec<ShardId> {
         let routes = self.routes().into_iter().flat_map(|routes| {
             let shards = routes.map.shards.iter();
             let shards = shards.filter(|(_, it)| !has_slots || !it.slots.is_empty() || !it.goal.is_empty());

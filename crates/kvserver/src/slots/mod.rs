@@ -3,11 +3,13 @@
 //!
 //! - `set`: the slot of a key, and sets of slots.
 //! - `ownership`: what the log of one shard says about its slots. Only this decides who serves a key.
+//! - `holding`: the slots of a shard at a place of its log, for watches.
 //! - `map`: all shards, and the goal of their slots. Shard 0 has the original. It is only a hint.
 //!
 //! Both records are JSON in [reserved keys](crate::keyspace::reserved), so logs and snapshots need
 //! no other format for them.
 
+mod holding;
 mod map;
 mod ownership;
 mod set;
@@ -21,12 +23,17 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub(crate) use crate::command::elsewhere::{Elsewhere, ShardId};
+pub(crate) use holding::Holding;
 pub(crate) use map::{Map, Shard, Task, Wish};
 pub(crate) use ownership::{Decision, Move, Ownership, Phase, Step};
 pub(crate) use set::{SLOTS, Slots, slot};
 
 /// The shard that was the whole cluster before. It keeps the map, the users and the functions.
 pub(crate) const FIRST_SHARD: ShardId = 0;
+
+/// A revision that leaves its shard has the shard's id from this bit on. Otherwise equal indices of
+/// two logs would be equal revisions.
+pub(crate) const SHARD_BIT: u32 = 48;
 
 /// What a state knows about the owners of all slots.
 #[derive(Clone, Debug)]

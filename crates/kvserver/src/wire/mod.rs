@@ -8,10 +8,12 @@ pub(crate) mod shards;
 
 use std::time::{Duration, Instant};
 
-use fiber_rpc::{CallError, Caller, Code, Status};
+use fiber_rpc::intercept::{ClientInterceptor, Intercepted};
+use fiber_rpc::{CallContext, CallError, Caller, ClientStream, Code, Reply, Request, Status};
 
 use crate::command::change::{Change, Event};
 use crate::command::{Health, MemberHealth, ReadMode};
+use crate::slots::{self, Holding};
 use proto::{ChangeKind, HealthEntry, HealthRequest, KeyChange, KvHealthClient};
 
 /// Messages, client and server made from `proto/kv.proto`.
@@ -26,6 +28,44 @@ pub(crate) const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
 /// How much longer a stream may take than the execution of its batch: time for the answers to
 /// arrive.
 const TRANSFER: Duration = Duration::from_secs(30);
+
+/// Time for a whole dump. The answer to each part is waited for as long as the connection lives.
+pub(crate) const DUMP_TIME: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Adds metadata to calls. Released messages cannot get new fields: they are public and exhaustive.
+#[derive(Clone)]
+pub(crate) struct Tagged(&'static str, Option<String>);
+
+impl Tagged {
+    /// Without a value, the calls stay as they are.
+    pub(crate) fn on<C: Caller>(
+        caller: C,
+        name: &'static str,
+        value: Option<impl ToString>,
+    ) -> Intercepted<C, Tagged> {
+        Intercepted::new(caller, Tagged(name, value.map(|value| value.to_string())))
+    }
+
+    fn add(&self, mut request: Request) -> Request {
+        self.1.iter().for_each(|value| request.options.metadata.push(self.0, value.clone()));
+        request
+    }
+}
+
+impl ClientInterceptor for Tagged {
+    fn unary(&self, request: Request, next: &dyn Caller) -> Result<Reply, CallError> {
+        next.unary(self.add(request))
+    }
+
+    fn open(&self, request: Request, next: &dyn Caller) -> Result<ClientStream, CallError> {
+        next.open(self.add(request))
+    }
+}
+
+/// Reads what [`Tagged`] has added to a call.
+pub(crate) fn tag<T: std::str::FromStr>(cx: &CallContext, name: &str) -> Option<T> {
+    str::from_utf8(cx.metadata().get(name)?).ok()?.parse().ok()
+}
 
 /// Whether a call was refused for its caller. Nothing was executed, and a retry does not help.
 pub(crate) fn is_refusal(status: &Status) -> bool {
@@ -45,6 +85,21 @@ pub(crate) fn ask_health(caller: impl Caller, deadline: Instant) -> Result<Healt
 
 /// The kind of [`Event::Changed`]. [`ChangeKind`] is public and exhaustive, so it cannot grow.
 const CHANGED: i32 = 3;
+
+/// The kind of a [`Holding`]. Only a watch that names its [shard](shards::SHARD) gets it, as the only
+/// change of a part.
+const HOLDING: i32 = 4;
+
+impl From<&Holding> for KeyChange {
+    fn from(holding: &Holding) -> KeyChange {
+        KeyChange { kind: HOLDING, value: slots::encode(holding), ..KeyChange::default() }
+    }
+}
+
+/// Reads a holding. `None` for a change.
+pub(crate) fn holding(change: &KeyChange) -> Option<Holding> {
+    (change.kind == HOLDING).then(|| slots::decode(&change.value).ok())?
+}
 
 impl From<Change> for KeyChange {
     fn from(Change { revision, event }: Change) -> KeyChange {

@@ -8,7 +8,18 @@ use serde::{Deserialize, Serialize};
 
 use super::proto::{KvShardsClient, ShardsRequest, ShardsResponse};
 use crate::command::{Health, Member, NodeStatus};
-use crate::slots::{self, Ownership, ShardId, Slots, Wish};
+use crate::slots::{self, Map, Ownership, ShardId, Slots, Wish};
+
+/// Name of the metadata with which a caller names a shard.
+///
+/// - `Execute`: the id of the shard that has the sessions, by default 0. The answer names its leader.
+/// - `Watch`: the id of the node's shard. The watch gets its holdings.
+/// - `Dump`: the identity of the node's shard. It gets the text of the slots, and then their keys.
+pub(crate) const SHARD: &str = "shard";
+
+/// Name of the metadata with the number of a move. The watch begins with the entry with which the
+/// shard has gained slots first after it.
+pub(crate) const AFTER_MOVE: &str = "after-move";
 
 /// What one node says about its shard, or about its cluster before that is one.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -114,6 +125,11 @@ fn read<T: DeserializeOwned>(response: ShardsResponse) -> Result<T, CallError> {
 
 pub(crate) fn describe(caller: impl Caller, deadline: Instant) -> Result<Description, CallError> {
     read(KvShardsClient::new(caller).describe(&ShardsRequest::default(), deadline)?)
+}
+
+/// The node's own copy of the map. `None` if it knows of no shards.
+pub(crate) fn map(caller: impl Caller, deadline: Instant) -> Result<Option<Map>, CallError> {
+    read(KvShardsClient::new(caller).known_map(&ShardsRequest::default(), deadline)?)
 }
 
 /// The map is that of shard 0 if it answers, and otherwise the node's copy.

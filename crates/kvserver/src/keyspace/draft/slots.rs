@@ -10,11 +10,7 @@ use super::Draft;
 use crate::command::effect::{self, Effect};
 use crate::command::stop::Stop;
 use crate::keyspace::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, is_hidden};
-use crate::slots::{self, Elsewhere, Map, Ownership, Phase, Routes, slot};
-
-/// A revision that leaves its shard has the shard's id from this bit on. Otherwise equal indices of
-/// two logs would be equal revisions.
-pub(crate) const SHARD_BIT: u32 = 48;
+use crate::slots::{self, Elsewhere, Map, Ownership, Phase, Routes, SHARD_BIT, slot};
 
 /// Reads a record, unless this thread has read the same one last.
 macro_rules! parsed {
@@ -62,15 +58,23 @@ impl Draft<'_> {
 
     /// Whether a command may use a key. Stops the entry if not.
     pub(crate) fn admit(&self, database: u8, key: &[u8]) -> bool {
-        let Some(own) = self.ownership.as_ref().filter(|_| !is_hidden(database, key)) else { return true };
-        let slot = slot(key);
-        if own.serves(slot) {
-            self.last_slot.set(Some(slot));
+        if self.ownership.is_none() || is_hidden(database, key) {
             return true;
         }
+        let slot = slot(key);
+        let elsewhere = self.elsewhere(slot);
+        match elsewhere {
+            Some(elsewhere) => self.stop(Stop::Elsewhere(elsewhere)),
+            None => self.last_slot.set(Some(slot)),
+        }
+        elsewhere.is_none()
+    }
+
+    /// Where a slot is, unless it is served here.
+    pub(crate) fn elsewhere(&self, slot: u16) -> Option<Elsewhere> {
+        let own = self.ownership.as_ref().filter(|own| !own.serves(slot))?;
         let owner = self.routes().and_then(|routes| routes.owner(slot)).filter(|owner| *owner != own.shard);
-        self.stop(Stop::Elsewhere(Elsewhere { slot, owner }));
-        false
+        Some(Elsewhere { slot, owner })
     }
 
     /// The same for a command on all keys: it waits while some are frozen.

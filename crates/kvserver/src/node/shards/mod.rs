@@ -1,10 +1,13 @@
 //! The node as a member of a shard.
 //!
 //! - `remote`: the way to the leaders of the other shards.
+//! - `requests`: the requests of clerks. `backup`: one backup of all shards.
 //! - `wishes`: what operators ask for and see.
 //! - `service`: `KvShards`.
 
+mod backup;
 mod remote;
+mod requests;
 mod service;
 mod wishes;
 

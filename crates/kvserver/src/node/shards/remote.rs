@@ -161,8 +161,19 @@ impl Node {
         at_once(map.shards.keys(), |shard| (*shard, self.describe_shard(*shard, age)))
     }
 
+    /// The known leader of another shard.
+    pub(in crate::node) fn remote_leader(&self, shard: ShardId) -> Option<Target> {
+        let remote = self.remotes.0.lock(|all| all.get(&shard).cloned())?;
+        remote.known.lock(|known| known.leader.clone()).map(|(target, _)| target)
+    }
+
+    /// The leader of a term has failed, so the shard's nodes are asked again.
+    pub(super) fn forget_leader(&self, shard: ShardId, term: u64) {
+        drop(self.remote(shard).known.lock(|known| known.leader.take_if(|(_, known)| *known == term)));
+    }
+
     /// Calls `attempt` with the leader of another shard and its term, until it returns a result.
-    fn at_remote_leader<T>(
+    pub(super) fn at_remote_leader<T>(
         &self,
         shard: ShardId,
         deadline: Instant,
@@ -178,7 +189,7 @@ impl Node {
                 Some((target, term)) => match attempt(self.pool.channel_to(&target), term) {
                     Ok(result) => return Ok(result),
                     Err(reason) => {
-                        drop(remote.known.lock(|known| known.leader.take_if(|(_, known)| *known == term)));
+                        self.forget_leader(shard, term);
                         reason
                     }
                 },
@@ -244,7 +255,7 @@ impl Node {
         deadline: Instant,
     ) -> Option<Vec<Answer<Program>>> {
         let remote = self.remote(shard);
-        drop(remote.known.lock(|known| known.leader.take_if(|(_, known)| *known == term)));
+        self.forget_leader(shard, term);
         let description = remote.known.lock(|known| known.former.clone())?;
         let mut members = description.members.clone();
         members.sort_by_key(|member| {

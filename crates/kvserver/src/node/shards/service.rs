@@ -9,13 +9,14 @@ use serde::Serialize;
 
 use crate::command::program::encode_answers;
 use crate::command::reply::Types;
-use crate::command::{Backend as _, Program};
+use crate::command::{self, Backend as _, Program, ReadOutcome, Request, Response, decode_requests};
 use crate::node::Node;
 use crate::service::gate::audit;
+use crate::service::options;
 use crate::slots;
 use crate::wire::proto::{
-    KvShards, NoticesRequest, NoticesResponse, ReceiptsRequest, ReceiptsResponse, ShardsRequest,
-    ShardsResponse,
+    ExecuteRequest, KvShards, NoticesRequest, NoticesResponse, ReceiptsRequest, ReceiptsResponse, ShardPage,
+    ShardsRequest, ShardsResponse,
 };
 
 /// The longest wait of a call.
@@ -46,6 +47,20 @@ impl KvShards for ShardsService {
             return Err(Status::not_executed(Code::Unavailable, message));
         }
         answer(&self.0.report_shards(true))
+    }
+
+    fn known_map(&self, _: &CallContext, _: ShardsRequest) -> Result<ShardsResponse, Status> {
+        answer(&self.0.group.store.routes().as_ref().map(|routes| &*routes.map))
+    }
+
+    fn page(&self, cx: &CallContext, request: ExecuteRequest) -> Result<ShardPage, Status> {
+        let batch = decode_requests(request.batch.clone()).unwrap_or_default();
+        let [Request::Read(read)] = &batch[..] else {
+            return Err(Status::invalid_argument("the batch is not one read"));
+        };
+        let (slots, page) = self.0.own_page(read, options(&*self.0, cx, &request).terms())?;
+        let answers = command::encode_answers(&[Ok(Response::Read(ReadOutcome::Page(page)))]);
+        Ok(ShardPage { slots: slots.to_string(), answers })
     }
 
     fn change(&self, cx: &CallContext, request: ShardsRequest) -> Result<ShardsResponse, Status> {

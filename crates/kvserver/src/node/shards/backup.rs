@@ -1,0 +1,111 @@
+//! One backup of all shards. Each shard pins a state, and the dumps of these states are joined if
+//! they have each slot exactly once. So slots may move meanwhile. It is not one moment across shards.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::time::{Duration, Instant};
+
+use fiber_rpc::{Pool, PoolConfig};
+use fiber_runtime::sync::channel;
+use fiber_runtime::{FiberBuilder, time, with_timeout};
+
+use super::identity;
+use crate::keyspace::dump::{Dump, Joined, Parts};
+use crate::node::Node;
+use crate::node::names::target_at;
+use crate::node::startup::channel_config;
+use crate::shards::at_once;
+use crate::slots::{FIRST_SHARD, ShardId, Slots};
+use crate::wire::login::Credentials;
+use crate::wire::proto::{DumpRequest, KvBackupClient};
+use crate::wire::shards::SHARD;
+use crate::wire::{DUMP_TIME, Tagged};
+
+/// Pause before the states are pinned again.
+const PAUSE: Duration = Duration::from_millis(10);
+
+impl Node {
+    /// Returns a backup with every write that was acknowledged before the call.
+    ///
+    /// # Errors
+    /// Why it cannot begin until `deadline`.
+    pub(in crate::node) fn dump_all(&self, deadline: Instant) -> Result<Parts, String> {
+        loop {
+            let pin = self.state_now(deadline).map_err(|error| error.to_string())?;
+            let Some(routes) = pin.routes() else { return Ok(Dump::new(pin).into_parts()) };
+            let mut ids = BTreeSet::from_iter(self.with_shards(|shards| shards.ids(true)));
+            // It has the users and the functions, also if it has no slot.
+            ids.insert(FIRST_SHARD);
+            let open = |shard| match shard == routes.own.shard {
+                true => Ok((routes.own.served(), Dump::of_shard(pin.again(), &routes.own).into_parts())),
+                false => self.dump_remote(routes.own.cluster, shard, deadline),
+            };
+            let dumps = at_once(ids, open);
+            if dumps[0].is_ok()
+                && Slots::all().is_divided_among(dumps.iter().flatten().map(|(slots, _)| slots))
+            {
+                return Ok(Box::new(Joined::new(dumps.into_iter().flatten().map(|(_, parts)| parts))));
+            }
+            let problem = dumps.into_iter().find_map(Result::err);
+            if time::now() + PAUSE >= deadline || self.is_stopping() {
+                return Err(problem.unwrap_or_else(|| "a move of slots does not end".to_owned()));
+            }
+            time::sleep(PAUSE);
+        }
+    }
+
+    /// Has a member of another shard begin its dump, a follower if possible.
+    fn dump_remote(&self, cluster: u64, shard: ShardId, deadline: Instant) -> Result<(Slots, Parts), String> {
+        let mut result = Err("no node answers".to_owned());
+        if let Some(description) = self.describe_shard(shard, PAUSE) {
+            let mut members: Vec<_> =
+                description.members.iter().filter(|it| !description.down.contains(&it.id)).collect();
+            members.sort_by_key(|member| Some(member.id) == description.leader);
+            for member in members {
+                let deadline = deadline.min(time::now() + self.group.leader_patience());
+                result =
+                    result.or_else(|_| self.dump_at(&member.rpc, identity(cluster, shard), shard, deadline));
+            }
+        }
+        result.map_err(|problem| format!("shard {shard}: {problem}"))
+    }
+
+    fn dump_at(
+        &self,
+        place: &str,
+        identity: u64,
+        shard: ShardId,
+        deadline: Instant,
+    ) -> Result<(Slots, Parts), String> {
+        // A dump that waits for its turn fills its connection, so it shares that with nothing.
+        let channel = channel_config(&self.config.settings, self.tls.get());
+        let pool = Pool::new(PoolConfig { channel, ..PoolConfig::default() })
+            .with_login(Credentials::Secret(self.cluster_secret().clone()).into_login(Some(self.id.0)));
+        let channel = pool.channel_to(&target_at(place).ok_or("a member has no address")?);
+        let client = KvBackupClient::new(Tagged::on(channel, SHARD, Some(identity)));
+        let begin = || {
+            let mut stream = client.dump(&DumpRequest {}, time::now() + DUMP_TIME)?;
+            stream.recv().map(|first| (first, stream))
+        };
+        let (first, mut stream) = with_timeout(deadline.saturating_duration_since(time::now()), begin)
+            .map_err(|_| format!("{place} does not answer"))?
+            .map_err(|error| error.to_string())?;
+        let slots = first.and_then(|part| str::from_utf8(&part.commands).ok()?.parse().ok());
+        let slots = slots.ok_or_else(|| format!("{place} does not name its slots"))?;
+        // The parts may be taken on a thread that writes a file.
+        let (sender, parts) = channel::bounded(1);
+        let receive = move || {
+            let _connection = (pool, client);
+            while let Some(part) = stream.recv().transpose() {
+                let part = part.map(|part| part.commands);
+                let part = part.map_err(|error| io::Error::other(format!("shard {shard}: {error}")));
+                let has_failed = part.is_err();
+                if sender.send(part).is_err() || has_failed {
+                    return;
+                }
+            }
+        };
+        FiberBuilder::new().name("dump").spawn(receive).detach();
+        Ok((slots, Box::new(std::iter::from_fn(move || parts.recv().ok()))))
+    }
+}

@@ -1,0 +1,238 @@
+//! The requests of clerks in a cluster with shards.
+//!
+//! ```text
+//!   a read                     as a command of Redis, through the router
+//!   a page of keys in order    from the leaders of all shards, merged
+//!   a write with a session     in the shard of that session, which may answer `Elsewhere`
+//!   a write without one        in the shard that owns its slot
+//! ```
+
+use bytes::Bytes;
+use fiber_rpc::{Code, Status};
+
+use super::identity;
+use crate::command::read::{MAX_SCAN_BYTES, MAX_SCAN_KEYS};
+use crate::command::{
+    Call, Command, KvError, Origin, Outcome, Program, Read, ReadOutcome, Refusal, Reply, Request, Response,
+    ScanPage, Write, decode_answers, encode_requests,
+};
+use crate::group::{Answer, Terms, requests};
+use crate::node::Node;
+use crate::node::routes::{Routed, common_refusal};
+use crate::redis::Route;
+use crate::service::ExecuteOptions;
+use crate::shards::{Backoff, Port, at_once};
+use crate::slots::{Elsewhere, FIRST_SHARD, Routes, ShardId, Slots};
+use crate::wire::programs::Failure;
+use crate::wire::proto::{self, ExecuteRequest, KvShardsClient};
+use crate::wire::requests::Options;
+
+impl Node {
+    /// Executes the first requests of a clerk's batch, at least one. `sessions` is the shard that
+    /// has its sessions.
+    pub(in crate::node) fn route_requests(
+        &self,
+        batch: &[Request],
+        sessions: ShardId,
+        options: ExecuteOptions,
+    ) -> Vec<Answer<Request>> {
+        let Some((first, rest)) = batch.split_first() else { return Vec::new() };
+        let mut backoff = Backoff::new(options.terms());
+        let answer = loop {
+            if let Some(routes) = self.group.store.routes() {
+                break first
+                    .check(&self.config.settings.limits())
+                    .and_then(|()| self.route_request(first, &routes, sessions, options));
+            }
+            if sessions != FIRST_SHARD {
+                break Err(KvError::refused(Refusal::Starting));
+            }
+            let mut answers = self.execute_first(batch, options);
+            // The leader is a shard already, and this node is about to learn it.
+            if answers.pop_if(|last| Elsewhere::of(last).is_some()).is_none() || !answers.is_empty() {
+                return answers;
+            }
+            if let Err(error) = backoff.pause() {
+                break Err(error);
+            }
+        };
+        let has_failed = matches!(answer, Err(KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. }));
+        let skipped = rest.iter().filter(|_| has_failed).map(|_| Err(KvError::refused(Refusal::Skipped)));
+        [answer].into_iter().chain(skipped).collect()
+    }
+
+    fn route_request(
+        &self,
+        request: &Request,
+        routes: &Routes,
+        sessions: ShardId,
+        options: ExecuteOptions,
+    ) -> Answer<Request> {
+        let run =
+            |call| match self.route_programs(&[Program::Single(call)], options, Port::Plain).remove(0)? {
+                Reply::Error(error) => Err(requests::invalid(&error)),
+                reply => Ok(reply),
+            };
+        match (request, Route::of_request(request)) {
+            (Request::Read(Read::Scan { limit, .. }), _) => {
+                self.page_of_all(request, *limit, options.terms()).map(ReadOutcome::Page).map(Response::Read)
+            }
+            (Request::Read(read), _) => requests::read(read, run).map(Response::Read),
+            (Request::Write(Command { session: Some(_), .. }), _) => {
+                self.write_in(sessions, request, options)
+            }
+            (Request::Write(Command { write: Write::Delete { keys }, .. }), Route::Cut) => {
+                let words = [Bytes::from("del")].into_iter().chain(keys.iter().cloned()).collect();
+                let count = requests::number(&run(Call { database: 0, words })?);
+                Ok(Response::Written(Outcome::Count(count as u64)))
+            }
+            (_, Route::Slot(slot)) => {
+                let mut shard = routes.owner(slot).unwrap_or(routes.own.shard);
+                let mut backoff = Backoff::new(options.terms());
+                loop {
+                    let answer = self.write_in(shard, request, options);
+                    match Elsewhere::of(&answer).filter(|it| it.slot == slot).and_then(|it| it.owner) {
+                        Some(owner) => shard = owner,
+                        None => return answer,
+                    }
+                    backoff.pause()?;
+                }
+            }
+            _ => self.write_in(FIRST_SHARD, request, options),
+        }
+    }
+
+    /// Has a shard execute a write. Waits while its slot is frozen there.
+    fn write_in(&self, shard: ShardId, request: &Request, options: ExecuteOptions) -> Answer<Request> {
+        let (batch, mut backoff) = (std::slice::from_ref(request), Backoff::new(options.terms()));
+        loop {
+            let routes = self.group.store.routes().ok_or(KvError::refused(Refusal::Starting))?;
+            let answer = if shard == routes.own.shard {
+                self.execute_first(batch, options).remove(0)
+            } else if routes.map.shards.contains_key(&shard) {
+                self.write_remote(&routes, shard, batch, options.terms())
+            } else {
+                // It has left, or this node has an old map. The clerk asks for a newer one.
+                Err(KvError::refused(Refusal::LeaderUnreachable))
+            };
+            if Elsewhere::of(&answer).is_none_or(|it| it.owner.is_some()) {
+                return answer;
+            }
+            backoff.pause()?;
+        }
+    }
+
+    fn write_remote(
+        &self,
+        routes: &Routes,
+        shard: ShardId,
+        batch: &[Request],
+        terms: Terms,
+    ) -> Answer<Request> {
+        let Terms { deadline, reply_bytes, read_mode, .. } = terms;
+        let frame_bytes = self.config.settings.max_frame_bytes;
+        let options = Options { no_forward: true, read_mode, reply_bytes, frame_bytes, deadline };
+        let origin = Origin { shard: identity(routes.own.cluster, shard), ..Origin::default() };
+        self.at_remote_leader(shard, deadline, |channel, term| {
+            self.forwarded.increment();
+            match Request::send(&self.commands_over(channel), batch, options, origin) {
+                Ok((mut answers, _)) => match common_refusal(&answers) {
+                    Some(trouble) => Err(trouble.reason),
+                    None => Ok(answers.remove(0)),
+                },
+                Err(Failure::NotStarted(reason)) => Err(reason),
+                Err(Failure::Refused(reason)) => {
+                    Ok(Err(KvError::Invalid { message: format!("shard {shard}: {reason}") }))
+                }
+                Err(Failure::Unknown(reason)) => {
+                    self.forget_leader(shard, term);
+                    Ok(Err(KvError::OutcomeUnknown { reason }))
+                }
+                Err(Failure::Unreachable(_) | Failure::Unsupported(_)) => Err(Refusal::LeaderUnreachable),
+            }
+        })?
+    }
+
+    /// Answers a [`Read::Scan`] from pages that together have each slot once.
+    fn page_of_all(&self, request: &Request, limit: u32, terms: Terms) -> Result<ScanPage, KvError> {
+        let request = ExecuteRequest {
+            batch: encode_requests(std::slice::from_ref(request)),
+            read_mode: proto::ReadMode::from(terms.read_mode).into(),
+            ..ExecuteRequest::default()
+        };
+        let ask = |shard| {
+            self.at_remote_leader(shard, terms.deadline, |channel, _| {
+                let page = KvShardsClient::new(channel).page(&request, terms.deadline).ok();
+                let page = page.and_then(|page| match decode_answers(page.answers).ok()?.pop()? {
+                    Ok(Response::Read(ReadOutcome::Page(keys))) => Some((page.slots.parse().ok()?, keys)),
+                    _ => None,
+                });
+                page.ok_or(Refusal::LeaderUnreachable)
+            })
+        };
+        let mut backoff = Backoff::new(terms);
+        loop {
+            let answers: Vec<Result<(Slots, ScanPage), KvError>> =
+                at_once(self.with_shards(|shards| shards.ids(true)), ask);
+            if Slots::all().is_divided_among(answers.iter().flatten().map(|(slots, _)| slots)) {
+                return Ok(merge(answers.into_iter().flatten().map(|(_, page)| page), limit));
+            }
+            answers.into_iter().find_map(Result::err).map_or_else(|| backoff.pause(), Err)?;
+        }
+    }
+
+    /// As the leader, answers a [`Read::Scan`] for the slots that this shard serves.
+    pub(super) fn own_page(&self, read: &Read, terms: Terms) -> Result<(Slots, ScanPage), Status> {
+        let Read::Scan { after, prefix, limit, values } = read else {
+            return Err(Status::invalid_argument("the request is no scan"));
+        };
+        let unavailable = |problem: String| Status::not_executed(Code::Unavailable, problem);
+        if !self.group.leads() {
+            return Err(unavailable("not the leader".to_owned()));
+        }
+        self.group.prepare_reads(&[read], terms).map_err(|error| unavailable(error.to_string()))?;
+        let pin = self.group.store.view().pin_one();
+        let slots =
+            pin.routes().ok_or_else(|| unavailable("this cluster is no shard".to_owned()))?.own.served();
+        let page = pin.page_within(Some(&slots), after.as_ref(), prefix, *limit, *values);
+        Ok((slots, page))
+    }
+}
+
+/// Joins the pages of the shards. The result ends where the first of those ends that has more keys.
+fn merge(pages: impl Iterator<Item = ScanPage>, limit: u32) -> ScanPage {
+    let (mut all, mut ends) = (ScanPage::default(), Vec::new());
+    for page in pages {
+        ends.extend(page.more.then(|| page.entries.last().map(|(key, _)| key.clone())));
+        all.entries.extend(page.entries);
+    }
+    all.entries.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+    let (end, mut bytes) = (ends.into_iter().min(), 0);
+    let fitting = all.entries.iter().take(limit.min(MAX_SCAN_KEYS) as usize).take_while(|(key, value)| {
+        let has_room = bytes < MAX_SCAN_BYTES;
+        bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
+        has_room && end.as_ref().is_none_or(|end| Some(key) <= end.as_ref())
+    });
+    let fitting = fitting.count();
+    all.more = end.is_some() || fitting < all.entries.len();
+    all.entries.truncate(fitting);
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_merged_page_has_no_key_after_one_that_a_shard_has_left_out() {
+        let page = |keys: &[&'static str], more| ScanPage {
+            entries: keys.iter().map(|key| (Bytes::from(*key), None)).collect(),
+            more,
+        };
+        let merged =
+            |more, limit| merge([page(&["a", "c"], more), page(&["b", "e"], false)].into_iter(), limit);
+        assert_eq!(merged(true, 10), page(&["a", "b", "c"], true));
+        assert_eq!(merged(false, 4), page(&["a", "b", "c", "e"], false));
+        assert_eq!(merged(false, 2), page(&["a", "b"], true));
+    }
+}
