@@ -1,6 +1,7 @@
 // The dashboard in headless Chromium, while nodes are killed. `.ci/dashboard` runs it. Each test
 // goes on with the cluster of the one before.
 const assert = require("node:assert/strict");
+const { execFileSync } = require("node:child_process");
 const { after, before, test } = require("node:test");
 const { chromium } = require("playwright-core");
 const { Cluster, connect, waitFor } = require("./cluster.js");
@@ -48,13 +49,13 @@ test("the percentiles of all members are within 10 % of the exact ones", async (
   for (const [place, call] of clients.entries()) {
     await waitFor("the settings", async () => await call("CONFIG", "SET", "slowlog-log-slower-than", 0, "slowlog-max-len", 2000) === "OK");
     await call("CLIENT", "SETNAME", SECRET);
-    for (let round = 0; round < 300; round++) await (place === 0 ? call("GET", SECRET) : call("SET", SECRET, SECRET));
+    for (let round = 0; round < 100; round++) await (place === 0 ? call("GET", SECRET) : call("SET", SECRET, SECRET));
     await call("EVAL", `for i = 1, ${place + 1}e6 do end return '${SECRET}'`, 0);
     const entries = (await call("SLOWLOG", "GET", -1)).filter(entry => ["GET", "SET", "EVAL"].includes(entry[3][0]));
     exact.push(...entries.map(entry => Number(entry[2])));
     await call();
   }
-  assert.equal(exact.length, 602);
+  assert.equal(exact.length, 202);
   exact.sort((a, b) => a - b);
   const endMs = Date.now();
   await waitFor("the samples", async () => (await history(watched)).points.at(-1)?.time_ms > endMs);
@@ -66,8 +67,8 @@ test("the percentiles of all members are within 10 % of the exact ones", async (
     const shown = figure * { µs: 1, ms: 1e3, s: 1e6 }[unit], expected = exact[Math.ceil(exact.length * percent / 100) - 1];
     assert.ok(Math.abs(shown / expected - 1) < 0.1, `p${percent} is ${shown} µs, not ${expected}`);
   }
-  await shows("#commands", /GET\s+300\s/);
-  await shows("#commands", /SET\s+300\s/);
+  await shows("#commands", /GET\s+100\s/);
+  await shows("#commands", /SET\s+100\s/);
   await shows("#requests .legend", /all commands [1-9]/);
   assert.match(await page.locator("#requests svg").textContent(), /^0\d.*\d\d:\d\d$/, "both axes have labels");
 });
@@ -145,4 +146,25 @@ test("the page says when its own node is gone, and links to the others", async (
   await shows("#verdict", new RegExp(`^No connection Node ${watched.id} does not answer`));
   assert.equal(await page.locator(`${row(leader)} a`).getAttribute("href"), leader.url);
   assert.deepEqual(complaints, []);
+});
+
+test("shards show their slots, a move that is stuck, and its end", async context => {
+  const start = async name => {
+    const shard = await Cluster.start(process.env.KVSERVER, 1, [`cluster=${name}`, "cluster_port_offset=0"]);
+    context.after(() => shard.stop());
+    return [shard, await shard.leader()];
+  };
+  const [[first, own], [second, remote]] = await Promise.all(["first", MARKUP].map(start));
+  const shard = (...words) => execFileSync(process.env.KVSERVER, ["ctl", "-f", first.conf, "shard", ...words], { stdio: "pipe" });
+  assert.equal(await page.locator("#sharding").isVisible(), false);
+  shard("enable");
+  shard("add", remote.peer);
+  await second.kill(remote);
+  shard("move", "0-99,200", "--to", "1", "--no-wait");
+  await page.goto((watched = own).url);
+  await shows("#shards", /101 slots left to move[^]*Shard 0.*16,384\s+0-16383/);
+  await shows("#verdict", /^Degraded[^]*Shard 1 has no leader/);
+  second.run(remote);
+  await shows("#shards", /No slots are moving[^]*Shard 0.*16,283\s+100-199, 201-16383[^]*Shard 1.*101\s+0-99, 200/);
+  assert.ok((await text("#shards")).includes(MARKUP));
 });

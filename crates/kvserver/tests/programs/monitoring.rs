@@ -9,7 +9,10 @@ fn metrics() -> String {
     let [resp, http, collector] = free_listeners(3).try_into().unwrap();
     let [resp, http] = [resp, http].map(|listener| listener.local_addr().unwrap().port());
     let traces = collector.local_addr().unwrap();
-    let place = Place::new(2, &format!("node0resp={resp}\nnode0http={http}\ntraces_endpoint={traces}\n"));
+    let place = Place::new(
+        2,
+        &format!("node0resp={resp}\nnode0http={http}\ntraces_endpoint={traces}\ncluster_port_offset=0\n"),
+    );
     let backups = format!("backup_dir={}", place.folder.path().join("backups").display());
     let _nodes = ["0", "1"].map(|id| {
         Guard::start(
@@ -17,7 +20,9 @@ fn metrics() -> String {
         )
     });
     place.wait_until_served();
-    // Node 0 has then executed a request, and applied the write.
+    let output = place.kvctl(&["shard", "enable"]);
+    assert!(output.status.success(), "{}", text(&output));
+    // Node 0 has then executed a request, and applied the writes.
     let conf = std::fs::read_to_string(place.conf()).unwrap();
     let own = format!("127.0.0.1:{}", conf.lines().find_map(|line| line.strip_prefix("node0port=")).unwrap());
     let output =

@@ -32,7 +32,7 @@ async function refresh() {
     // The history changes once in a period, and is much longer.
     if (next.history_ms !== view?.history_ms) history = await read("history");
     view = next;
-    // A slow answer about other shards must not hide this one.
+    // Other shards that do not answer must not hide this one.
     shards = view.is_sharded ? await read("shards").catch(() => shards) : null;
   } catch (error) {
     main.classList.add("stale");

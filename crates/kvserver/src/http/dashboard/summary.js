@@ -64,7 +64,7 @@ function* problems(view, history, shards) {
   const newest = history.points.at(-1);
   if (newest?.failed > FAILING_SHARE * newest?.requests) yield `${percent(Math.min(1, newest.failed / newest.requests))} of the requests fail.`;
   for (const shard of shards?.shards ?? []) if (shard.leader === null) yield `Shard ${shard.id} has no leader, or does not answer.`;
-  if (shards?.problem) yield `Shards: ${sentence(shards.problem)}`;
+  if (shards?.problem) yield `Slots cannot move. ${sentence(shards.problem)}`;
 }
 
 // What is no fault, but worth knowing.
@@ -93,7 +93,7 @@ function judge(view, history, shards) {
     showVerdict("bad", "Unavailable", `Node ${view.own.id} knows no leader with a majority, so requests fail. It reaches ${up}.`, items);
   } else {
     const [level, word] = found.length > 0 ? ["warning", "Degraded"] : ["good", "Healthy"];
-    showVerdict(level, word, `${up} ${view.members.length === 1 ? "is" : "are"} up, and the cluster serves requests.`, items);
+    showVerdict(level, word, `${up} ${view.members.length === 1 ? "is" : "are"} up, and ${view.is_sharded ? "this shard" : "the cluster"} serves requests.`, items);
   }
 }
 
@@ -133,7 +133,7 @@ function diskTile(view) {
 
 function backupTile(view) {
   const backup = newestBackup(view);
-  if (!backup) return tile("Last good backup", "Not scheduled", "quiet", "set backup_dir");
+  if (!backup) return tile("Last good backup", "None", "quiet", "backup_dir is not set");
   if (backup.last_ms === 0) return tile("Last good backup", "None yet", "warning", "");
   const age = `${duration(view.time_ms - backup.last_ms)} ago`;
   return tile("Last good backup", age, backup.isLate ? "warning" : "", `${moment(backup.last_ms, view.time_ms)} on node ${backup.member.id}`);

@@ -42,7 +42,8 @@ pub(super) fn between(before: &Look, now: &Look, time_ms: u64, own: u64) -> Vec<
     let info = |text| Event::info(time_ms, own, text);
     let warning = |text| Event { is_warning: true, ..info(text) };
     let mut events = Vec::new();
-    if now.is_cut_off && !before.is_cut_off {
+    // A node that starts has lost nothing.
+    if now.is_cut_off && !before.is_cut_off && !before.members.is_empty() {
         events.push(warning(format!("Node {own} reaches no leader.")));
     }
     if now.snapshots_installed > before.snapshots_installed {
@@ -94,6 +95,14 @@ mod tests {
             texts(&look(Some(1), &before), &look(Some(1), &now)),
             "Node 1 is down. Node 2 became a voter. Node 2 is up. Node 4 was added as a learner. Node 3 was removed."
         );
+    }
+
+    #[test]
+    fn a_node_reports_once_that_it_has_lost_the_leader() {
+        let following = look(None, &[(0, true, true)]);
+        let cut_off = Look { is_cut_off: true, ..following.clone() };
+        let reports = [&following, &cut_off, &Look::default()].map(|before| texts(before, &cut_off));
+        assert_eq!(reports, ["Node 0 reaches no leader.", "", ""]);
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub(in crate::node) fn record_history(node: &Node, listener: Option<ServerHandle
     let mut recorder = Recorder {
         node,
         listener,
-        look: Look { is_cut_off: true, ..Look::default() },
+        look: Look::default(),
         counted: Sample { time_ms: now_ms - now_ms % PERIOD_MS, ..Sample::default() },
         counted_at: time::now(),
         lacked_leader: false,
