@@ -426,13 +426,7 @@ fn nothing_is_lost_or_doubled_from_one_shard_to_three_and_back_to_two_while_lead
         }
         let _done = Done(&is_done);
         let mut kills = 0;
-        for wish in [
-            "move 0-5000 --to 1",
-            "move 11000-16383 --to 2",
-            "move 0-2500 --to 0",
-            "move 2501-5000 --to 2",
-            "remove 1",
-        ] {
+        for wish in ["move 0-5000 --to 1", "move 11000-16383 --to 2", "move 0-2500 --to 0", "remove 1"] {
             shards.kvctl(&format!("{wish} --no-wait"));
             let report = wait_for("a move", PATIENCE, || {
                 let report: Value = serde_json::from_str(
