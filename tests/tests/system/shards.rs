@@ -388,13 +388,15 @@ fn a_full_target_keeps_the_slots_at_their_source_and_says_why() {
     expect(&mut shards.cluster(0), &["DBSIZE => 7"]);
 }
 
-/// Each writer counts in keys of its own. It may get no error, and each reply must be the next number.
+/// Each writer counts in keys of its own. It may get no error, and each reply must be the next
+/// number.
 #[test]
 fn nothing_is_lost_or_doubled_from_one_shard_to_three_and_back_to_two_while_leaders_die() {
     const KEYS: u64 = 64;
     // A request waits for some elections. These must not fail because the machine is busy.
     let mut shards = Shards::start(4, Options::nodes(3).set("election_ms", 1000));
-    // The clients' node is in a shard without slots, because a client of a killed node gets no reply.
+    // The clients' node is in a shard without slots, because a client of a killed node gets no
+    // reply.
     let address = shards.0[3].addresses(0).resp;
     let mut client = shards.plain(0);
     pipeline(&mut client, (0..3000).map(|number| format!("SET key{number} {number:0100}")));

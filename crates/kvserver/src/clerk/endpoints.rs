@@ -1,7 +1,7 @@
 //! Which node to ask: the leader while it is known and answers, else one after the other.
 //!
-//! In a cluster with shards, each shard has its own leader to ask. Any node sends a request on to the
-//! right shard, so the map only saves a hop.
+//! In a cluster with shards, each shard has its own leader to ask. Any node sends a request on to
+//! the right shard, so the map only saves a hop.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -120,8 +120,8 @@ impl Endpoints {
         self.known.lock(|known| known.members.get(&shard).cloned()).unwrap_or_else(|| self.nodes.clone())
     }
 
-    /// Asks one node for its map, unless that has just been done. The map is only a hint, so a failure
-    /// changes nothing.
+    /// Asks one node for its map, unless that has just been done. The map is only a hint, so a
+    /// failure changes nothing.
     pub(super) fn ask_for_map(&self, deadline: Instant) {
         let now = time::now();
         let is_due = |known: &mut Known| {
@@ -150,8 +150,8 @@ impl Endpoints {
         });
     }
 
-    /// Sends a batch of one request to the node that seems best for a shard, and notes what the answer
-    /// says about the leader.
+    /// Sends a batch of one request to the node that seems best for a shard, and notes what the
+    /// answer says about the leader.
     pub(super) fn execute(
         &self,
         shard: Option<ShardId>,
@@ -190,7 +190,8 @@ impl Endpoints {
         attempt
     }
 
-    /// Asks the best node of the given cluster or shard. If it does not answer, another one is asked the next time.
+    /// Asks the best node of the given cluster or shard. If it does not answer, another one is
+    /// asked the next time.
     pub(super) fn ask<T>(&self, call: impl FnOnce(Channel) -> Result<T, CallError>) -> Result<T, CallError> {
         let node = self.choose(None);
         call(self.pool.channel_to(&node)).inspect_err(|_| self.pass_over(None, &node))

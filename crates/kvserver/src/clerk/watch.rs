@@ -103,8 +103,9 @@ impl Clerk {
     ///
     /// In a cluster with shards, the watch follows its keys when they move. The changes of each key
     /// and of each shard keep their order, but revisions of different shards have none. If several
-    /// shards have keys of a prefix, no revision continues the watch, and the removal of all keys of
-    /// one shard ends it with [`WatchError::Compacted`]. A prefix with a hash tag is in one shard.
+    /// shards have keys of a prefix, no revision continues the watch, and the removal of all keys
+    /// of one shard ends it with [`WatchError::Compacted`]. A prefix with a hash tag is in one
+    /// shard.
     ///
     /// # Errors
     /// See [`WatchError`].

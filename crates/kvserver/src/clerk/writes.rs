@@ -134,7 +134,8 @@ impl Clerk {
                         return Err(Miss::Moved(owner));
                     }
                     match error {
-                        // The shard has looked at the session first, and refuses all later attempts.
+                        // The shard has looked at the session first, and refuses all later
+                        // attempts.
                         KvError::Invalid { message } if !uncertain || message == CROSS_SLOT => {
                             return Err(Miss::Failed(ClerkError::Invalid { message }));
                         }

@@ -34,7 +34,8 @@ impl Output {
         )
     }
 
-    /// Prints each shard. The JSON object is that of the given nodes, and has all shards in `shards`.
+    /// Prints each shard. The JSON object is that of the given nodes, and has all shards in
+    /// `shards`.
     fn shards(
         &self,
         surveys: &Surveys,

@@ -30,8 +30,8 @@ pub(super) struct Surveys {
 }
 
 impl Surveys {
-    /// Asks the nodes at `endpoints`, and those of all shards that they name. If they do not answer,
-    /// the shards are those of the `earlier` report.
+    /// Asks the nodes at `endpoints`, and those of all shards that they name. If they do not
+    /// answer, the shards are those of the `earlier` report.
     pub(super) fn take(clerk: &BlockingClerk, endpoints: &[Endpoint], earlier: Option<&Report>) -> Surveys {
         let given = Survey::take(clerk, endpoints);
         let mut answering = given.nodes.iter().filter(|look| look.status.is_ok());

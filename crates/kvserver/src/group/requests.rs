@@ -21,8 +21,8 @@ use crate::slots::{Elsewhere, FIRST_SHARD};
 /// write that could be decoded has this one.
 const NOT_MY_SLOT: Outcome = Outcome::Failed(CommandError::Malformed);
 
-/// The answer of a shard to a read. A node that knows of the shards sends commands of Redis instead,
-/// and another one waits until it does.
+/// The answer of a shard to a read. A node that knows of the shards sends commands of Redis
+/// instead, and another one waits until it does.
 pub(super) const NOT_ROUTED: Elsewhere = Elsewhere { slot: 0, owner: None };
 
 /// The errors of the commands below.

@@ -44,12 +44,14 @@ impl Host for Machine {
     }
 }
 
+/// A disk, with its node while that runs.
+type Place = (Arc<SimDisk>, Option<Arc<Group>>);
+
 pub(crate) struct Network {
     application: u16,
     started: Instant,
     ahead_ms: u64,
-    /// Each disk, with its node while that runs.
-    machines: Mutex<Vec<(Arc<SimDisk>, Option<Arc<Group>>)>>,
+    machines: Mutex<Vec<Place>>,
     pub(crate) cut_off: Mutex<Option<NodeId>>,
 }
 

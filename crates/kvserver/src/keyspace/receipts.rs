@@ -70,8 +70,8 @@ impl Receipts {
         REMOTE | (self.base + self.issued.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// The receipts of such a ticket of another node, whose batch was not sent before `since`. `None`
-    /// if some may be missing.
+    /// The receipts of such a ticket of another node, whose batch was not sent before `since`.
+    /// `None` if some may be missing.
     pub(crate) fn of_remote(&self, ticket: u64, since: Instant) -> Option<Vec<Bytes>> {
         self.remote.lock(|Remote { receipts, lost, .. }| {
             let own =

@@ -1,5 +1,5 @@
-//! `Relay`: the latest [notices](super::notices) of a shard, for the clients of other shards' nodes.
-//! Each node of the shard keeps them, so a reader goes on at another one after a failover.
+//! `Relay`: the latest [notices](super::notices) of a shard, for the clients of other shards'
+//! nodes. Each node of the shard keeps them, so a reader goes on at another one after a failover.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -79,8 +79,8 @@ impl Relay {
         );
     }
 
-    /// Returns the encoded notices of the entries after `after`, and the last entry that they cover.
-    /// Waits until `deadline` if there are none.
+    /// Returns the encoded notices of the entries after `after`, and the last entry that they
+    /// cover. Waits until `deadline` if there are none.
     pub(crate) fn read(&self, after: u64, wants_changes: bool, deadline: Instant) -> (Vec<u8>, u64) {
         loop {
             let news = self.news.notified();

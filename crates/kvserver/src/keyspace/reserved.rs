@@ -25,7 +25,8 @@ pub(crate) const RESERVED_DATABASE: u8 = DATABASES - 1;
 /// The key that holds the users.
 pub(crate) const USERS: &[u8] = b"\xffmoon\xffusers";
 
-/// The keys that hold the [`Ownership`](crate::slots::Ownership) and the [`Map`](crate::slots::Map).
+/// The keys that hold the [`Ownership`](crate::slots::Ownership) and the
+/// [`Map`](crate::slots::Map).
 pub(crate) const OWNERSHIP: &[u8] = b"\xffmoon\xffshard\xffown";
 pub(crate) const MAP: &[u8] = b"\xffmoon\xffshard\xffmap";
 

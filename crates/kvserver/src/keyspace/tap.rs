@@ -1,7 +1,7 @@
 //! `Tap`: tells the export of a move which keys of its slots change. It is no part of the state.
 //!
-//! With each publication the state machine hands over the changes and a pin of that revision. So the
-//! export gets a state, and exactly the changes since the state that it took before.
+//! With each publication the state machine hands over the changes and a pin of that revision. So
+//! the export gets a state, and exactly the changes since the state that it took before.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -133,8 +133,8 @@ impl Tapped {
 }
 
 impl Listener<'_> {
-    /// Returns the newest state, and the changes since the last call. `None` until a publication has
-    /// followed the opening.
+    /// Returns the newest state, and the changes since the last call. `None` until a publication
+    /// has followed the opening.
     ///
     /// # Errors
     /// The changes are not known.

@@ -1,5 +1,5 @@
-//! What the state machine of a shard does beside applying entries. None of it changes the state: the
-//! leader has checked the slots of each entry.
+//! What the state machine of a shard does beside applying entries. None of it changes the state:
+//! the leader has checked the slots of each entry.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,5 +1,5 @@
-//! The commands with which shards change their [`Ownership`], the map, and their copies of the shared
-//! keys. Only nodes send them: see `shards/`.
+//! The commands with which shards change their [`Ownership`], the map, and their copies of the
+//! shared keys. Only nodes send them: see `shards/`.
 
 use std::collections::BTreeMap;
 
@@ -196,7 +196,8 @@ fn difference(draft: &Draft<'_>, words: Words<'_>) -> Result {
     ]))
 }
 
-/// Applies such effects if the copy is still the one that they were made for. Returns whether it is.
+/// Applies such effects if the copy is still the one that they were made for. Returns whether it
+/// is.
 fn copy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let (own, effects) = (ownership(draft)?, effects(words, 3)?);
     let (former, revision) = (words.integer(1)? as u64, words.integer(2)? as u64);

@@ -115,8 +115,8 @@ impl Door {
         let lease =
             self.leases.others.lock(|all| Arc::clone(all.entry(shard).or_insert_with(|| Arc::clone(&new))));
         if Arc::ptr_eq(&lease, &new) {
-            let fibers: [(_, fn(&Door, &Lease)); 2] =
-                [("keep-lease", Door::keep_lease), ("relay", Door::follow_relay)];
+            type Body = fn(&Door, &Lease);
+            let fibers: [(_, Body); 2] = [("keep-lease", Door::keep_lease), ("relay", Door::follow_relay)];
             for (name, run) in fibers {
                 let (door, lease) = (Arc::clone(self), Arc::clone(&lease));
                 FiberBuilder::new().name(name).spawn(move || run(&door, &lease)).detach();

@@ -163,7 +163,8 @@ impl Door {
         if port == self.address.port() { Port::Plain } else { Port::Cluster }
     }
 
-    /// Once the cluster has shards: opens the cluster port, and follows the map until the server stops.
+    /// Once the cluster has shards: opens the cluster port, and follows the map until the server
+    /// stops.
     fn follow_shards(self: &Arc<Self>) {
         /// Pause between two looks at the map, and between two attempts to listen.
         const PERIOD: Duration = Duration::from_millis(50);

@@ -25,8 +25,8 @@ pub(crate) trait Host: Backend + fmt::Debug {
     /// Bytes that the answers to one call may take.
     fn reply_bytes(&self) -> usize;
 
-    /// Where the known leader of a shard listens for clerks, by default that of the node's own. Empty
-    /// if none is known.
+    /// Where the known leader of a shard listens for clerks, by default that of the node's own.
+    /// Empty if none is known.
     fn leader_text(&self, shard: Option<ShardId>) -> String;
 
     /// Whether another shard means this one by `identity`.
@@ -35,7 +35,8 @@ pub(crate) trait Host: Backend + fmt::Debug {
     /// The status with the limits that an import must keep to, as JSON.
     fn status_text(&self) -> String;
 
-    /// Executes the first requests of a clerk's batch. `sessions` is the shard that has its sessions.
+    /// Executes the first requests of a clerk's batch. `sessions` is the shard that has its
+    /// sessions.
     fn route_requests(
         &self,
         batch: &[Request],

@@ -45,7 +45,8 @@ fn unavailable(reason: impl ToString) -> Status {
 }
 
 impl KvService {
-    /// Returns where a watch begins in the log of this shard, and the shard's id as revisions have it.
+    /// Returns where a watch begins in the log of this shard, and the shard's id as revisions have
+    /// it.
     fn first_place(&self, cx: &CallContext, request: &WatchRequest) -> Result<(Place, u64), Status> {
         let store = &self.node.group().store;
         let own = store.routes().map(|routes| routes.own.shard);

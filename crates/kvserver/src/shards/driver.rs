@@ -28,8 +28,8 @@ const COPY_TIME: Duration = Duration::from_secs(2);
 const FROZEN_TIME: Duration = Duration::from_secs(1);
 
 impl Shards<'_> {
-    /// Calls `work` while this node leads a shard, until it stops. `work` returns whether there is more
-    /// to do at once.
+    /// Calls `work` while this node leads a shard, until it stops. `work` returns whether there is
+    /// more to do at once.
     fn as_leader(self, mut work: impl FnMut(&Arc<Routes>) -> bool) {
         let group = self.0.group();
         while !group.stop.has_begun() {
@@ -66,7 +66,10 @@ impl Shards<'_> {
                 failed.map_or(PERIOD, |(_, pause, _)| pause * (1 + u32::from(is_start))).min(MAX_BACKOFF);
             failed = Some((goal_of(&routes.map), pause, time::now() + pause));
             // If that fails, too, the log has it.
-            let _ = self.change_map(|map| Ok(map.problem.clone_from(&problem)));
+            let _ = self.change_map(|map| {
+                map.problem.clone_from(&problem);
+                Ok(())
+            });
             false
         });
     }
@@ -78,8 +81,10 @@ impl Shards<'_> {
                     self.copy_shared(shard, self.deadline())?;
                 }
                 let start = |map: &mut Map| {
-                    Ok(map.moving =
-                        map.moving.take().or((map.task().as_ref() == Some(task)).then(|| new.clone())))
+                    if map.task().as_ref() == Some(task) {
+                        map.moving = Some(new.clone());
+                    }
+                    Ok(())
                 };
                 if self.change_map(start)?.moving.as_ref() != Some(new) {
                     return Ok(());
@@ -190,7 +195,8 @@ impl Shards<'_> {
                 let done = at_once(behind, copy);
                 copied.extend(done.into_iter().flatten().map(|shard| (shard, changes)));
             } else if routes.own.copied > 0 && routes.map.shards.get(&own).is_none_or(|it| it.is_leaving) {
-                // A removed shard forwards as long as it runs, so it must know the users and the map.
+                // A removed shard forwards as long as it runs, so it must know the users and the
+                // map.
                 let _ = copy(own);
                 group.stop.sleep(COPY_TIME);
             }
@@ -198,7 +204,8 @@ impl Shards<'_> {
         });
     }
 
-    /// Until the node stops: ends a move whose export has died after the freeze, also without shard 0.
+    /// Until the node stops: ends a move whose export has died after the freeze, also without shard
+    /// 0.
     pub(crate) fn watch_freezes(self) {
         let mut since: Option<(u64, Instant)> = None;
         self.as_leader(|routes| {

@@ -88,8 +88,8 @@ impl Shards<'_> {
         if self.is_own(shard) { self.0.run_here(batch, terms) } else { self.0.run_there(shard, batch, terms) }
     }
 
-    /// Has a shard execute [commands that may be repeated](crate::redis::is_between_shards), until all
-    /// are answered. Returns the last reply.
+    /// Has a shard execute [commands that may be repeated](crate::redis::is_between_shards), until
+    /// all are answered. Returns the last reply.
     ///
     /// # Errors
     /// One of them has failed, or there is no answer until `deadline`.

@@ -1,7 +1,7 @@
 //! The router: sends each program of a batch to the owner of its slot, and answers in order.
 //!
-//! The programs for one shard keep their order, and so do those of one slot while it moves. Different
-//! shards work at the same time. A program is sent again only after [`Elsewhere`].
+//! The programs for one shard keep their order, and so do those of one slot while it moves.
+//! Different shards work at the same time. A program is sent again only after [`Elsewhere`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! What all shards share: users, functions, scripts, settings and the map. Shard 0 has the original.
-//! Each other shard has a copy in its own log, so it goes on without shard 0.
+//! What all shards share: users, functions, scripts, settings and the map. Shard 0 has the
+//! original. Each other shard has a copy in its own log, so it goes on without shard 0.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -73,7 +73,10 @@ impl Shards<'_> {
 
     /// Brings the copy of a shard up to date.
     pub(crate) fn copy_shared(self, shard: ShardId, deadline: Instant) -> Result<(), String> {
-        while shard != FIRST_SHARD {
+        if shard == FIRST_SHARD {
+            return Ok(());
+        }
+        loop {
             let listed = self.call(shard, command("shardlist", []), deadline)?;
             let Reply::Array(parts) = &listed else { return Err(unexpected(&listed)) };
             let [Reply::Integer(former), pairs @ ..] = &parts[..] else { return Err(unexpected(&listed)) };
@@ -89,10 +92,9 @@ impl Shards<'_> {
             if self.call(shard, command("shardcopy", arguments), deadline)? == Reply::Integer(1)
                 && *is_all == 1
             {
-                break;
+                return Ok(());
             }
         }
-        Ok(())
     }
 
     /// Gives a shard the texts for the `EVALSHA` at some places of a batch. A client sends a text

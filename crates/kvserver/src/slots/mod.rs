@@ -2,7 +2,8 @@
 //! moves. `shards/` gathers the facts and carries the steps out.
 //!
 //! - `set`: the slot of a key, and sets of slots.
-//! - `ownership`: what the log of one shard says about its slots. Only this decides who serves a key.
+//! - `ownership`: what the log of one shard says about its slots. Only this decides who serves a
+//!   key.
 //! - `holding`: the slots of a shard at a place of its log, for watches.
 //! - `map`: all shards, and the goal of their slots. Shard 0 has the original. It is only a hint.
 //!

@@ -1,4 +1,5 @@
-//! `Ownership`: the slots of one shard, and its part in a move. Each [`Step`] is an entry of its log.
+//! `Ownership`: the slots of one shard, and its part in a move. Each [`Step`] is an entry of its
+//! log.
 //!
 //! ```text
 //!   source                                       target

@@ -86,8 +86,8 @@ pub(crate) fn ask_health(caller: impl Caller, deadline: Instant) -> Result<Healt
 /// The kind of [`Event::Changed`]. [`ChangeKind`] is public and exhaustive, so it cannot grow.
 const CHANGED: i32 = 3;
 
-/// The kind of a [`Holding`]. Only a watch that names its [shard](shards::SHARD) gets it, as the only
-/// change of a part.
+/// The kind of a [`Holding`]. Only a watch that names its [shard](shards::SHARD) gets it, as the
+/// only change of a part.
 const HOLDING: i32 = 4;
 
 impl From<&Holding> for KeyChange {

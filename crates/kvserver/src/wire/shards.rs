@@ -12,7 +12,8 @@ use crate::slots::{self, Map, Ownership, ShardId, Slots, Wish};
 
 /// Name of the metadata with which a caller names a shard.
 ///
-/// - `Execute`: the id of the shard that has the sessions, by default 0. The answer names its leader.
+/// - `Execute`: the id of the shard that has the sessions, by default 0. The answer names its
+///   leader.
 /// - `Watch`: the id of the node's shard. The watch gets its holdings.
 /// - `Dump`: the identity of the node's shard. It gets the text of the slots, and then their keys.
 pub(crate) const SHARD: &str = "shard";

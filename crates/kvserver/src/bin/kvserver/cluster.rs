@@ -1,4 +1,5 @@
-//! `kvserver cluster`: the nodes of a conf file as child processes of this one, once for each shard.
+//! `kvserver cluster`: the nodes of a conf file as child processes of this one, once for each
+//! shard.
 //!
 //! Every child is told to stop by closing its standard input. That also happens when this process
 //! dies in whatever way, so no node outlives it unnoticed. A child that ends is reported and not
@@ -330,9 +331,9 @@ fn endpoints(config: &Config) -> Vec<SocketAddr> {
     config.nodes.iter().map(|(id, node)| address(id).unwrap_or(node.rpc)).collect()
 }
 
-/// Returns the states of the nodes once they agree on a leader, or `None` if they are stopped first.
-/// The process ids show that the answers come from these nodes, and not from others at the same
-/// addresses.
+/// Returns the states of the nodes once they agree on a leader, or `None` if they are stopped
+/// first. The process ids show that the answers come from these nodes, and not from others at the
+/// same addresses.
 fn await_leader(
     clerk: &BlockingClerk,
     shard: &Shard,

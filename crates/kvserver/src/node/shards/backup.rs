@@ -1,5 +1,6 @@
 //! One backup of all shards. Each shard pins a state, and the dumps of these states are joined if
-//! they have each slot exactly once. So slots may move meanwhile. It is not one moment across shards.
+//! they have each slot exactly once. So slots may move meanwhile. It is not one moment across
+//! shards.
 
 use std::collections::BTreeSet;
 use std::io;

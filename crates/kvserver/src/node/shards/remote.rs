@@ -1,7 +1,7 @@
 //! The way to the other shards. The map has their members, and these name their leader.
 //!
-//! As in [the node's own shard](crate::node::routes), a write is sent again only if it certainly was
-//! not executed. If its leader dies, the other members have the receipts.
+//! As in [the node's own shard](crate::node::routes), a write is sent again only if it certainly
+//! was not executed. If its leader dies, the other members have the receipts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,7 +60,8 @@ struct Known {
 }
 
 impl Node {
-    /// Asks some nodes at the same time. Returns the answer of their leader, or else of the newest term.
+    /// Asks some nodes at the same time. Returns the answer of their leader, or else of the newest
+    /// term.
     pub(super) fn describe_nodes(
         &self,
         places: &[String],
@@ -272,7 +273,8 @@ impl Node {
 
     pub(super) fn perform_remote(&self, shard: ShardId, chore: &Chore) -> Result<(), String> {
         let request = ShardsRequest { json: slots::encode(chore), dry_run: false };
-        // The leader that is known may have become a follower. It could do the chore, but not brake.
+        // The leader that is known may have become a follower. It could do the chore, but not
+        // brake.
         let leader = self
             .known(shard, Duration::from_millis(1))
             .leader

@@ -110,7 +110,10 @@ impl Node {
                 (Wish::Add(_), Some(new)) => self.add(&mut changed, new, cluster, dry_run),
                 (Wish::Remove(shard), _) => changed.remove(*shard).map_err(Status::invalid_argument),
                 (Wish::Move(slots, to), _) => changed.assign(slots, *to).map_err(Status::invalid_argument),
-                (Wish::Rebalance, _) => Ok(changed.rebalance()),
+                (Wish::Rebalance, _) => {
+                    changed.rebalance();
+                    Ok(())
+                }
                 (Wish::Enable | Wish::Add(_), _) => Ok(()),
             };
             result.map_err(|status| refusal.insert(status).to_string())?;
@@ -127,7 +130,8 @@ impl Node {
         let map = self.with_shards(|shards| shards.change_map(change));
         let map = map.map_err(|problem| refusal.unwrap_or_else(|| unavailable(problem)))?;
         if !dry_run {
-            // The report needs the places of a new shard, and that needs the users before its clients come.
+            // The report needs the places of a new shard, and that needs the users before its
+            // clients come.
             let deadline = self.group.call_deadline(STEP_TIME);
             self.with_shards(|shards| {
                 shards.copy_shared(routes.own.shard, deadline)?;

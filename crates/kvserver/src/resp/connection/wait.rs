@@ -78,7 +78,10 @@ impl Serving<'_> {
         let (call, stream, mut reader) = (local::call(self.session.database, words), self.stream, None);
         let shard = match self.door.routes().map(|routes| (spec.route(call.database, &words), routes)) {
             Some((Route::Slot(slot), routes)) if self.port() == Port::Plain => routes.owner(slot),
-            Some((Route::Refused, _)) => return Ok(self.output.error(CROSS_SLOT)),
+            Some((Route::Refused, _)) => {
+                self.output.error(CROSS_SLOT);
+                return Ok(());
+            }
             _ => None,
         };
         self.connection.data.note_blocked(Some(call.words.clone()));

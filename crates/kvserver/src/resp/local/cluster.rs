@@ -103,9 +103,9 @@ fn replicas(context: &mut Context<'_>, name: &[u8]) {
     }
 }
 
-/// The slots of each shard at its leader, the other nodes that are up as its replicas: a client that
-/// loses the leader asks these. A node that is cut off, or is recovering and knows no leader, lists no
-/// slots, so that clients ask another node.
+/// The slots of each shard at its leader, the other nodes that are up as its replicas: a client
+/// that loses the leader asks these. A node that is cut off, or is recovering and knows no leader,
+/// lists no slots, so that clients ask another node.
 fn slots(context: &mut Context<'_>) {
     let (status, health) = (context.door.backend.status(), context.door.backend.health());
     if health.is_cut_off || status.role == Role::Starting && status.leader_id.is_none() {
@@ -117,7 +117,8 @@ fn slots(context: &mut Context<'_>) {
     ranges.sort_by_key(|(range, _)| *range.start());
     context.out.array(ranges.len());
     for (range, shard) in ranges {
-        // A shard without any node that is up keeps its slots: some clients refuse a map with a gap.
+        // A shard without any node that is up keeps its slots: some clients refuse a map with a
+        // gap.
         let is_listed =
             |node: &&Endpoint| !shard.is_down(node) || shard.nodes.iter().all(|it| shard.is_down(it));
         let nodes: Vec<&Endpoint> = shard.nodes.iter().filter(is_listed).collect();
@@ -223,8 +224,8 @@ fn offset(health: &Health, id: u64) -> u64 {
     health.get(id).map_or(0, |member| member.match_index)
 }
 
-/// A better error than `error`, if there is one. A client of the cluster port is sent to the owner of
-/// its slot, and one of a node that does not forward to the leader: cluster clients go there and
+/// A better error than `error`, if there is one. A client of the cluster port is sent to the owner
+/// of its slot, and one of a node that does not forward to the leader: cluster clients go there and
 /// retry the command. Without a leader the client hears what the node waits for.
 pub(in crate::resp) fn moved(
     door: &Door,

@@ -28,7 +28,8 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// All shards of which a node is known. Each slot is in one of them at most, also during a move.
+    /// All shards of which a node is known. Each slot is in one of them at most, also during a
+    /// move.
     pub(super) fn all(door: &Door, connection: &Connection<Client>) -> Vec<Layout> {
         let Some(routes) = door.routes() else {
             let own = Arc::new(Description::of(door.backend.status(), &door.backend.health()));
