@@ -427,8 +427,8 @@ fn nothing_is_lost_or_doubled_from_one_shard_to_three_and_back_to_two_while_lead
             }
         }
         let _done = Done(&is_done);
-        let mut kills = 0;
-        for wish in ["move 0-5000 --to 1", "move 11000-16383 --to 2", "move 0-2500 --to 0", "remove 1"] {
+        let wishes = ["move 0-5000 --to 1", "move 11000-16383 --to 2", "move 0-2500 --to 0", "remove 1"];
+        for (kills, wish) in wishes.into_iter().enumerate() {
             shards.kvctl(&format!("{wish} --no-wait"));
             let report = wait_for("a move", PATIENCE, || {
                 let report: Value = serde_json::from_str(
@@ -440,7 +440,6 @@ fn nothing_is_lost_or_doubled_from_one_shard_to_three_and_back_to_two_while_lead
             let victim = report["move"][["from", "to"][kills % 2]].as_u64().unwrap_or(0) as usize;
             let leader = wait_for("a leader", PATIENCE, || shards.0[victim].leader());
             shards.0[victim].kill(leader);
-            kills += 1;
             let before = written.load(Ordering::SeqCst);
             wait_until("writes", PATIENCE, || {
                 written.load(Ordering::SeqCst) > before + 50 || writers.iter().any(|it| it.is_finished())
