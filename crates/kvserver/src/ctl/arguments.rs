@@ -252,7 +252,8 @@ pub(super) enum Command {
     Import {
         /// An RDB file such as dump.rdb, - for standard input, or a running server:
         /// redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], rediss:// for TLS. A URL without a
-        /// password takes it from the variable REDISCLI_AUTH
+        /// password takes it from the variable REDISCLI_AUTH. A node of a Redis Cluster stands for
+        /// all its masters
         source: PathBuf,
         /// Also into a cluster that has keys. Those of the same name are replaced
         #[arg(long)]
@@ -260,6 +261,9 @@ pub(super) enum Command {
         /// Leave out the keys that the cluster cannot hold, and import the others
         #[arg(long)]
         skip_others: bool,
+        /// Of a Redis Cluster, read only the node of the URL, and not all masters
+        #[arg(long)]
+        one_node: bool,
         #[command(flatten)]
         redis_tls: super::redis::TlsFiles,
     },

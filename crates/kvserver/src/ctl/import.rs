@@ -1,8 +1,10 @@
-//! `kvctl import`: the data of a Redis server, from an RDB file or from the running server.
+//! `kvctl import`: the data of a Redis server, from an RDB file or from the running server, or
+//! that of all masters of a Redis Cluster.
 //!
 //! A source may say that it has only a part of the data. If another source has all of it, this one
 //! is refused. If the part may be what the operator wants, the import warns.
 
+use std::collections::HashSet;
 use std::fs::File;
 use std::io::{self, BufReader, Seek as _};
 use std::path::Path;
@@ -20,6 +22,7 @@ use crate::command::Limits;
 use crate::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use crate::keyspace::Totals;
 use crate::rdb::{Found, Part, RdbError, Reader, payload};
+use crate::slots::SLOTS;
 use crate::value::Value;
 
 /// Bytes that are read from a file at a time.
@@ -40,8 +43,8 @@ pub(super) const WIDEST: Limits = Limits {
 const NO_AOF: &str =
     "Import from the running server (redis://HOST:PORT), or import the file that BGSAVE writes";
 
-const ONE_SHARD: &str =
-    "the source has a part of the keys of a Redis Cluster: import from each of its masters, with --force";
+const ONE_SHARD: &str = "the source has a part of the keys of a Redis Cluster: import from each of its \
+    masters, with --force, or all at once from the URL of one node";
 
 /// Writes the keys of an RDB file into a cluster, and its functions.
 ///
@@ -110,38 +113,119 @@ fn read(mut file: &File, mut take: impl FnMut(Part) -> Result<(), String>) -> Re
 }
 
 /// Writes the keys of a running Redis server into a cluster, and its functions. Keys that are
-/// changed meanwhile may have their old value or the new one.
+/// changed meanwhile may have their old value or the new one. A node of a Redis Cluster stands for all
+/// masters, unless it is to be the `only_source`.
 ///
 /// # Errors
 /// Why it stopped.
 pub(super) fn import_server(
     clerk: &BlockingClerk,
     place: Place,
+    only_source: bool,
     assumed: Limits,
     skips_others: bool,
 ) -> Result<Loaded, String> {
     clerk.run(move |clerk| {
         let clerk = clerk.clone();
-        let copy = move || copy_server(&clerk, &place, assumed, skips_others);
+        let copy = move || copy_servers(&clerk, &place, only_source, assumed, skips_others);
         FiberBuilder::new().stack_size(STACK_BYTES).spawn(copy).join().unwrap_or_else(|error| error.resume())
     })
 }
 
-fn copy_server(clerk: &Clerk, place: &Place, assumed: Limits, skips_others: bool) -> Result<Loaded, String> {
-    let mut redis = Connection::open(place)?;
-    let info = typed::<Vec<u8>>(redis.ask(&cmd("INFO"))?)?;
-    let info = Info(String::from_utf8_lossy(&info).into_owned());
+fn copy_servers(
+    clerk: &Clerk,
+    place: &Place,
+    only_source: bool,
+    assumed: Limits,
+    skips_others: bool,
+) -> Result<Loaded, String> {
+    let layout = if only_source { None } else { Layout::ask(place)? };
+    let places = layout.as_ref().map_or_else(|| vec![place.clone()], Layout::masters);
+    let in_cluster = |problem| match layout {
+        Some(_) => format!("{problem}. With --one-node, only {place} of this Redis Cluster is read"),
+        None => problem,
+    };
     let mut preflight = Preflight::begin(clerk, assumed)?;
-    for warning in info.warnings().map_err(|problem| format!("{place} {problem}"))? {
+    if layout.as_ref().is_some_and(|layout| !layout.is_complete()) {
+        preflight.warn("some slots of the Redis Cluster have no master: their keys are missing".to_owned());
+    }
+    // Each pass has a connection of its own, which a server would close while the others are read.
+    let mut databases = Vec::new();
+    for place in &places {
+        let mut redis = Connection::open(place).map_err(in_cluster)?;
+        databases.push(check_server(&mut redis, place, layout.is_some(), &mut preflight, skips_others)?);
+    }
+    let mut loader = preflight.admit(clerk, skips_others)?;
+    for (place, databases) in places.iter().zip(databases) {
+        copy_server(&mut Connection::open(place)?, &databases, &mut loader)?;
+    }
+    let mut loaded = loader.finish()?;
+    if layout.is_some() && Layout::ask(place).ok().flatten() != layout {
+        loaded
+            .warnings
+            .push("the slots of the Redis Cluster have moved meanwhile: keys may be missing".to_owned());
+    }
+    Ok(loaded)
+}
+
+/// The slots of a Redis Cluster: the first and the last one of each range, and their master.
+#[derive(PartialEq)]
+struct Layout(Vec<(u16, u16, Place)>);
+
+impl Layout {
+    /// `None` if the server is no node of a cluster, or the user may not ask it for the slots.
+    fn ask(place: &Place) -> Result<Option<Layout>, String> {
+        let mut redis = Connection::open(place)?;
+        if !Info::ask(&mut redis)?.is_shard() {
+            return Ok(None);
+        }
+        let reply = redis.ask(cmd("CLUSTER").arg("SLOTS"))?;
+        if is_error(&reply, "NOPERM") {
+            return Ok(None);
+        }
+        let range = |range: Vec<Reply>| {
+            let [first, last, Reply::Array(master), ..] = &range[..] else { return None };
+            let [host, port, ..] = &master[..] else { return None };
+            let number = |reply: &Reply| typed::<u16>(reply.clone()).ok();
+            let host = typed::<Option<String>>(host.clone()).ok()?;
+            Some((number(first)?, number(last)?, place.neighbour(host, number(port)?)))
+        };
+        let ranges: Option<Vec<_>> = typed::<Vec<Vec<Reply>>>(reply)?.into_iter().map(range).collect();
+        let mut ranges = ranges.ok_or_else(|| format!("{place} answers CLUSTER SLOTS in an unknown form"))?;
+        ranges.sort_by_key(|(first, ..)| *first);
+        Ok(Some(Layout(ranges)))
+    }
+
+    fn masters(&self) -> Vec<Place> {
+        let mut seen = HashSet::new();
+        self.0.iter().map(|(.., master)| master.clone()).filter(|it| seen.insert(it.to_string())).collect()
+    }
+
+    fn is_complete(&self) -> bool {
+        self.0.iter().map(|(first, last, _)| (*first..=*last).len()).sum::<usize>() >= SLOTS.into()
+    }
+}
+
+/// The first pass over a server. Returns its databases with the numbers of their keys.
+fn check_server(
+    redis: &mut Connection,
+    place: &Place,
+    has_all_masters: bool,
+    preflight: &mut Preflight,
+    skips_others: bool,
+) -> Result<Vec<(u64, u64)>, String> {
+    let info = Info::ask(redis)?;
+    let warnings = info.warnings().map_err(|problem| format!("{place} {problem}"))?;
+    for warning in warnings.into_iter().filter(|warning| !has_all_masters || *warning != ONE_SHARD) {
         preflight.warn(warning.to_owned());
     }
     if info.field("number_of_libraries") != Some("0") {
-        read_libraries(&mut redis, &mut preflight, skips_others)?;
+        read_libraries(redis, preflight, skips_others)?;
     }
     let mut databases = info.databases();
     databases.retain(|(database, _)| place.database.is_none_or(|only| only == *database));
     let mut collections = Vec::new();
-    each_key(&mut redis, &databases, ["TYPE", "STRLEN"], |database, key, kind, length| {
+    each_key(redis, &databases, ["TYPE", "STRLEN"], |database, key, kind, length| {
         let kind: String = typed(kind)?;
         let size = match (kind.as_str(), length) {
             ("none", _) => return Ok(()),
@@ -160,25 +244,29 @@ fn copy_server(clerk: &Clerk, place: &Place, assumed: Limits, skips_others: bool
         preflight.key(database, &key, size, Expiry::Never);
         Ok(())
     })?;
-    each_dump(&mut redis, &std::mem::take(&mut collections), |database, key, value, _| {
+    each_dump(redis, &collections, |database, key, value, _| {
         preflight.key(database, &key, value.map(|value| Size::of(&value)), Expiry::Never);
         Ok(())
     })?;
-    let mut loader = preflight.admit(clerk, skips_others)?;
-    each_key(&mut redis, &databases, ["GET", "PTTL"], |database, key, value, ttl| match value {
+    Ok(databases)
+}
+
+/// The second pass.
+fn copy_server(
+    redis: &mut Connection,
+    databases: &[(u64, u64)],
+    loader: &mut Loader<'_>,
+) -> Result<(), String> {
+    let mut collections = Vec::new();
+    each_key(redis, databases, ["GET", "PTTL"], |database, key, value, ttl| match value {
         Reply::Nil => Ok(()),
         value if is_error(&value, "WRONGTYPE") => {
             collections.push((database, key));
             Ok(())
         }
-        value => {
-            copy_key(&mut loader, database, key, Ok(Value::String(typed::<Vec<u8>>(value)?.into())), ttl)
-        }
+        value => copy_key(loader, database, key, Ok(Value::String(typed::<Vec<u8>>(value)?.into())), ttl),
     })?;
-    each_dump(&mut redis, &collections, |database, key, value, ttl| {
-        copy_key(&mut loader, database, key, value, ttl)
-    })?;
-    loader.finish()
+    each_dump(redis, &collections, |database, key, value, ttl| copy_key(loader, database, key, value, ttl))
 }
 
 /// Calls `take` with the value and the TTL of each of these keys that still exists.
@@ -235,6 +323,14 @@ fn copy_key(
 struct Info(String);
 
 impl Info {
+    fn ask(redis: &mut Connection) -> Result<Info, String> {
+        Ok(Info(String::from_utf8_lossy(&typed::<Vec<u8>>(redis.ask(&cmd("INFO"))?)?).into_owned()))
+    }
+
+    fn is_shard(&self) -> bool {
+        self.field("cluster_enabled") == Some("1")
+    }
+
     fn field(&self, name: &str) -> Option<&str> {
         self.0.lines().find_map(|line| line.trim().strip_prefix(name)?.strip_prefix(':'))
     }
@@ -252,10 +348,12 @@ impl Info {
                 "reports no databases in INFO: name a server that holds keys, not a sentinel or a proxy",
             );
         }
-        let is_shard = self.field("cluster_enabled") == Some("1");
         let is_cut_off = self.field("master_link_status").is_some_and(|status| status != "up");
         let cut_off = "the source is a replica without a link to its master: its keys may be old or missing";
-        Ok([is_shard.then_some(ONE_SHARD), is_cut_off.then_some(cut_off)].into_iter().flatten().collect())
+        Ok([self.is_shard().then_some(ONE_SHARD), is_cut_off.then_some(cut_off)]
+            .into_iter()
+            .flatten()
+            .collect())
     }
 
     /// Returns the databases with the numbers of their keys.

@@ -126,9 +126,11 @@ impl Preflight {
         }
     }
 
-    /// Keeps the code of a library of functions.
+    /// Keeps the code of a library of functions. Each master of a Redis Cluster has a copy.
     pub(super) fn library(&mut self, code: Bytes) {
-        self.libraries.push(code);
+        if !self.libraries.contains(&code) {
+            self.libraries.push(code);
+        }
     }
 
     /// Notes, once, why the source may have only a part of the data.

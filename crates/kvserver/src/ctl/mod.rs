@@ -301,13 +301,13 @@ impl Session {
                 output.loaded(&loaded);
                 Ok(OK)
             }
-            Command::Import { source, force, skip_others, redis_tls } => {
+            Command::Import { source, force, skip_others, one_node, redis_tls } => {
                 let url = source.to_str().filter(|text| redis::Place::is_url(text));
                 let place = url.map(|url| redis::Place::read(url, redis_tls)).transpose();
                 let place = place.map_err(Failure::Usage)?;
                 may_fill(clerk, *force)?;
                 let imported = match place {
-                    Some(place) => import::import_server(clerk, place, self.limits, *skip_others),
+                    Some(place) => import::import_server(clerk, place, *one_node, self.limits, *skip_others),
                     None => import::import_file(clerk, source, self.limits, *skip_others),
                 };
                 output.loaded(&imported.map_err(Failure::Start)?);

@@ -72,6 +72,13 @@ impl Place {
         text.contains("://")
     }
 
+    /// Another node of the same cluster, with the same login. A node that does not know its host
+    /// names none, or `?`.
+    pub(super) fn neighbour(&self, host: Option<String>, port: u16) -> Place {
+        let host = host.filter(|host| !host.is_empty() && host != "?").unwrap_or_else(|| self.host.clone());
+        Place { host, port, ..self.clone() }
+    }
+
     /// Reads `redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]`, or `rediss://` for TLS.
     ///
     /// # Errors

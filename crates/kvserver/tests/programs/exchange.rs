@@ -243,3 +243,56 @@ fn a_server_that_demands_a_client_certificate_is_imported_by_a_user_that_only_re
     arguments.push("--skip-others");
     assert!(succeed(&place.kvctl(&arguments)).starts_with("1\nkvctl: warning: functions are left out"));
 }
+
+#[test]
+fn one_node_of_a_redis_cluster_stands_for_all_its_masters() {
+    let folders = [0, 1].map(|_| tempfile::tempdir().unwrap());
+    let buses: Vec<u16> = free_listeners(2).iter().map(|bus| bus.local_addr().unwrap().port()).collect();
+    let start = |node: usize| {
+        let settings = format!(
+            "--cluster-enabled yes --cluster-port {} --cluster-require-full-coverage no",
+            buses[node]
+        );
+        redis_server(&folders[node].path().join("dump.rdb"), &settings)
+    };
+    let (Some((_first, first)), Some((second_server, second))) = (start(0), start(1)) else { return };
+    let ask = |port: u16, command: &str| {
+        let replies = shards::ask(&format!("127.0.0.1:{port}"), &format!("AUTH secret\r\n{command}"));
+        assert!(!replies.contains("\r\n-"), "{command}: {replies}");
+        replies
+    };
+    let await_slots = |count: u16| {
+        let knows = |port| {
+            ["cluster_state:ok", &format!("slots_ok:{count}")]
+                .map(|it| ask(port, "CLUSTER INFO").contains(it))
+        };
+        wait_until("both nodes know the slots", || [first, second].map(knows) == [[true; 2]; 2]);
+    };
+    ask(first, "CLUSTER ADDSLOTSRANGE 0 8191");
+    ask(second, "CLUSTER ADDSLOTSRANGE 8192 16382");
+    ask(first, &format!("CLUSTER MEET 127.0.0.1 {second} {}", buses[1]));
+    await_slots(16383);
+    // The slots of these tags are 3300 and 15495.
+    ask(first, "SET {b}text 1\r\nHSET {b}hash field 2");
+    ask(second, "SET {a}text 3 EX 1000\r\nRPUSH {a}list 4");
+
+    let (place, ports) = Place::with_listeners("");
+    let _node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    place.wait_until_served();
+    let url = format!("redis://:secret@127.0.0.1:{first}");
+    let import = |more: &[&str]| place.kvctl(&[&["import", "--force", &url], more].concat());
+    let report = succeed(&import(&["--one-node"]));
+    assert!(report.starts_with("2\n") && report.contains("a part of the keys"), "{report}");
+    let report = succeed(&import(&[]));
+    assert!(report.starts_with("4\n") && report.contains("have no master"), "{report}");
+    assert_eq!(redis(ports.resp, "LLEN {a}list"), ":1");
+    assert_eq!(redis(ports.resp, "PERSIST {a}text"), ":1");
+    ask(first, "CLUSTER ADDSLOTS 16383");
+    await_slots(16384);
+    assert_eq!(succeed(&import(&[])), "4\n");
+
+    drop(second_server);
+    redis(ports.resp, "FLUSHALL");
+    assert_fails(&import(&[]), 1, &format!("cannot connect to 127.0.0.1:{second}"));
+    assert_eq!(redis(ports.resp, "DBSIZE"), ":0");
+}

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::*;
 
 /// A loopback address that no other test uses, so that ports can be fixed.
-pub(super) fn own_host() -> String {
+fn own_host() -> String {
     static NEXT: AtomicU16 = AtomicU16::new(1);
     let [.., high, low] = std::process::id().to_be_bytes();
     format!("127.{}.{low}.{}", high | 128, NEXT.fetch_add(1, Ordering::Relaxed))
@@ -60,7 +60,7 @@ fn column(report: &Value, name: &str) -> Value {
 }
 
 /// The replies to commands of a Redis client.
-fn ask(address: &str, commands: &str) -> String {
+pub(super) fn ask(address: &str, commands: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     write!(stream, "{commands}\r\nQUIT\r\n").unwrap();
