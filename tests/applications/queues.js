@@ -6,26 +6,26 @@
 const assert = require("node:assert/strict");
 const { FlowProducer, Queue, QueueEvents, Worker } = require("bullmq");
 const Redis = require("ioredis");
-const { patience, pause, run } = require("./steps");
+const { mayFail, patience, pause, run } = require("./steps");
 
 const url = process.env.REDIS_URL;
-const connection = { url };
 const queueName = "sums";
 const delay = 1000;
 // How long a step waits for its flow before it is retried with a new flow, in milliseconds.
-const flowTimeout = 5000;
+const flowTimeout = mayFail ? 5000 : patience;
 
 /** Returns the job's number plus the results of its children. */
 const sum = async (job) => Object.values(await job.getChildrenValues()).reduce((left, right) => left + right, job.data.number);
 
-async function BullMQ() {
+/** `client` is a connection of ioredis, and `options` are those of the queue and its workers. */
+async function BullMQ(client, options) {
   let lastError;
   const remember = (error) => (lastError = error);
-  const queue = new Queue(queueName, { connection }).on("error", remember);
-  const flows = new FlowProducer({ connection }).on("error", remember);
-  const events = new QueueEvents(queueName, { connection }).on("error", remember);
-  const worker = new Worker(queueName, sum, { connection }).on("error", remember);
-  const client = new Redis(url).on("error", remember);
+  const queue = new Queue(queueName, options).on("error", remember);
+  const flows = new FlowProducer(options).on("error", remember);
+  const events = new QueueEvents(queueName, options).on("error", remember);
+  const worker = new Worker(queueName, sum, options).on("error", remember);
+  client.on("error", remember);
   // On a busy machine an election may take so long that commands are refused, which `waitUntilFinished` does not catch.
   process.on("unhandledRejection", (error) => assert.match(error.message, /^(CLUSTERDOWN|TRYAGAIN) /));
   // The expected results of the acknowledged jobs, by job ID.
@@ -41,7 +41,7 @@ async function BullMQ() {
     const active = await queue.getRanges(["active"]);
     await client.del(queue.toKey("stalled-check"), ...active.map((id) => queue.toKey(`${id}:lock`)));
     stalled = active.length;
-    return new Worker(queueName, sum, { connection, stalledInterval: 200 }).on("error", remember);
+    return new Worker(queueName, sum, { ...options, stalledInterval: 200 }).on("error", remember);
   }
 
   return {
@@ -74,9 +74,12 @@ async function BullMQ() {
           pending.delete(id);
         }
       }
+      assert.ok(mayFail || (!lastError && !retried), `${retried} jobs have failed; last error: ${lastError}`);
       return `nothing lost, ${stalled} stalled jobs recovered, ${retried} failed jobs retried`;
     },
   };
 }
 
-run({ BullMQ });
+if (require.main === module) run({ BullMQ: () => BullMQ(new Redis(url), { connection: { url } }) });
+
+module.exports = { BullMQ };

@@ -5,6 +5,8 @@ const patience = 60_000;
 const pause = (milliseconds) => new Promise((done) => setTimeout(done, milliseconds));
 const upTo = (steps) => [...Array(steps).keys()];
 
+const mayFail = !process.env.NO_ERRORS;
+
 let stopping = false;
 
 /** Repeats the steps of an application until it is told to stop. Says whether all was well. */
@@ -17,7 +19,7 @@ async function repeat(name, start) {
       try {
         return await action();
       } catch (error) {
-        if (error.code === "ERR_ASSERTION" || Date.now() > end) throw error;
+        if (!mayFail || error.code === "ERR_ASSERTION" || Date.now() > end) throw error;
         repeated += 1;
         await pause(50);
       }
@@ -50,4 +52,4 @@ async function run(applications) {
   process.exit(results.every(Boolean) ? 0 : 1);
 }
 
-module.exports = { patience, pause, run, upTo };
+module.exports = { mayFail, patience, pause, run, upTo };

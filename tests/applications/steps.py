@@ -1,10 +1,12 @@
 """Runs applications for `run.py`, each on a thread of its own.
 
 An application is a class with the methods `step(number)` and `check(steps)`. A step that fails is retried, as a user
-retries a request, so it must be safe to retry. A failed assertion is never retried. At the end `check` compares what
-is stored with what was acknowledged. It may return a remark for the output.
+retries a request, so it must be safe to retry. A failed assertion is never retried, and with the environment variable
+NO_ERRORS nothing is. At the end `check` compares what is stored with what was acknowledged. It may return a remark for
+the output.
 """
 
+import os
 import sys
 import threading
 import time
@@ -51,7 +53,7 @@ class Application(threading.Thread):
             except AssertionError:
                 raise
             except Exception:
-                if time.monotonic() > end:
+                if "NO_ERRORS" in os.environ or time.monotonic() > end:
                     raise
                 self.repeated += 1
                 time.sleep(0.05)
