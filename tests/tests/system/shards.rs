@@ -150,6 +150,53 @@ fn a_cluster_counts_crossslot_first_and_becomes_shard_0_in_place() {
 }
 
 #[test]
+fn a_backup_is_restored_into_any_number_of_shards() {
+    let mut clusters = Shards::start(3, Options::nodes(1));
+    let (plain, files) = (clusters.0.pop().unwrap(), tempfile::tempdir().unwrap());
+    let kvctl = |cluster: &Cluster, arguments: &str| {
+        let mut command = Command::new(cluster.command(0).get_program());
+        command.current_dir(&files).args(["ctl", "--timeout-ms", "20000", "-f"]).arg(cluster.conf());
+        let output = command.args(arguments.split(' ')).output().unwrap();
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned()
+    };
+    let library = "#!lua name=one\nredis.register_function('f', function() return 7 end)";
+    let mut client = plain.client(0);
+    pipeline(&mut client, (0..300).map(|number| format!("SET key{number} {number:01000}")));
+    client.call(&["FUNCTION", "LOAD", library]).unwrap();
+    expect(&mut client, &["ACL SETUSER ann on >secret => OK", "SELECT 3 => OK", "RPUSH a 1 2 => 2"]);
+    assert_eq!(kvctl(&plain, "backup plain"), "301");
+
+    clusters.kvctl("enable");
+    clusters.add(1);
+    // Each shard can hold half of the keys, and none all of them.
+    expect(&mut clusters.plain(0), &["CONFIG SET maxmemory 250000 => OK"]);
+    let refusal = kvctl(&clusters.0[1], "restore plain");
+    assert!(refusal.contains("nothing is written: the keys of shard 0 need"), "{refusal}");
+    clusters.kvctl("rebalance");
+    assert_eq!(kvctl(&clusters.0[1], "restore --users plain"), "301");
+    assert!(kvctl(&clusters.0[1], "restore plain").contains("the cluster has keys"));
+    for (shard, command) in [(0, "backup sharded"), (1, "export sharded.rdb")] {
+        assert_eq!(kvctl(&clusters.0[shard], command), "301");
+    }
+
+    let check = |mut client: Client| {
+        let values = pipeline(&mut client, (0..300).map(|number| format!("GET key{number}")));
+        assert!(values.iter().map(text).eq((0..300).map(|number| format!("{number:01000}"))));
+        #[rustfmt::skip]
+        expect(&mut client, &[
+            "DBSIZE => 300", "FCALL f 1 a => 7", "ACL USERS => ann default", "SELECT 3 => OK", "LRANGE a 0 -1 => 1 2",
+        ]);
+    };
+    check(clusters.plain(1));
+    expect(&mut client, &["ACL DELUSER ann => 1"]);
+    for command in ["restore --users sharded", "import sharded.rdb"] {
+        expect(&mut client, &["FLUSHALL => OK", "FUNCTION FLUSH => OK"]);
+        assert_eq!(kvctl(&plain, command), "301");
+        check(plain.client(0));
+    }
+}
+
+#[test]
 fn the_plain_port_answers_for_all_shards() {
     let shards = Shards::two();
     let mut client = shards.plain(1);
