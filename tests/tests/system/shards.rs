@@ -442,7 +442,7 @@ fn nothing_is_lost_or_doubled_from_one_shard_to_three_and_back_to_two_while_lead
     const KEYS: u64 = 64;
     // A request waits for some elections. These must not fail because the machine is busy.
     let mut shards = Shards::start(4, Options::nodes(3).set("election_ms", 1000));
-    // The clients' node is in a shard without slots, because a client of a killed node gets no
+    // No node of the last shard is killed: a client of a killed node gets no
     // reply.
     let address = shards.0[3].addresses(0).resp;
     let mut client = shards.plain(0);
@@ -484,7 +484,7 @@ fn nothing_is_lost_or_doubled_from_one_shard_to_three_and_back_to_two_while_lead
                 .ok()?;
                 (!report["move"].is_null() || report["is_settled"] == true).then_some(report)
             });
-            let victim = report["move"][["from", "to"][kills % 2]].as_u64().unwrap_or(0) as usize;
+            let victim = report["move"][["to", "from"][kills % 2]].as_u64().unwrap_or(0) as usize;
             let leader = wait_for("a leader", PATIENCE, || shards.0[victim].leader());
             shards.0[victim].kill(leader);
             let before = written.load(Ordering::SeqCst);

@@ -113,8 +113,8 @@ fn read(mut file: &File, mut take: impl FnMut(Part) -> Result<(), String>) -> Re
 }
 
 /// Writes the keys of a running Redis server into a cluster, and its functions. Keys that are
-/// changed meanwhile may have their old value or the new one. A node of a Redis Cluster stands for all
-/// masters, unless it is to be the `only_source`.
+/// changed meanwhile may have their old value or the new one. A node of a Redis Cluster stands for
+/// all masters, unless it is to be the `only_source`.
 ///
 /// # Errors
 /// Why it stopped.
