@@ -155,7 +155,7 @@ pub struct Tls {
     pub secret: String,
 }
 
-/// Scheduled backups. Each shard writes files of its own.
+/// Scheduled backups. Each file has the keys of all shards.
 #[derive(KubeSchema, Clone, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Backups {
@@ -166,7 +166,7 @@ pub struct Backups {
     #[serde(default = "number::<86400>")]
     #[schemars(range(min = 1, max = 2_678_400))]
     pub interval_seconds: u32,
-    /// Files to keep for each shard.
+    /// Files to keep.
     #[serde(default = "number::<7>")]
     #[schemars(range(min = 1, max = 10_000))]
     pub keep: u32,
@@ -178,7 +178,7 @@ pub struct Restore {
     /// The PersistentVolumeClaim with the files.
     #[schemars(length(min = 1))]
     pub claim: String,
-    /// Paths in that volume: one file for each shard of the other cluster.
+    /// Paths in that volume. One file has a whole cluster.
     #[schemars(length(min = 1, max = 64), inner(length(min = 1)))]
     pub files: Vec<String>,
 }

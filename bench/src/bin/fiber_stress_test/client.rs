@@ -126,12 +126,13 @@ impl Client {
         }
     }
 
-    /// Puts every key once, so that its value is known.
+    /// Puts every key once, so that its value is known. After an error, only those keys are
+    /// verified.
     pub(crate) fn prepare(&mut self) -> Result<(), ClerkError> {
         for index in 0..self.keys.len() {
             self.last += 1;
             let number = self.last;
-            self.clerk.put(self.key(index), self.value(number))?;
+            self.clerk.put(self.key(index), self.value(number)).inspect_err(|_| self.keys.truncate(index))?;
             self.keys[index].put(number);
         }
         Ok(())

@@ -150,7 +150,7 @@ spec:
                     type: integer
                   keep:
                     default: 7
-                    description: Files to keep for each shard.
+                    description: Files to keep.
                     format: uint32
                     maximum: 10000.0
                     minimum: 1.0
@@ -237,7 +237,7 @@ spec:
                     minLength: 1
                     type: string
                   files:
-                    description: "Paths in that volume: one file for each shard of the other cluster."
+                    description: Paths in that volume. One file has a whole cluster.
                     items:
                       minLength: 1
                       type: string
