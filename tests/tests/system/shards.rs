@@ -205,6 +205,7 @@ fn the_plain_port_answers_for_all_shards() {
         "MSET a 1 b 2 {a}x 3 => OK", "MGET b none {a}x a => 2 nil 3 1", "EXISTS a b a none => 3", "DBSIZE => 3",
         "MSET a 1 b => ERR wrong number...", "RENAME a b => CROSSSLOT...", "RENAME {a}x {a}y => OK",
         "ONCE {b}token 60 INCR b => 3", "ONCE {b}token 60 INCR b => 3", "ONCE a 60 INCR b => CROSSSLOT...",
+        "ONCE a 60 FLUSHALL => CROSSSLOT...",
         "COMMAND GETKEYS ONCE a 60 INCR b => a b",
         "MULTI => OK", "INCR a => QUEUED", "INCR b => QUEUED", "EXEC => CROSSSLOT...",
         "MULTI => OK", "FLUSHDB => QUEUED", "EXEC => CROSSSLOT...",
@@ -298,6 +299,7 @@ fn all_types_move_with_their_expiry_while_large_values_change() {
                     format!("SETBIT {{a}}bits {round} 1"),
                 ];
                 assert_eq!(pipeline(&mut client, changes)[1], Reply::Integer(*round as i64 + 1));
+                expect(&mut client, &["SCRIPT EXISTS none => 0", "CLUSTER COUNTKEYSINSLOT 15495 => 11"]);
                 !is_done.load(Ordering::SeqCst)
             };
             1 + (0..).take_while(write).count()
@@ -418,6 +420,36 @@ fn messages_blocked_clients_and_caches_work_across_shards_and_moves() {
         call(&mut other, "INCR b");
         next(&mut invalidations) == "message __redis__:invalidate b"
     });
+}
+
+#[test]
+fn a_move_is_not_held_to_the_limits_of_one_command() {
+    let options = Options::nodes(1)
+        .set("max_key_bytes", 128)
+        .set("max_value_bytes", 512)
+        .set("max_command_bytes", "2KiB");
+    let shards = Shards::joined(2, options);
+    let mut client = shards.plain(0);
+    let strings = (0..500).map(|number| format!("SET {{a}}{number} {number:0400}"));
+    pipeline(&mut client, strings.chain((0..500).map(|number| format!("RPUSH a {number:0400}"))));
+    shards.kvctl("move 15495 --to 1");
+    expect(&mut shards.cluster(1), &["DBSIZE => 501", "LLEN a => 500"]);
+}
+
+#[test]
+fn a_node_that_has_lost_its_disk_does_not_take_its_shard_for_the_cluster() {
+    let mut shards = Shards::joined(2, Options::nodes(3));
+    shards.kvctl("move 15495 --to 1");
+    expect(&mut shards.plain(0), &["MSET a 1 b 2 => OK"]);
+    let cluster = &mut shards.0[1];
+    let node = (wait_for("a leader", PATIENCE, || cluster.leader()) + 1) % 3;
+    cluster.kill(node);
+    std::fs::remove_dir_all(cluster.data().join(format!("node-{node}"))).unwrap();
+    cluster.start_node(node);
+    let mut client = Client::new(cluster.addresses(node).resp, PATIENCE);
+    let first =
+        wait_for("a count", PATIENCE, || client.call(&["DBSIZE"]).ok().filter(|it| !it.is_not_appended()));
+    assert_eq!(first, Reply::Integer(2));
 }
 
 #[test]

@@ -11,7 +11,8 @@ pub(crate) struct Origin {
     pub(crate) term: u64,
     /// See [`Effect::Author`](super::effect::Effect::Author).
     pub(crate) author: u64,
-    /// From another shard: the one that is meant. Its addresses may be those of other nodes by now.
+    /// The shard that is meant: its addresses may be those of other nodes by now. 0 from a node
+    /// that knows of no shards.
     pub(crate) shard: u64,
 }
 

@@ -465,7 +465,7 @@ impl<'a> Draft<'a> {
     /// Adds an effect to the entry. Returns false if that is stopped already: effects may be far
     /// longer than the words of their command.
     fn log(&mut self, effect: &Effect) -> bool {
-        if self.effect_bytes() > self.bounds.effect_bytes {
+        if self.exceeds_effects() {
             return false;
         }
         if let Some(writer) = &mut self.writer {
@@ -473,7 +473,7 @@ impl<'a> Draft<'a> {
             // A move must end on a full disk, too.
             writer.adds_data |=
                 effect.adds_data() && effect.key().is_none_or(|(_, key)| key != OWNERSHIP && key != MAP);
-            if self.effect_bytes() > self.bounds.effect_bytes {
+            if self.exceeds_effects() {
                 self.stop(Stop::Effects);
             }
         }

@@ -53,6 +53,11 @@ pub(crate) struct Tapped {
 pub(crate) struct Listener<'a>(&'a Tap);
 
 impl Tap {
+    /// Whether an export runs on this node.
+    pub(crate) fn is_open(&self) -> bool {
+        self.is_open.load(Ordering::SeqCst)
+    }
+
     /// `None` if another export listens.
     pub(crate) fn open(&self, slots: &Slots) -> Option<Listener<'_>> {
         let slots = Arc::new(slots.clone());
@@ -65,7 +70,7 @@ impl Tap {
     /// Takes over what `tapped` has, and leaves in it what the next entries are to be followed for.
     pub(crate) fn publish(&self, tapped: &mut Option<Tapped>, pin: impl FnOnce() -> Pin) {
         let former = tapped.take();
-        if !self.is_open.load(Ordering::SeqCst) {
+        if !self.is_open() {
             return;
         }
         let mut pin = Some(pin());

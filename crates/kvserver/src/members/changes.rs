@@ -237,8 +237,9 @@ fn check_majority<S: StateMachine>(
         let node = ask(id, &roster.place(id)?, deadline.min(time::now() + ASK_TIMEOUT)).ok()?;
         (node.id == id && node.data()?.is_of(data.cluster) && data.counts(&node)).then_some(node.incarnation)
     };
-    // Each node counts as silent at the beginning of an election timeout, until it answers.
-    let end = time::now() + replica.config().tick * replica.config().core.election_ticks;
+    // Each node counts as silent at the beginning of an election timeout, until it answers. Only
+    // the pauses count: while this node does not run, it hears nobody.
+    let mut left = replica.config().tick * replica.config().core.election_ticks;
     let mut answered = BTreeMap::from([(own.id, own.incarnation)]);
     loop {
         for peer in replica.status().peers.iter().filter(|peer| peer.recent_active) {
@@ -255,7 +256,7 @@ fn check_majority<S: StateMachine>(
         if has_majority && (voters.len() > 1 || target.members().iter().any(is_listed)) {
             return Ok(());
         }
-        if time::now() >= end {
+        if left.is_zero() || time::now() >= deadline {
             let silent: Vec<NodeId> =
                 voters.iter().copied().filter(|id| !answered.contains_key(id)).collect();
             return Err(match has_majority {
@@ -271,6 +272,7 @@ fn check_majority<S: StateMachine>(
             });
         }
         time::sleep(PAUSE);
+        left = left.saturating_sub(PAUSE);
     }
 }
 

@@ -162,7 +162,15 @@ impl Host for Node {
     }
 
     fn execute_programs(&self, batch: &[Program], options: ExecuteOptions) -> Vec<Answer<Program>> {
-        self.execute_for_node(batch, options)
+        if options.origin.shard != 0 || self.group.store.routes().is_none() {
+            return self.execute_for_node(batch, options);
+        }
+        // The other node takes this shard for the whole cluster. It waits until it knows better.
+        let is_for_one = |program: &&Program| matches!(Route::of(program, true), Route::Any | Route::Slot(_));
+        match batch.iter().take_while(is_for_one).count() {
+            0 => vec![Err(Elsewhere { slot: 0, owner: None }.error())],
+            count => self.execute_for_node(&batch[..count], options),
+        }
     }
 
     fn route_programs(&self, batch: &[Program], options: ExecuteOptions) -> Vec<Answer<Program>> {

@@ -22,9 +22,10 @@ impl Node {
         }
         let call = |&(name, value): &(&str, i64)| {
             let key = reserved::key(reserved::SETTING, name.as_bytes());
-            // With the value of the conf file, the conf files decide again.
-            let words = match name == MEMORY_SETTING && value.cast_unsigned() == self.group.own_memory_limit()
-            {
+            // With the value of the conf file, the conf files decide again. Those of shards may
+            // differ.
+            let is_own = name == MEMORY_SETTING && value.cast_unsigned() == self.group.own_memory_limit();
+            let words = match is_own && self.group.store.routes().is_none() {
                 true => vec![Bytes::from("DEL"), key],
                 false => vec![Bytes::from("SET"), key, value.to_string().into()],
             };

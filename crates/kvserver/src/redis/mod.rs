@@ -160,7 +160,7 @@ impl Spec {
     /// Whether a shard serves the keys of a request. Stops the draft if not.
     fn is_admitted(&self, draft: &Draft<'_>, words: &[Bytes]) -> bool {
         if self.has(spec::ALL_SHARDS) {
-            return draft.admit_all();
+            return self.has(spec::LUA) || draft.admit_all();
         }
         self.all_keys_of(&words).all(|(place, _)| draft.admit(draft.database(), &words[place]))
     }

@@ -103,6 +103,9 @@ impl Spec {
         if self.has(SHARED | ALL_SHARDS) {
             return if self.has(SHARED) { Route::Shared } else { Route::All };
         }
+        if self.inner(words).and_then(|inner| find(&inner)).is_some_and(|inner| inner.has(ALL_SHARDS)) {
+            return Route::Refused;
+        }
         let keys = self.all_keys_of(words).map(|(place, _)| Route::of_key(database, words.word(place)));
         let route = keys.fold(Route::Any, Route::with);
         if self.has(CUT) && self.fits(words.count()) { route.cut() } else { route }

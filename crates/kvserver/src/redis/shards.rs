@@ -12,8 +12,9 @@ use super::{Draft, Reply, Result, SYNTAX, Words, count, evaluated, flag, keep_sc
 use crate::command::effect::{self, Effect};
 use crate::command::program::DATABASES;
 use crate::command::since::SHARDS_SINCE;
+use crate::command::stop::Stop;
 use crate::keyspace::reserved::{self, MAP, RESERVED, RESERVED_DATABASE, SCRIPT, is_hidden, is_shared};
-use crate::slots::{self, FIRST_SHARD, Map, Ownership, Phase, Slots, Step, slot};
+use crate::slots::{self, FIRST_SHARD, Map, Ownership, Phase, SLOTS, Slots, Step, slot};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -38,7 +39,7 @@ pub(crate) fn is_between_shards(words: &[Bytes]) -> bool {
 }
 
 /// About the most bytes of shared keys in one `SHARDDIFF`.
-const COPY_BYTES: usize = 1 << 20;
+const COPY_BYTES: usize = 256 << 10;
 
 fn ownership(draft: &Draft<'_>) -> Result<Ownership> {
     Ok(Ownership::clone(draft.ownership().ok_or("ERR this cluster is no shard")?))
@@ -77,6 +78,7 @@ fn join(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 
 /// Takes a [`Step`], and returns the ownership after it.
 fn step(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    draft.allow_effects();
     let (step, own) = (slots::decode(words.get(1)).map_err(failure)?, ownership(draft)?);
     let (mut next, effects) = (own.after(&step).map_err(failure)?, effects(words, 2)?);
     match step {
@@ -154,6 +156,12 @@ fn map(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 /// Returns how many keys a slot has, and the first `count` of them. It looks at all keys.
 fn keys_in_slot(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let (wanted, most) = (words.integer(1)?, words.integer(2)? as usize);
+    if let Some(elsewhere) =
+        u16::try_from(wanted).ok().filter(|it| *it < SLOTS).and_then(|it| draft.elsewhere(it))
+    {
+        draft.stop(Stop::Elsewhere(elsewhere));
+        return Ok(Reply::Null);
+    }
     let keys = draft.keys(&Bytes::new(), |key| i64::from(slot(key)) == wanted);
     let keys = keys.ok_or("ERR the shard has too many keys to look at, use SCAN")?;
     Ok(Reply::Array(vec![
@@ -199,6 +207,7 @@ fn difference(draft: &Draft<'_>, words: Words<'_>) -> Result {
 /// Applies such effects if the copy is still the one that they were made for. Returns whether it
 /// is.
 fn copy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    draft.allow_effects();
     let (own, effects) = (ownership(draft)?, effects(words, 3)?);
     let (former, revision) = (words.integer(1)? as u64, words.integer(2)? as u64);
     let fits =

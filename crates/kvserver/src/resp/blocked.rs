@@ -17,13 +17,13 @@ use crate::command::reply::Types;
 use crate::command::{Call, KvError, Refusal, Reply, random};
 use crate::redis::blocking::AWAIT;
 use crate::shards::Port;
-use crate::slots::{Elsewhere, ShardId};
+use crate::slots::{Elsewhere, Routes, ShardId};
 
 /// Pause after a request that has found no leader.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Pause while the slot of its keys is frozen.
-const FROZEN_PAUSE: Duration = Duration::from_millis(4);
+pub(super) const FROZEN_PAUSE: Duration = Duration::from_millis(4);
 
 /// Why a client stops waiting without a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,6 +110,7 @@ impl Blocked {
 pub(super) struct Wait<'a> {
     door: &'a Arc<Door>,
     port: Port,
+    slot: Option<u16>,
     /// That in the shard of its keys.
     lease: Arc<Lease>,
     ticket: u64,
@@ -127,11 +128,11 @@ pub(super) struct Wait<'a> {
 }
 
 impl<'a> Wait<'a> {
-    /// A `timeout` of zero is for ever. `shard` is asked first.
+    /// A `timeout` of zero is for ever. Without a slot, the node's own shard is asked first.
     pub(super) fn new(
         door: &'a Arc<Door>,
         (connection, port): (u64, Port),
-        shard: Option<ShardId>,
+        slot: Option<u16>,
         call: Call,
         timeout: Duration,
     ) -> Wait<'a> {
@@ -144,11 +145,12 @@ impl<'a> Wait<'a> {
             mailbox.end(End::Gone);
         }
         let until = (!timeout.is_zero()).then(|| time::now() + timeout);
-        let lease = door.lease_in(shard);
+        let lease = door.lease_in(slot.and_then(|slot| door.routes()?.owner(slot)));
         lease.waiters.fetch_add(1, Ordering::Relaxed);
         Wait {
             door,
             port,
+            slot,
             lease,
             ticket,
             mailbox,
@@ -201,11 +203,7 @@ impl<'a> Wait<'a> {
                         idle();
                         time::sleep(FROZEN_PAUSE);
                     }
-                    Some(owner) if self.port == Port::Plain => {
-                        let former = std::mem::replace(&mut self.lease, door.lease_in(owner));
-                        self.lease.waiters.fetch_add(1, Ordering::Relaxed);
-                        former.waiters.fetch_sub(1, Ordering::Relaxed);
-                    }
+                    Some(owner) if self.port == Port::Plain => self.turn_to(owner),
                     _ => return Ok(answer),
                 },
                 Err(error @ KvError::Invalid { .. }) if self.held.is_none() => return Ok(Err(error)),
@@ -216,12 +214,29 @@ impl<'a> Wait<'a> {
                     return Ok(Err(error));
                 }
                 Err(error) => {
+                    let has_left = |routes: &Arc<Routes>| {
+                        self.lease.shard.is_some_and(|it| !routes.map.shards.contains_key(&it))
+                    };
+                    match door.routes().filter(has_left) {
+                        Some(_) if self.held.is_some() => {
+                            return Ok(Err(unknown("its shard has left the cluster")));
+                        }
+                        Some(routes) => self.turn_to(self.slot.and_then(|slot| routes.owner(slot))),
+                        None => {}
+                    }
                     trouble = error;
                     idle();
                     time::sleep(PAUSE);
                 }
             }
         }
+    }
+
+    /// Asks another shard from now on.
+    fn turn_to(&mut self, shard: Option<ShardId>) {
+        let former = std::mem::replace(&mut self.lease, self.door.lease_in(shard));
+        self.lease.waiters.fetch_add(1, Ordering::Relaxed);
+        former.waiters.fetch_sub(1, Ordering::Relaxed);
     }
 
     fn step(

@@ -217,6 +217,7 @@ impl Shards<'_> {
                 return self.step(frozen.from, &Step::End(frozen.clone(), Decision::Aborted)).is_ok();
             }
             time::now() >= since + FROZEN_TIME + self.0.group().round_trip() * 12
+                && !self.0.group().store.tap.is_open()
                 && self.settle(frozen).is_ok()
         });
     }

@@ -62,6 +62,7 @@ impl Shards<'_> {
             effects: Vec::new(),
             count: 0,
             checksum: 0,
+            time: 0,
             bytes: 0,
             large: HashMap::default(),
         };
@@ -193,6 +194,8 @@ struct Parts<'a> {
     /// Of the parts so far.
     count: u64,
     checksum: u32,
+    /// That of the state whose changes are sent.
+    time: u64,
     /// What the round has sent.
     bytes: usize,
     /// The large values, as the target has them.
@@ -204,6 +207,7 @@ impl Parts<'_> {
         let mut changed: Vec<_> = changed.into_iter().collect();
         // The simulator needs the same order in each run.
         changed.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        self.time = pin.time();
         changed.into_iter().try_for_each(|((database, key), edits)| {
             let item = pin.item(database, &key);
             self.add(database, key, item, edits)
@@ -223,7 +227,9 @@ impl Parts<'_> {
             Effect::Remove { database, key }.put(&mut self.effects);
             return self.send_if_full();
         };
-        let edits = sent.zip(edits).and_then(|(sent, edits)| leads_to(sent, &edits, &value).then_some(edits));
+        let edits = sent
+            .zip(edits)
+            .and_then(|(sent, edits)| leads_to(sent, &edits, self.time, &value).then_some(edits));
         let is_large = edits.is_some() || value.len() > PART_BYTES;
         let deadline = if is_large { 0 } else { deadline };
         match (edits, value.string_len(), &value) {
@@ -300,8 +306,8 @@ impl Parts<'_> {
     }
 }
 
-/// Whether some edits make `value` of `sent`. They do not if a key or a field has expired between.
-fn leads_to(mut sent: Value, edits: &[Effect], value: &Value) -> bool {
+/// Whether some edits make `value` of `sent` at a time. They do not if the key has expired between.
+fn leads_to(mut sent: Value, edits: &[Effect], time: u64, value: &Value) -> bool {
     for effect in edits {
         match (effect, &mut sent) {
             (Effect::Edit { kind, edits, .. }, Value::Collection(own)) if own.kind() == *kind => {
@@ -313,10 +319,30 @@ fn leads_to(mut sent: Value, edits: &[Effect], value: &Value) -> bool {
             _ => return false,
         }
     }
+    let Some(Item { value: sent, .. }) = (Item { value: sent, deadline: 0 }).at(time) else { return false };
     match (&sent, value) {
         (Value::Collection(one), Value::Collection(other)) if one.packed().is_none() => {
             (one.kind(), one.bytes(), one.sum()) == (other.kind(), other.bytes(), other.sum())
         }
         _ => sent == *value,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::value::record::with_deadline;
+
+    #[test]
+    fn a_field_that_expires_does_not_make_a_large_hash_be_sent_again() {
+        let mut sent = Collection::large(Kind::Hash);
+        for (field, deadline) in [(b"a", 0), (b"b", 500)] {
+            sent.apply(&Edit::Put { field, value: &with_deadline(deadline, b"v") });
+        }
+        let mut now = sent.clone();
+        now.expire(1000);
+        let (sent, now) = (Value::Collection(sent), Value::Collection(now));
+        assert!(leads_to(sent.clone(), &[], 1000, &now));
+        assert!(!leads_to(sent, &[], 100, &now));
     }
 }

@@ -64,7 +64,7 @@ impl Shards<'_> {
         let mut backoff = Backoff::new(terms);
         while self.routes().is_none() {
             let mut answers = self.0.run_here(batch, terms);
-            // The leader is a shard already, and this node is about to learn it.
+            // The leader is in a shard already, and this node has yet to apply that entry.
             if answers.pop_if(|last| Elsewhere::of(last).is_some()).is_none() || !answers.is_empty() {
                 return answers;
             }

@@ -1,7 +1,7 @@
 //! Commands of the plain port that need several shards. Each key is linearizable, and the whole is
 //! not atomic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -106,7 +106,7 @@ impl Shards<'_> {
             let shards = shards.filter(|(_, it)| !has_slots || !it.slots.is_empty() || !it.goal.is_empty());
             let target = routes.map.moving.as_ref().map(|moving| moving.to);
             let own = Some(routes.own.shard).filter(|_| routes.map.shards.is_empty());
-            shards.map(|(id, _)| *id).chain(target).chain(own).collect::<std::collections::BTreeSet<_>>()
+            shards.map(|(id, _)| *id).chain(target).chain(own).collect::<BTreeSet<_>>()
         });
         routes.collect()
     }
@@ -116,10 +116,10 @@ impl Shards<'_> {
     fn for_all_slots(self, call: &Call, writes: bool, terms: Terms) -> Result<Vec<Reply>, KvError> {
         let calls = vec![command("shardslots", []).calls()[0].clone(), call.clone()];
         let program = [Program::Transaction { watched: Vec::new(), calls }];
-        let (mut backoff, mut met) = (Backoff::new(terms), Slots::default());
+        let (mut backoff, mut met, mut shards) = (Backoff::new(terms), Slots::default(), self.ids(true));
         loop {
             let (mut replies, mut count, mut failure) = (Vec::new(), 0, None);
-            for answer in at_once(self.ids(true), |shard| self.run_in(shard, &program, terms).remove(0)) {
+            for answer in at_once(shards, |shard| self.run_in(shard, &program, terms).remove(0)) {
                 match answer.map(|reply| <[Reply; 2]>::try_from(items(reply))) {
                     Ok(Ok([Reply::Bulk(slots), reply])) if !matches!(reply, Reply::Error(_)) => {
                         let slots: Slots = String::from_utf8_lossy(&slots).parse().unwrap_or_default();
@@ -138,8 +138,15 @@ impl Shards<'_> {
             if let Err(error) = failure.map_or_else(|| backoff.pause(), Err) {
                 return Err(if writes && !met.is_empty() { in_part(error) } else { error });
             }
-            if !writes {
-                met = Slots::default();
+            shards = self.ids(true);
+            match self.routes().filter(|_| writes) {
+                // The other shards may have new keys by now.
+                Some(routes) => {
+                    let owners: BTreeSet<_> =
+                        Slots::all().without(&met).iter().filter_map(|it| routes.owner(it)).collect();
+                    shards.retain(|shard| owners.contains(shard));
+                }
+                None => met = Slots::default(),
             }
         }
     }

@@ -98,8 +98,7 @@ pub struct GetMetricsReply {
     #[prost(string, tag = "1")]
     pub text: ::prost::alloc::string::String,
 }
-/// Client of the service `moon.rpc.Diagnostics`, over a channel or any other
-/// [`Caller`](::fiber_rpc::Caller).
+/// Client of the service `moon.rpc.Diagnostics`, over a channel or any other [`Caller`](::fiber_rpc::Caller).
 #[derive(Clone, Debug)]
 #[allow(unreachable_pub)]
 pub struct DiagnosticsClient<C = ::fiber_rpc::Channel> {
@@ -131,8 +130,7 @@ impl<C: ::fiber_rpc::Caller> DiagnosticsClient<C> {
         let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options).idempotent(true);
         ::fiber_rpc::typed::call(&self.caller, "moon.rpc.Diagnostics", "GetServer", request, options)
     }
-    /// As [`get_server`](Self::get_server), without waiting: the reply is waited for on what it
-    /// returns.
+    /// As [`get_server`](Self::get_server), without waiting: the reply is waited for on what it returns.
     pub fn get_server_async(
         &self,
         request: &GetServerRequest,
@@ -153,8 +151,7 @@ impl<C: ::fiber_rpc::Caller> DiagnosticsClient<C> {
         let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options).idempotent(true);
         ::fiber_rpc::typed::call(&self.caller, "moon.rpc.Diagnostics", "ListMethods", request, options)
     }
-    /// As [`list_methods`](Self::list_methods), without waiting: the reply is waited for on what it
-    /// returns.
+    /// As [`list_methods`](Self::list_methods), without waiting: the reply is waited for on what it returns.
     pub fn list_methods_async(
         &self,
         request: &ListMethodsRequest,
@@ -175,8 +172,7 @@ impl<C: ::fiber_rpc::Caller> DiagnosticsClient<C> {
         let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options).idempotent(true);
         ::fiber_rpc::typed::call(&self.caller, "moon.rpc.Diagnostics", "ListChannels", request, options)
     }
-    /// As [`list_channels`](Self::list_channels), without waiting: the reply is waited for on what
-    /// it returns.
+    /// As [`list_channels`](Self::list_channels), without waiting: the reply is waited for on what it returns.
     pub fn list_channels_async(
         &self,
         request: &ListChannelsRequest,
@@ -197,8 +193,7 @@ impl<C: ::fiber_rpc::Caller> DiagnosticsClient<C> {
         let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options).idempotent(true);
         ::fiber_rpc::typed::call(&self.caller, "moon.rpc.Diagnostics", "GetMetrics", request, options)
     }
-    /// As [`get_metrics`](Self::get_metrics), without waiting: the reply is waited for on what it
-    /// returns.
+    /// As [`get_metrics`](Self::get_metrics), without waiting: the reply is waited for on what it returns.
     pub fn get_metrics_async(
         &self,
         request: &GetMetricsRequest,
@@ -238,8 +233,7 @@ pub trait Diagnostics: ::core::marker::Send + ::core::marker::Sync + 'static {
         cx: &::fiber_rpc::CallContext,
         request: GetMetricsRequest,
     ) -> ::core::result::Result<GetMetricsReply, ::fiber_rpc::Status>;
-    /// Where a method runs; a fiber of its own unless overridden. `method` is its name in the
-    /// .proto file.
+    /// Where a method runs; a fiber of its own unless overridden. `method` is its name in the .proto file.
     fn dispatch(&self, method: &str) -> ::fiber_rpc::Dispatch {
         let _ = method;
         ::fiber_rpc::Dispatch::Fiber
@@ -343,8 +337,7 @@ pub struct ServiceInfo {
     /// Full name, as calls carry it.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Whether the methods and the schema are known: services that are written by hand may have
-    /// neither.
+    /// Whether the methods and the schema are known: services that are written by hand may have neither.
     #[prost(bool, tag = "2")]
     pub described: bool,
     #[prost(message, repeated, tag = "3")]
@@ -374,13 +367,11 @@ pub struct DescribeServiceRequest {
 pub struct DescribeServiceReply {
     #[prost(message, optional, tag = "1")]
     pub service: ::core::option::Option<ServiceInfo>,
-    /// A google.protobuf.FileDescriptorSet: the file that defines the service and all that it
-    /// imports. Empty if not known.
+    /// A google.protobuf.FileDescriptorSet: the file that defines the service and all that it imports. Empty if not known.
     #[prost(bytes = "bytes", tag = "2")]
     pub file_descriptor_set: ::prost::bytes::Bytes,
 }
-/// Client of the service `moon.rpc.Reflection`, over a channel or any other
-/// [`Caller`](::fiber_rpc::Caller).
+/// Client of the service `moon.rpc.Reflection`, over a channel or any other [`Caller`](::fiber_rpc::Caller).
 #[derive(Clone, Debug)]
 #[allow(unreachable_pub)]
 pub struct ReflectionClient<C = ::fiber_rpc::Channel> {
@@ -412,8 +403,7 @@ impl<C: ::fiber_rpc::Caller> ReflectionClient<C> {
         let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options).idempotent(true);
         ::fiber_rpc::typed::call(&self.caller, "moon.rpc.Reflection", "ListServices", request, options)
     }
-    /// As [`list_services`](Self::list_services), without waiting: the reply is waited for on what
-    /// it returns.
+    /// As [`list_services`](Self::list_services), without waiting: the reply is waited for on what it returns.
     pub fn list_services_async(
         &self,
         request: &ListServicesRequest,
@@ -434,8 +424,7 @@ impl<C: ::fiber_rpc::Caller> ReflectionClient<C> {
         let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options).idempotent(true);
         ::fiber_rpc::typed::call(&self.caller, "moon.rpc.Reflection", "DescribeService", request, options)
     }
-    /// As [`describe_service`](Self::describe_service), without waiting: the reply is waited for on
-    /// what it returns.
+    /// As [`describe_service`](Self::describe_service), without waiting: the reply is waited for on what it returns.
     pub fn describe_service_async(
         &self,
         request: &DescribeServiceRequest,
@@ -463,8 +452,7 @@ pub trait Reflection: ::core::marker::Send + ::core::marker::Sync + 'static {
         cx: &::fiber_rpc::CallContext,
         request: DescribeServiceRequest,
     ) -> ::core::result::Result<DescribeServiceReply, ::fiber_rpc::Status>;
-    /// Where a method runs; a fiber of its own unless overridden. `method` is its name in the
-    /// .proto file.
+    /// Where a method runs; a fiber of its own unless overridden. `method` is its name in the .proto file.
     fn dispatch(&self, method: &str) -> ::fiber_rpc::Dispatch {
         let _ = method;
         ::fiber_rpc::Dispatch::Fiber

@@ -32,6 +32,8 @@ pub(super) struct Meter {
     stop: Cell<Option<Stop>>,
     /// See [`Draft::allow_memory`].
     allows_memory: bool,
+    /// See [`Draft::allow_effects`].
+    allows_effects: bool,
 }
 
 impl Draft<'_> {
@@ -93,6 +95,16 @@ impl Draft<'_> {
     /// than it could write to the log.
     pub(crate) fn allow_memory(&mut self, allows: bool) {
         self.meter.allows_memory = allows;
+    }
+
+    /// Lets the entry be as long as the log takes it: its effects were within the limits of another
+    /// shard.
+    pub(crate) fn allow_effects(&mut self) {
+        self.meter.allows_effects = true;
+    }
+
+    pub(super) fn exceeds_effects(&self) -> bool {
+        self.effect_bytes() > self.bounds.effect_bytes && !self.meter.allows_effects
     }
 
     /// Stops the entry if the keys and values take more than `max_memory` with it.

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Node;
-use crate::command::{Backend as _, Program};
+use crate::command::{Backend as _, Origin, Program};
 use crate::group::{Answer, Group, Terms};
 use crate::metrics::Text;
 use crate::service::{ExecuteOptions, Forwarding};
@@ -42,6 +42,8 @@ impl Host for Member<'_> {
 
     fn run_here(&self, batch: &[Program], terms: Terms) -> Vec<Answer<Program>> {
         let Terms { deadline, reply_bytes, read_mode, origin } = terms;
+        let shard = self.0.group.store.routes().map_or(0, |it| identity(it.own.cluster, it.own.shard));
+        let origin = Origin { shard, ..origin };
         self.0.execute_first(
             batch,
             ExecuteOptions { deadline, reply_bytes, read_mode, origin, forwarding: self.1 },

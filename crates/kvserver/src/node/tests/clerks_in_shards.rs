@@ -340,8 +340,12 @@ fn a_watch_from_a_revision_follows_its_keys_or_is_refused() {
         let request = WatchRequest { key: "{n}".into(), is_prefix: false, from: revisions[0], skip: 0 };
         let client = KvWatchClient::new(sharded.channel(0));
         let mut parts = client.watch(&request, time::now() + PATIENCE).unwrap();
-        assert_eq!(parts.recv().unwrap().unwrap().changes.len(), 1);
-        assert!(parts.recv().unwrap_err().to_string().contains("the cluster is sharded"));
+        // The error of a stream may overtake its last message.
+        let end = parts.recv().and_then(|first| {
+            assert_eq!(first.unwrap().changes.len(), 1);
+            parts.recv()
+        });
+        assert!(end.unwrap_err().to_string().contains("the cluster is sharded"));
 
         let all = Watcher::begin(sharded.clerk(1), Watch::prefix(""));
         run(&clerk, 0, &["FLUSHALL"]);

@@ -76,16 +76,16 @@ impl Serving<'_> {
         self.end_backlog()?;
         self.hold_pushes(false);
         let (call, stream, mut reader) = (local::call(self.session.database, words), self.stream, None);
-        let shard = match self.door.routes().map(|routes| (spec.route(call.database, &words), routes)) {
-            Some((Route::Slot(slot), routes)) if self.port() == Port::Plain => routes.owner(slot),
-            Some((Route::Refused, _)) => {
+        let slot = match self.door.routes().map(|_| spec.route(call.database, &words)) {
+            Some(Route::Slot(slot)) if self.port() == Port::Plain => Some(slot),
+            Some(Route::Refused) => {
                 self.output.error(CROSS_SLOT);
                 return Ok(());
             }
             _ => None,
         };
         self.connection.data.note_blocked(Some(call.words.clone()));
-        let mut wait = Wait::new(self.door, (self.connection.id, self.port()), shard, call, patience);
+        let mut wait = Wait::new(self.door, (self.connection.id, self.port()), slot, call, patience);
         let mailbox = Arc::clone(&wait.mailbox);
         // As in Redis, the time that the client is blocked does not count.
         let (start, mut blocked_at) = (time::now(), None);

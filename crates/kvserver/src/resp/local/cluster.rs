@@ -10,6 +10,7 @@ use super::{Client, Context};
 use crate::command::{Call, Health, KvError, Program, Refusal, Reply, Role};
 use crate::front::Connection;
 use crate::redis::{self, Cluster};
+use crate::resp::blocked::FROZEN_PAUSE;
 use crate::resp::decode::Arguments;
 use crate::resp::reply::error_text;
 use crate::resp::server::Door;
@@ -178,13 +179,24 @@ fn keys_in_slot(context: &mut Context<'_>, words: Arguments<'_>) {
     };
     let door = context.door;
     let is_plain = door.port_of(context.connection.local.port()) == Port::Plain;
-    let shard = door.routes().filter(|_| is_plain).and_then(|routes| routes.owner(slot));
+    let mut shard = door.routes().filter(|_| is_plain).and_then(|routes| routes.owner(slot));
     let call = Call {
         database: context.session.database,
         words: vec!["shardkeys".into(), word(slot), word(count.unwrap_or(0))],
     };
     let deadline = time::now() + door.request_timeout();
-    match door.link().and_then(|link| link.run_in(shard, Program::Single(call), deadline)) {
+    let answer = loop {
+        let answer = door.link().and_then(|link| link.run_in(shard, Program::Single(call.clone()), deadline));
+        match Elsewhere::of(&answer).map(|elsewhere| elsewhere.owner) {
+            Some(Some(_)) if !is_plain => {
+                break Ok(Reply::Array(vec![Reply::Integer(0), Reply::Array(Vec::new())]));
+            }
+            Some(owner) if time::now() < deadline => shard = owner.or(shard),
+            _ => break answer,
+        }
+        time::sleep(FROZEN_PAUSE);
+    };
+    match answer {
         Ok(Reply::Array(parts)) if parts.len() == 2 => {
             context.out.reply(&parts[usize::from(count.is_some())], context.session.version);
         }
