@@ -250,8 +250,10 @@ fn wait_until_served(cluster: &Cluster, node: usize) {
 #[test]
 fn replies_to_random_commands_on_collections_are_those_of_redis() {
     let Some(redis) = Redis::start() else { return };
-    let cluster = Cluster::start(&Options::nodes(1));
-    let (mut ours, mut reference) = (cluster.client(0), Client::new(redis.address, Duration::from_secs(10)));
+    // One batch has a thousand commands, and other tests share the CPU.
+    let cluster = Cluster::start(&Options::nodes(1).set("request_timeout_ms", PATIENCE.as_millis()));
+    let [mut ours, mut reference] =
+        [cluster.addresses(0).resp, redis.address].map(|it| Client::new(it, PATIENCE));
     for_each_seed(10 * TYPES.len() as u64, |seed| {
         let size = [3, 8, 20, 160, 700][(seed / TYPES.len() as u64 % 5) as usize];
         let commands = round(seed, TYPES[seed as usize % TYPES.len()], size);

@@ -9,7 +9,7 @@ use moon_tests::resp::{Client, Reply};
 use crate::redis::Redis;
 
 /// Commands that Redis 7.0 does not have.
-const OWN: &str = "cas client|no-touch client|read-mode client|setinfo delex delifeq hexpire hexpireat hexpiretime \
+const OWN: &str = "cas client|no-touch client|read-mode client|setinfo cluster|myshardid delex delifeq hexpire hexpireat hexpiretime \
     hpersist hpexpire hpexpireat hpexpiretime hpttl httl once \
     sentinel sentinel|ckquorum sentinel|get-master-addr-by-name sentinel|help sentinel|master sentinel|masters \
     sentinel|myid sentinel|replicas sentinel|sentinels sentinel|slaves";

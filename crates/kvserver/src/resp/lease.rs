@@ -15,6 +15,7 @@ use fiber_runtime::{FiberBuilder, time};
 use super::Link;
 use super::server::Door;
 use crate::command::{Call, KvError, Program, Refusal, Reply};
+use crate::keyspace::notices::Notice;
 use crate::redis::blocking::PRESENCE;
 use crate::shards::at_once;
 use crate::slots::ShardId;
@@ -201,7 +202,12 @@ impl Door {
         let [Reply::Integer(opened), Reply::Integer(index)] = parts[..] else {
             return Err(unexpected(&reply));
         };
-        lease.delivered.lock().get_or_insert(index as u64);
+        let is_first = lease.delivered.lock().is_none();
+        if is_first && lease.shard.is_some() {
+            *lease.delivered.lock() = Some(index as u64);
+            // The changes of that shard are reported only from now on.
+            self.invalidate_all();
+        }
         self.await_delivery(lease, index as u64, deadline)?;
         self.subscriptions.report_all(lease.shard);
         lease.numbers.lock(|numbers| *numbers = (opened as u64, 0));
@@ -238,6 +244,10 @@ impl Door {
         // Another fiber may have fetched some of them meanwhile.
         let mut delivered = lease.delivered.lock();
         notices.retain(|(index, _)| Some(*index) > *delivered);
+        if !request.wants_changes && until > after && self.caches.clients() > 0 {
+            // A client has begun to cache meanwhile.
+            notices.push((until, Notice::Flushed));
+        }
         self.deliver(lease, notices);
         *delivered = delivered.max(Some(until));
         Ok(delivered.unwrap_or(until))
