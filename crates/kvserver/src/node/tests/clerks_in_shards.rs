@@ -43,9 +43,19 @@ impl Sharded {
         wait("granted wish", || shards::change(self.channel(0), wish, false, time::now() + PATIENCE).ok());
     }
 
+    /// Each move has its own time limit: a wish can take sixteen of them.
     fn settle(&self) {
-        let report = || shards::list(self.channel(0), time::now() + PATIENCE).ok();
-        wait("end of the moves", || report().filter(|report| report.is_settled));
+        let mut left = None;
+        loop {
+            let report = wait("end of a move", || {
+                let report = shards::list(self.channel(0), time::now() + PATIENCE).ok();
+                report.filter(|it| it.is_settled || left.is_none_or(|left| it.slots_to_move < left))
+            });
+            if report.is_settled {
+                return;
+            }
+            left = Some(report.slots_to_move);
+        }
     }
 
     fn move_slots(&self, slots: &str, to: ShardId) {

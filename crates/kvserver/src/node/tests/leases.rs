@@ -44,7 +44,7 @@ fn asks_majority(cluster: &Cluster, node: usize, mode: ReadMode) -> Vec<bool> {
         let before = asked();
         (0..3).for_each(|_| read());
         // The last read of a kind may be counted a moment later.
-        asked() - before > 1
+        asked() > before + 1
     };
     reads.iter().map(asks).collect()
 }
@@ -63,12 +63,21 @@ fn every_request_can_choose_between_a_lease_and_a_majority() {
                 for (mode, expected) in
                     [(ReadMode::Quorum, asks), (ReadMode::Configured, configured), (ReadMode::Lease, lease)]
                 {
-                    // A follower counts the majority for its plain reads itself.
-                    let is_own = |kind| node != cluster.leader() && [1, 3].contains(&kind);
-                    let expected: [bool; 5] = std::array::from_fn(|kind| expected[kind] && !is_own(kind));
                     // On a busy machine a lease may end before it is extended.
                     wait(&format!("reads of {mode:?} at node {node} with read_mode={setting}"), || {
+                        let leadership = || {
+                            let leader = cluster.leader();
+                            (leader, cluster.node(leader).group.replica().status().term)
+                        };
+                        let (leader, term) = leadership();
                         let asked = asks_majority(&cluster, node, mode);
+                        if leadership() != (leader, term) {
+                            // The counts are those of two leaders.
+                            return None;
+                        }
+                        // A follower counts the majority for its plain reads itself.
+                        let is_own = |kind| node != leader && [1, 3].contains(&kind);
+                        let expected: [bool; 5] = std::array::from_fn(|kind| expected[kind] && !is_own(kind));
                         let asks_enough =
                             asked.iter().zip(expected).all(|(asks, expected)| *asks || !expected);
                         assert!(asks_enough, "{mode:?} at node {node} with read_mode={setting}: {asked:?}");
