@@ -53,7 +53,7 @@ pub struct Status {
 pub struct ShardStatus {
     /// The number in the names of its objects.
     pub id: u32,
-    /// Founding, Joining, Serving, Leaving or Removed.
+    /// Founding, Adopted, Joining, Serving, Leaving or Removed.
     #[serde(with = "Phase")]
     #[schemars(with = "Phase")]
     pub phase: moon_plan::Phase,
@@ -71,6 +71,7 @@ pub struct ShardStatus {
 #[serde(remote = "moon_plan::Phase")]
 enum Phase {
     Founding,
+    Adopted,
     Joining,
     Serving,
     Leaving,

@@ -508,9 +508,10 @@ spec:
                       nullable: true
                       type: string
                     phase:
-                      description: Founding, Joining, Serving, Leaving or Removed.
+                      description: Founding, Adopted, Joining, Serving, Leaving or Removed.
                       enum:
                       - Founding
+                      - Adopted
                       - Joining
                       - Serving
                       - Leaving

@@ -11,6 +11,7 @@
 //! Kubernetes or to the store, and the operator may be killed before, during or after it.
 //!
 //! - `state`: the inputs. `step`: the output.
+//! - `adoption`: the first record, from the volumes of an earlier resource.
 //! - `shards`: founding, joining, leaving, and the restore.
 //! - `members`: voters, read replicas and lost volumes of one shard.
 //! - `restarts`: rolling upgrades.
@@ -21,6 +22,7 @@
 mod state;
 mod step;
 
+mod adoption;
 mod autoscaling;
 mod members;
 mod restarts;
@@ -49,7 +51,8 @@ pub struct Facts<'a> {
 /// Each rule checks its own preconditions. The first rule that can act wins, so a rule that waits
 /// does not block a repair that is possible. If none can act, the first reason to wait is reported.
 pub fn decide(facts: Facts<'_>, trends: &Trends) -> Step {
-    if let Some(step) = shards::begin(facts).or_else(|| shards::check_numbers(facts)) {
+    let first = adoption::begin(facts).or_else(|| shards::check_numbers(facts));
+    if let Some(step) = first.or_else(|| adoption::record_missing(facts)) {
         return step;
     }
     let formed = || facts.shards().filter(|(_, entry, _)| entry.phase.is_formed());

@@ -9,49 +9,10 @@
 //! The store keeps the state of a move. The rules only set its goal and read its map.
 
 use crate::step::{act, wait};
-use crate::{Action, Claim, Entry, Facts, Map, Phase, Restore, Shard, ShardId, Step};
+use crate::{Action, Claim, Entry, Facts, Map, Phase, Restore, Shard, ShardId, Step, adoption};
 
 /// A shard is removed only if the others stay below this share of their memory limit.
 const FULLEST_AFTER_REMOVAL: f64 = 0.9;
-
-/// Makes the first record. Volumes that an earlier resource of the same name has left are adopted.
-pub(crate) fn begin(facts: Facts<'_>) -> Option<Step> {
-    if !facts.record.shards.is_empty() {
-        return None;
-    }
-    let observed = &facts.observed.shards;
-
-    let mut adopted = Vec::new();
-    for (id, shard) in observed {
-        if shard.has_set || !shard.pods.is_empty() {
-            return wait(
-                *id,
-                "pods of an earlier resource exist; delete their StatefulSet to adopt the volumes",
-            );
-        }
-        let last = shard.claims.iter().rfind(|(_, claim)| **claim == Claim::Bound);
-        let is_retired = shard.claims.values().any(|claim| matches!(claim, Claim::Retired | Claim::Expired));
-        let phase = match (&shard.noted_number, id) {
-            (None, _) => Phase::Founding,
-            (Some(_), 0) => Phase::Serving,
-            (Some(_), _) => Phase::Joining,
-        };
-        let entry =
-            |(node, _): (&u32, _)| (*id, Entry { phase, size: node + 1, number: shard.noted_number.clone() });
-        adopted.extend(last.filter(|_| !is_retired).map(entry));
-    }
-    let (reason, message) = match adopted.len() {
-        0 => ("CreateCluster", "creating the cluster".to_owned()),
-        count => ("AdoptVolumes", format!("starting on the existing volumes of {count} shard(s)")),
-    };
-    // Other shards prove that shard 0 had a group, even if its volumes are gone.
-    let phase = if adopted.is_empty() { Phase::Founding } else { Phase::Serving };
-    facts.change(reason, message, |record| {
-        record.shards.insert(0, Entry { phase, size: facts.wish.voters, number: None });
-        record.shards.extend(adopted);
-        record.next_shard = observed.keys().last().map_or(1, |id| id + 1);
-    })
-}
 
 /// Stops everything while a shard answers as another Raft group than the recorded one.
 pub(crate) fn check_numbers(facts: Facts<'_>) -> Option<Step> {
@@ -85,10 +46,11 @@ pub(crate) fn advance(facts: Facts<'_>, id: ShardId, entry: &Entry, shard: &Shar
         Phase::Founding => return found(facts, id, entry, shard),
         Phase::Removed => return delete(facts, id, shard),
         Phase::Serving if id == 0 => return None,
-        Phase::Joining | Phase::Serving | Phase::Leaving => {}
+        Phase::Adopted | Phase::Joining | Phase::Serving | Phase::Leaving => {}
     }
     let Some(map) = facts.map() else { return wait(0, "waiting for the slot map") };
     match (entry.phase, map.shards.get(&id)) {
+        (Phase::Adopted, _) => adoption::sort(facts, map, id, entry, shard),
         (Phase::Joining, None) if !map.is_enabled => act(Action::EnableSharding),
         (Phase::Joining, None) => shard.leader.as_ref().and(act(Action::AddShard(id))),
         (Phase::Joining | Phase::Serving, Some(listed)) if listed.is_leaving => {
@@ -114,7 +76,7 @@ fn moving(id: ShardId, map: &Map, what: &str) -> Option<Step> {
 }
 
 fn found(facts: Facts<'_>, id: ShardId, entry: &Entry, shard: &Shard) -> Option<Step> {
-    // A shard that cannot be scheduled must not block a smaller wish. An adopted one may own slots.
+    // A shard that cannot be scheduled must not block a smaller wish.
     let is_unlisted = facts.map().is_some_and(|map| !map.shards.contains_key(&id));
     if id != 0 && is_unlisted && facts.record.shards.len() > facts.wanted_shards() as usize {
         let entry = Entry { phase: Phase::Removed, ..entry.clone() };
@@ -136,12 +98,12 @@ fn found(facts: Facts<'_>, id: ShardId, entry: &Entry, shard: &Shard) -> Option<
     facts.change("ShardFormed", message, |record| {
         let phase = if id == 0 { Phase::Serving } else { Phase::Joining };
         record.shards.insert(id, Entry { phase, size: entry.size, number: Some(leader.number.clone()) });
-        record.is_restoring |= facts.wish.restores && record.shards.len() == 1 && leader.keys == 0;
+        record.is_restoring |= facts.wish.restores && id == 0 && leader.keys == 0;
     })
 }
 
 fn delete(facts: Facts<'_>, id: ShardId, shard: &Shard) -> Option<Step> {
-    if shard.has_set || shard.claims.values().any(|claim| matches!(claim, Claim::Pending | Claim::Bound)) {
+    if shard.has_set || shard.claims.values().any(|claim| claim.is_in_use()) {
         return act(Action::DeleteShard(id));
     }
     if !shard.pods.is_empty() {

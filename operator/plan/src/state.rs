@@ -67,6 +67,8 @@ pub struct Entry {
 pub enum Phase {
     /// Its nodes may found a Raft group. In all later phases they start with `--join`.
     Founding,
+    /// An earlier resource has left it. The slot map decides whether it stays.
+    Adopted,
     /// It is a group of its own, and has no slots yet.
     Joining,
     /// It owns slots.
@@ -80,7 +82,7 @@ pub enum Phase {
 impl Phase {
     /// Whether the shard has a Raft group that must be kept running.
     pub fn is_formed(self) -> bool {
-        matches!(self, Phase::Joining | Phase::Serving | Phase::Leaving)
+        matches!(self, Phase::Adopted | Phase::Joining | Phase::Serving | Phase::Leaving)
     }
 }
 
@@ -115,6 +117,11 @@ impl Shard {
     pub fn is_ready(&self, node: NodeId) -> bool {
         self.pods.get(&node).is_some_and(|pod| pod.is_ready)
     }
+
+    /// Whether the deletion of the shard has begun.
+    pub(crate) fn has_retired_claims(&self) -> bool {
+        self.claims.values().any(|claim| matches!(claim, Claim::Retired | Claim::Expired))
+    }
 }
 
 /// One pod.
@@ -145,6 +152,13 @@ pub enum Claim {
     Retired,
     /// It was retired long enough ago.
     Expired,
+}
+
+impl Claim {
+    /// Whether it is neither retired nor deleted.
+    pub(crate) fn is_in_use(self) -> bool {
+        matches!(self, Claim::Pending | Claim::Bound | Claim::Lost)
+    }
 }
 
 /// The leader of a shard, and what it reports.

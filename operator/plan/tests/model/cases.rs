@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use moon_plan::{Action, Autoscaling, Bounds, Claim, Pressure, ReplicaRule, ShardRule, Step, Wish};
+use moon_plan::{Action, Autoscaling, Bounds, Claim, Phase, Pressure, ReplicaRule, ShardRule, Step, Wish};
 
 use crate::world::{Demand, World};
 
@@ -114,6 +114,84 @@ fn a_new_resource_adopts_the_shards_of_a_deleted_one() {
     world.settle();
     assert_eq!(world.record.shards, before);
     assert!(!world.actions.contains(&Action::StartRestore));
+}
+
+#[test]
+fn a_resource_may_be_deleted_at_each_step_of_adding_or_removing_a_shard() {
+    for (before, during, after) in [(2, 1, 1), (2, 1, 2), (1, 2, 1), (1, 2, 2)] {
+        for seconds in 0..40 {
+            let mut world = running(Wish { shards: before, ..three_voters() });
+            world.wish.shards = during;
+            pass(&mut world, seconds);
+            world.recreate_resource();
+            world.wish.shards = after;
+            world.settle();
+            assert_eq!(world.record.shards.len(), after as usize);
+        }
+    }
+}
+
+#[test]
+fn a_shard_may_leave_the_map_right_after_its_adoption() {
+    let mut world = running(Wish { shards: 2, ..three_voters() });
+    world.recreate_resource();
+    world.map.shards.get_mut(&1).unwrap().is_leaving = true;
+    while world.actions.last().map(Action::reason) != Some("ShardAdopted") {
+        world.tick();
+    }
+    assert_eq!(world.record.shards[&1].phase, Phase::Leaving, "a joining shard would be added again");
+}
+
+#[test]
+fn a_new_resource_retires_the_rest_of_the_volumes_of_a_removed_shard() {
+    let mut world = running(Wish { shards: 2, ..three_voters() });
+    world.wish.shards = 1;
+    while world.record.shards[&1].phase != Phase::Removed {
+        world.tick();
+    }
+    world.groups.get_mut(&1).unwrap().volumes.get_mut(&0).unwrap().claim = Claim::Retired;
+    world.deleted.insert(1);
+    world.recreate_resource();
+    world.settle();
+    assert!(world.actions.contains(&Action::DeleteShard(1)));
+}
+
+#[test]
+fn a_new_resource_founds_no_shard_in_the_place_of_one_whose_volumes_are_gone() {
+    for (id, claim) in [(0, Claim::Terminating), (0, Claim::Lost), (1, Claim::Terminating), (1, Claim::Lost)]
+    {
+        let mut world = running(Wish { shards: 2, ..three_voters() });
+        for volume in world.groups.get_mut(&id).unwrap().volumes.values_mut() {
+            (volume.claim, volume.has_data) = (claim, false);
+        }
+        // The second time, the shard has new claims without a cluster number.
+        for _ in 0..2 {
+            world.recreate_resource();
+            pass(&mut world, 100);
+            assert_eq!(world.step, Step::Wait(format!("shard {id}: waiting for a leader")));
+        }
+    }
+}
+
+#[test]
+fn a_new_resource_keeps_a_shard_that_owns_slots_outside_the_map() {
+    let mut world = running(Wish { shards: 2, ..three_voters() });
+    world.recreate_resource();
+    // As after a forced recovery of shard 0.
+    world.map.shards.remove(&1);
+    world.goal.remove(&1);
+    pass(&mut world, 100);
+    assert!(world.step.to_string().contains("not in the slot map"), "{}", world.step);
+}
+
+#[test]
+fn a_new_resource_keeps_the_shards_that_autoscaling_has_added() {
+    let mut world = autoscaled();
+    assert_eq!(shards_under(&mut world, Demand { writes: 1500.0, ..Demand::default() }), 2);
+    let before = world.record.shards.clone();
+    world.recreate_resource();
+    world.settle();
+    assert_eq!(world.record.shards, before);
 }
 
 #[test]

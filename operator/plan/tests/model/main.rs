@@ -39,6 +39,7 @@ fn run(seed: u64) -> BTreeSet<&'static str> {
     let mut world = World::new(seed, random_wish(&mut random));
     world.fault_percent = [2, 10, 30][random.usize(..3)];
     world.has_disasters = random.u8(..5) == 0;
+    let mut known = 0;
     for _ in 0..600 {
         match random.u32(..300) {
             0..4 => world.wish = random_wish(&mut random),
@@ -48,8 +49,11 @@ fn run(seed: u64) -> BTreeSet<&'static str> {
                 world.demand = Demand { memory: 0.8 * random.f64(), writes, reads, is_hot: random.bool() };
             }
             12 => world.recreate_resource(),
+            // Some phases last for one pass only.
+            13..19 if world.actions.len() > known => world.recreate_resource(),
             _ => {}
         }
+        known = world.actions.len();
         world.tick();
     }
     world.fault_percent = 0;
@@ -79,6 +83,7 @@ fn the_operator_keeps_the_data_and_converges_whatever_fails() {
         "PromoteMember",
         "ReplaceVolume",
         "Restored",
+        "ShardAdopted",
         "ShardDeleted",
         "TransferLeadership",
     ] {

@@ -47,6 +47,8 @@ pub struct Group {
     pub members: BTreeMap<NodeId, Standing>,
     pub leader: Option<NodeId>,
     pub slots: u32,
+    /// Whether its own log has an id of the store. It keeps that id, and cannot get another.
+    has_joined: bool,
     has_served: bool,
 }
 
@@ -95,11 +97,11 @@ pub struct World {
     /// For each template so far, whether its pods start.
     templates: Vec<bool>,
     pub groups: BTreeMap<ShardId, Group>,
-    map: Map,
-    goal: BTreeMap<ShardId, u32>,
+    pub map: Map,
+    pub goal: BTreeMap<ShardId, u32>,
     older_map: Map,
     restore: Restore,
-    deleted: BTreeSet<ShardId>,
+    pub deleted: BTreeSet<ShardId>,
     pub record: Record,
     pub trends: Trends,
     pub step: Step,
@@ -148,24 +150,16 @@ impl World {
         self.templates.push(works);
     }
 
-    /// Deletes the resource with its pods, and creates it again. The status is lost.
+    /// Deletes the resource, and creates it again. The status is lost, and the pods begin to stop.
     pub fn recreate_resource(&mut self) {
-        // Left out: a shard that has left the map would be adopted until its claims are retired.
-        if self.has_lost_a_majority()
-            || self.record.shards.values().any(|it| matches!(it.phase, Phase::Leaving | Phase::Removed))
-        {
+        // If no claim is left to show that there was a cluster, the new resource is a new cluster.
+        let is_proof = |it: &Volume| it.noted_number.is_some() && it.claim != Claim::Terminating;
+        let mut groups = self.groups.iter().filter(|(id, _)| !self.deleted.contains(id));
+        if !groups.any(|(_, group)| group.volumes.values().any(is_proof)) && self.has_lost_a_majority() {
             return;
         }
-        for group in self.groups.values_mut() {
-            group.set = None;
-            group.pods.clear();
-            group.volumes.retain(|_, volume| !matches!(volume.claim, Claim::Terminating | Claim::Lost));
-        }
-        // A name of which nothing is left is free again.
-        self.groups.retain(|_, group| !group.volumes.is_empty());
-        self.deleted.retain(|id| self.groups.contains_key(id));
+        self.groups.values_mut().for_each(|group| group.set = None);
         (self.record, self.trends, self.restore) = Default::default();
-        self.older_map = self.map.clone();
     }
 
     pub fn has_lost_a_majority(&self) -> bool {
@@ -186,6 +180,10 @@ impl World {
         let facts = Facts { wish: &self.wish, record: &self.record, observed: &observed };
         assert_eq!(self.record.shards.len(), facts.wanted_shards() as usize);
         assert!(self.record.shards.keys().eq(self.map.shards.keys()));
+        for (id, group) in self.groups.iter().filter(|(id, _)| !self.record.shards.contains_key(id)) {
+            let is_in_use = |it: &Volume| matches!(it.claim, Claim::Pending | Claim::Bound | Claim::Lost);
+            assert!(group.set.is_none() && !group.volumes.values().any(is_in_use), "shard {id} is left over");
+        }
         let size = self.wish.voters + facts.wanted_replicas();
         for id in self.record.shards.keys() {
             let group = &self.groups[id];
@@ -208,6 +206,12 @@ impl World {
             self.run_raft(id);
         }
         self.move_a_slot();
+        if self.record.shards.is_empty() {
+            // A name of which nothing is left is free again. A restarted node has no stale map.
+            self.groups.retain(|id, group| !group.volumes.is_empty() || self.map.shards.contains_key(id));
+            self.deleted.retain(|id| self.groups.contains_key(id));
+            self.older_map = self.map.clone();
+        }
         self.restore = match self.restore {
             Restore::Running if self.random.bool() => Restore::Complete,
             other => other,
@@ -300,7 +304,7 @@ impl World {
         let (size, _) = group.set.unwrap_or_default();
         let is_founder = |node| group.runs(node) && group.pods[&node].may_found && !group.has_data(node);
         if size > 0 && (0..size).all(is_founder) {
-            assert!(!group.has_served, "shard {id} is founded a second time");
+            assert!(!group.has_served && !group.has_joined, "shard {id} is founded a second time");
             group.number = Some(self.now);
             group.members = (0..size).map(|node| (node, Standing::Voter)).collect();
             group.volumes.values_mut().for_each(|volume| volume.has_data = true);
@@ -366,7 +370,9 @@ impl World {
             let dropped = group.voters().find(|node| (entry.size..before).contains(node));
             assert_eq!(dropped, None, "a voter of shard {id} loses its pod");
             group.set = Some((entry.size, entry.phase == Phase::Founding));
-            for volume in group.volumes.values_mut().filter(|_| !self.record.is_restoring) {
+            for volume in
+                group.volumes.values_mut().filter(|_| entry.number.is_some() && !self.record.is_restoring)
+            {
                 volume.noted_number.clone_from(&entry.number);
             }
             if self.record.serves(*id) && entry.number.is_some() {
@@ -398,7 +404,7 @@ impl World {
                 number: format!("{:x}", group.number.unwrap()),
                 members: group.members.clone(),
                 keys: u64::from(group.has_served),
-                slots: Some(group.slots),
+                slots: (group.has_joined || id == 0 && self.map.is_enabled).then_some(group.slots),
                 load: Load {
                     memory: memory * share,
                     writes: Some(if is_hot { writes * f64::from(id == 0) } else { writes * share }),
@@ -429,6 +435,10 @@ impl World {
             Action::EnableSharding => self.map.is_enabled = true,
             Action::AddShard(id) => {
                 assert!(self.map.is_enabled && !self.deleted.contains(&id));
+                // The store refuses a shard that has left.
+                if std::mem::replace(&mut self.groups.get_mut(&id).unwrap().has_joined, true) {
+                    return;
+                }
                 let shard = MapShard { store_id: u64::from(id) + 100, ..MapShard::default() };
                 self.map.shards.entry(id).or_insert(shard);
                 self.goal.entry(id).or_insert(0);
@@ -443,12 +453,19 @@ impl World {
                 }
             }
             Action::DeleteShard(id) => {
-                let is_interrupted = self.fails();
+                let patches = if self.fails() { self.random.usize(1..4) } else { usize::MAX };
                 let group = self.groups.get_mut(&id).unwrap();
                 assert!(group.slots == 0 && !self.map.shards.contains_key(&id), "shard {id} is in use");
-                self.deleted.insert(id);
-                group.volumes.values_mut().for_each(|volume| volume.claim = Claim::Retired);
-                group.set = group.set.filter(|_| is_interrupted);
+                for volume in
+                    group.volumes.values_mut().filter(|it| it.claim != Claim::Terminating).take(patches)
+                {
+                    volume.claim = Claim::Retired;
+                    self.deleted.insert(id);
+                }
+                if patches == usize::MAX {
+                    group.set = None;
+                    self.deleted.insert(id);
+                }
             }
             Action::StartRestore => {
                 assert!(!self.groups[&0].has_served, "the restore overwrites the keys of clients");
