@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, MANAGER, NUMBER, SERVING, hex, shard_of};
+use crate::cluster::{Cluster, MANAGER, NUMBER, RESTORING, SERVING, hex, shard_of};
 use crate::error::Error;
 use crate::nodes::Credentials;
 use crate::objects::{self, typed};
@@ -83,7 +83,7 @@ pub async fn objects(
     record: &Record,
     applied: &mut Applied,
 ) -> Result<(), Error> {
-    note_numbers(cluster, record).await?;
+    note_on_claims(cluster, record).await?;
     applied.0.retain(|_, (_, time)| time.elapsed() < REFRESH);
     applied.apply(cluster, objects::nodes_service(cluster), |_, _| {}).await?;
     for service in objects::client_services(cluster) {
@@ -109,14 +109,19 @@ pub async fn objects(
     Ok(())
 }
 
-/// Notes the cluster numbers on the claims, before any client writes. A later resource of the same
-/// name then knows that it must not found these shards.
-async fn note_numbers(cluster: &Cluster<'_>, record: &Record) -> Result<(), Error> {
+/// Notes the cluster numbers and the restore on the claims, before any client writes. A later
+/// resource of the same name then knows that it must not found these shards, and whether they have
+/// only a part of a backup.
+async fn note_on_claims(cluster: &Cluster<'_>, record: &Record) -> Result<(), Error> {
     let claims = cluster.api::<PersistentVolumeClaim>();
+    let restoring = record.is_restoring.then_some("true");
     for claim in claims.list_metadata(&cluster.of_shards()).await? {
-        let number = shard_of(&claim).and_then(|id| record.shards.get(&id)?.number.as_ref());
-        if number.is_some() && !record.is_restoring && claim.annotations().get(NUMBER) != number {
-            let patch = Patch::Merge(json!({"metadata": {"annotations": {NUMBER: number}}}));
+        let number = shard_of(&claim).and_then(|id| record.shards.get(&id)?.number.as_deref());
+        let noted = |key| claim.annotations().get(key).map(String::as_str);
+        if number.is_some() && (noted(NUMBER), noted(RESTORING)) != (number, restoring) {
+            // A null removes the annotation.
+            let patch =
+                Patch::Merge(json!({"metadata": {"annotations": {NUMBER: number, RESTORING: restoring}}}));
             claims.patch(&claim.name_any(), &PatchParams::default(), &patch).await?;
         }
     }

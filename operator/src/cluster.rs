@@ -27,8 +27,10 @@ pub const SHARD: &str = "moon.internal/shard";
 pub const SERVING: &str = "moon.internal/serving";
 /// The annotation with the hash of a pod's template.
 pub const REVISION: &str = "moon.internal/revision";
-/// The annotation with the cluster number of a claim's shard, once that may have served clients.
+/// The annotation with the cluster number of a claim's shard.
 pub const NUMBER: &str = "moon.internal/cluster-number";
+/// The annotation that a claim has until the restore is complete.
+pub const RESTORING: &str = "moon.internal/restoring";
 /// The annotation with the time at which the shard of a claim was removed.
 pub const RETIRED: &str = "moon.internal/retired";
 
@@ -68,9 +70,14 @@ impl<'a> Cluster<'a> {
         self.labels().into_iter().chain([(SHARD.to_owned(), shard.to_string())]).collect()
     }
 
+    /// Selects all objects of the resource.
+    pub fn selector_of_all(&self) -> String {
+        self.labels().iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
+    }
+
     /// Selects the objects of all shards.
     pub fn selector(&self) -> String {
-        self.labels().iter().map(|(key, value)| format!("{key}={value},")).collect::<String>() + SHARD
+        format!("{},{SHARD}", self.selector_of_all())
     }
 
     /// Lists the objects of all shards.

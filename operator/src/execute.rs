@@ -4,6 +4,7 @@ use std::fmt::Debug;
 
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::jiff::Timestamp;
@@ -58,6 +59,12 @@ pub async fn execute(
             let restore = cluster.spec.restore.as_ref().expect("a restore is decided from the spec");
             let job = pod::restore_job(cluster, restore, &endpoints(0));
             Ok(cluster.api().create(&PostParams::default(), &job).await.map(drop)?)
+        }
+        Action::StopRestore => {
+            for job in &seen.obsolete_jobs {
+                cluster.api::<Job>().delete(&job.name_any(), &DeleteParams::foreground()).await?;
+            }
+            Ok(())
         }
     }
 }

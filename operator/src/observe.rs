@@ -12,10 +12,11 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
+use kube::api::ListParams;
 use moon_plan::{Claim, Leader, Load, Map, MapShard, NodeId, Observed, Restore, ShardId, Standing};
 use serde::Deserialize;
 
-use crate::cluster::{Cluster, NUMBER, PEER_PORT, RETIRED, REVISION, node_of, shard_of};
+use crate::cluster::{Cluster, NUMBER, PEER_PORT, RESTORING, RETIRED, REVISION, node_of, shard_of};
 use crate::error::Error;
 use crate::nodes::{Credentials, Metrics, Nodes};
 use crate::pod;
@@ -34,6 +35,8 @@ pub struct Observation {
     pub leaders: BTreeMap<ShardId, SocketAddr>,
     pub pods: BTreeMap<(ShardId, NodeId), Pod>,
     pub claims: BTreeMap<(ShardId, NodeId), PersistentVolumeClaim>,
+    /// The Jobs of earlier values of `restore` that may still write keys.
+    pub obsolete_jobs: Vec<Job>,
     /// Why a leader that serves its metrics does not answer `kvctl`.
     pub problem: Option<Error>,
 }
@@ -72,10 +75,13 @@ pub async fn observe(
         let shard = seen.state.shards.entry(id).or_default();
         shard.claims.insert(node, claim_state(claim));
         shard.noted_number = shard.noted_number.take().or_else(|| claim.annotations().get(NUMBER).cloned());
+        shard.noted_restoring |= claim.annotations().contains_key(RESTORING);
     }
     let pods = cluster.api::<Pod>().list(&selector).await?;
     seen.pods = pods.into_iter().filter_map(|pod| Some((node_of(&pod)?, pod))).collect();
-    seen.state.restore = restore_state(cluster).await?;
+    let jobs = cluster.api::<Job>().list(&ListParams::default().labels(&cluster.selector_of_all())).await?;
+    let wanted = cluster.spec.restore.as_ref().map(|restore| pod::restore_name(cluster, restore));
+    (seen.state.restore, seen.obsolete_jobs) = restore_state(jobs.items, wanted.as_deref());
 
     let asked = seen.pods.iter().filter_map(|(key, pod)| Some((*key, ready_address(pod)?)));
     let asked = asked.map(|(key, address)| async move {
@@ -139,15 +145,24 @@ fn claim_state(claim: &PersistentVolumeClaim) -> Claim {
     }
 }
 
-async fn restore_state(cluster: &Cluster<'_>) -> Result<Restore, Error> {
-    let Some(restore) = &cluster.spec.restore else { return Ok(Restore::Absent) };
-    let Some(job) = cluster.api::<Job>().get_opt(&pod::restore_name(cluster, restore)).await? else {
-        return Ok(Restore::Absent);
+/// Returns the state of the restore whose Job has the name `wanted`, and the obsolete Jobs.
+fn restore_state(jobs: Vec<Job>, wanted: Option<&str>) -> (Restore, Vec<Job>) {
+    let (own, mut others): (Vec<Job>, Vec<Job>) =
+        jobs.into_iter().partition(|job| job.metadata.name.as_deref() == wanted);
+    others.retain(|job| job_state(job) == Restore::Running);
+    let state = match others.iter().find(|job| job.metadata.deletion_timestamp.is_none()) {
+        Some(_) => Restore::Obsolete,
+        // A deleted Job exists until its pods have stopped.
+        None => others.first().or(own.first()).map_or(Restore::Absent, job_state),
     };
-    let conditions = job.status.and_then(|status| status.conditions).unwrap_or_default();
+    (state, others)
+}
+
+fn job_state(job: &Job) -> Restore {
+    let conditions = job.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
     let is = |name: &str| conditions.iter().any(|it| it.type_ == name && it.status == "True");
     let outcomes = [("Complete", Restore::Complete), ("Failed", Restore::Failed)];
-    Ok(outcomes.into_iter().find(|(name, _)| is(name)).map_or(Restore::Running, |(_, outcome)| outcome))
+    outcomes.into_iter().find(|(name, _)| is(name)).map_or(Restore::Running, |(_, outcome)| outcome)
 }
 
 /// Asks the leader of a shard for its members. Returns it with its peer port.
@@ -265,7 +280,28 @@ impl ShardList {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+    use crate::objects::typed;
+
+    #[test]
+    fn the_job_of_an_earlier_restore_counts_until_it_has_ended_or_is_gone() {
+        let job = |name: &str, condition: &str, deleted: Option<&str>| -> Job {
+            let status = json!({"conditions": [{"type": condition, "status": "True"}]});
+            typed(json!({"metadata": {"name": name, "deletionTimestamp": deleted}, "status": status}))
+        };
+        for (earlier, alone, beside_complete) in [
+            (job("old", "", None), Restore::Obsolete, Restore::Obsolete),
+            (job("old", "", Some("2026-01-01T00:00:00Z")), Restore::Running, Restore::Running),
+            (job("old", "Failed", None), Restore::Absent, Restore::Complete),
+        ] {
+            assert_eq!(restore_state(vec![earlier.clone()], None).0, alone);
+            let (state, obsolete) = restore_state(vec![earlier, job("new", "Complete", None)], Some("new"));
+            assert_eq!(state, beside_complete);
+            assert!(obsolete.iter().all(|job| job.name_any() == "old"));
+        }
+    }
 
     #[test]
     fn a_rate_needs_a_whole_window_and_no_restart() {

@@ -600,7 +600,7 @@ rules:
     verbs: [get, create]
   - apiGroups: [batch]
     resources: [jobs]
-    verbs: [get, create]
+    verbs: [list, create, delete]
   - apiGroups: [""]
     resources: [events]
     verbs: [create]

@@ -34,6 +34,7 @@ pub(crate) fn begin(facts: Facts<'_>) -> Option<Step> {
         record.shards.extend(entries);
         let first = record.shards.entry(0).or_insert_with(|| without_volumes(facts));
         first.phase = if has_formed { Phase::Serving } else { Phase::Founding };
+        record.is_restoring = has_formed && observed.get(&0).is_some_and(|shard| shard.noted_restoring);
         record.next_shard = observed.keys().last().map_or(1, |id| id + 1);
         record.scaled_shards = facts.wish.autoscaling.shards.filter(|_| has_formed).map(|_| count);
     })

@@ -160,11 +160,13 @@ pub(crate) fn restore(facts: Facts<'_>) -> Option<Step> {
     let waiting = |reason: &str| Some(Step::Wait(reason.to_owned()));
     let has_shards = facts.is_settled() && facts.record.shards.len() == facts.wanted_shards() as usize;
     match facts.observed.restore {
+        // A Job replaces keys, so none may run beside clients or beside another.
+        Restore::Obsolete => act(Action::StopRestore),
+        Restore::Running => waiting("restoring the backup"),
         _ if !facts.wish.restores => open("RestoreCancelled", "serving clients without the restore"),
         Restore::Complete => open("Restored", "the backup is restored"),
         Restore::Absent if has_shards => act(Action::StartRestore),
         Restore::Absent => waiting("waiting for the shards before the restore"),
-        Restore::Running => waiting("restoring the backup"),
         Restore::Failed => {
             waiting("the restore has failed: read the log of its Job, and delete that to retry")
         }

@@ -108,6 +108,8 @@ pub struct Shard {
     pub claims: BTreeMap<NodeId, Claim>,
     /// The cluster number that is noted on its claims. It outlives the record.
     pub noted_number: Option<String>,
+    /// Whether its claims note that a restore is not complete.
+    pub noted_restoring: bool,
     /// The ready leader of the highest term.
     pub leader: Option<Leader>,
 }
@@ -232,6 +234,8 @@ pub enum Restore {
     Absent,
     /// It runs, or waits for a retry.
     Running,
+    /// A Job that the spec does not ask for any more may still write keys.
+    Obsolete,
     /// It has given up.
     Failed,
     /// All keys are written.
@@ -243,6 +247,7 @@ static NO_OBJECTS: Shard = Shard {
     pods: BTreeMap::new(),
     claims: BTreeMap::new(),
     noted_number: None,
+    noted_restoring: false,
     leader: None,
 };
 

@@ -55,6 +55,8 @@ pub enum Action {
     DeleteShard(ShardId),
     /// Create the Job that restores the backup.
     StartRestore,
+    /// Delete the obsolete Jobs, each after its pods.
+    StopRestore,
 }
 
 impl Action {
@@ -76,6 +78,7 @@ impl Action {
             Action::DrainShard(..) => "DrainShard",
             Action::DeleteShard(_) => "DeleteShard",
             Action::StartRestore => "StartRestore",
+            Action::StopRestore => "StopRestore",
         }
     }
 }
@@ -100,6 +103,7 @@ impl fmt::Display for Action {
             Action::DrainShard(id, _) => write!(f, "shard {id}: moving its slots to the other shards"),
             Action::DeleteShard(id) => write!(f, "shard {id}: deleting its pods, and keeping its volumes"),
             Action::StartRestore => f.write_str("starting the restore"),
+            Action::StopRestore => f.write_str("stopping a restore that the spec no longer has"),
         }
     }
 }

@@ -218,14 +218,19 @@ def restore() -> None:
     copy, tls = Moon("copy"), certificate("copy")
     source = {"claim": "backups", "files": [backup.name]}
     manifest = copy.manifest(image=IMAGE, voters=1, tls={"secret": "copy-tls"}, passwordSecret="mine", restore=source)
-    apply(manifest)
+    apply({**manifest, "spec": {**manifest["spec"], "restore": {**source, "claim": "mistyped"}}})
     until("the missing Secret is reported", lambda: copy.status().get("step") == "the Secret mine does not exist")
     kubectl("create", "secret", "generic", "mine", "--from-literal=password=a #$(b)")
+    [stuck] = until("a Job waits for the wrong claim", lambda: get("jobs")["items"])
+    assert "moon.internal/restoring" in get("pvc", "data-copy-s0-0")["metadata"]["annotations"]
+    apply(manifest)
 
     def client() -> Redis:
         return until("the service answers", lambda: Redis("copy.default.svc", "a #$(b)", tls=tls))
 
     assert client().call("GET", "greeting") == "hello", "clients get in only after the restore"
+    assert stuck["metadata"]["name"] not in kubectl("get", "jobs,pods"), "the first Job is stopped"
+    assert "moon.internal/restoring" not in get("pvc", "data-copy-s0-0")["metadata"]["annotations"]
     counters = client().call("DBSIZE")
     kubectl("scale", "mooncluster/copy", "--replicas=2")
     before = copy.settle(2, shards=2)

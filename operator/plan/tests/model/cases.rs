@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use moon_plan::{Action, Autoscaling, Bounds, Claim, Phase, Pressure, ReplicaRule, ShardRule, Step, Wish};
+use moon_plan::{
+    Action, Autoscaling, Bounds, Claim, Phase, Pressure, ReplicaRule, Restore, ShardRule, Step, Wish,
+};
 
 use crate::world::{Demand, World};
 
@@ -25,6 +27,15 @@ fn autoscaled() -> World {
         shrink_after: Duration::from_secs(10),
     };
     running(Wish { autoscaling, ..three_voters() })
+}
+
+fn restoring(shards: u32) -> World {
+    let mut world = World::new(1, Wish { shards, restores: true, ..three_voters() });
+    while world.restore != Restore::Running {
+        world.tick();
+    }
+    world.actions.clear();
+    world
 }
 
 fn shards_under(world: &mut World, demand: Demand) -> usize {
@@ -192,6 +203,25 @@ fn a_new_resource_keeps_the_shards_that_autoscaling_has_added() {
     world.recreate_resource();
     world.settle();
     assert_eq!(world.record.shards, before);
+}
+
+#[test]
+fn a_new_resource_repeats_a_restore_that_was_interrupted() {
+    for shards in [1, 2] {
+        let mut world = restoring(shards);
+        world.recreate_resource();
+        world.settle();
+        assert!(world.actions.contains(&Action::StartRestore));
+    }
+}
+
+#[test]
+fn a_cancelled_restore_stops_before_clients_get_in() {
+    let mut world = restoring(1);
+    world.wish.restores = false;
+    world.settle();
+    let reasons: Vec<_> = world.actions.iter().map(Action::reason).collect();
+    assert_eq!(reasons, ["StopRestore", "RestoreCancelled"]);
 }
 
 #[test]

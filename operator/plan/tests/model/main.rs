@@ -85,6 +85,7 @@ fn the_operator_keeps_the_data_and_converges_whatever_fails() {
         "Restored",
         "ShardAdopted",
         "ShardDeleted",
+        "StopRestore",
         "TransferLeadership",
     ] {
         assert!(reasons.contains(reason), "no run has reached {reason}");

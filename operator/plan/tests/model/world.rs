@@ -35,6 +35,7 @@ pub struct Volume {
     pub claim: Claim,
     pub has_data: bool,
     noted_number: Option<String>,
+    noted_restoring: bool,
 }
 
 #[derive(Default)]
@@ -100,7 +101,10 @@ pub struct World {
     pub map: Map,
     pub goal: BTreeMap<ShardId, u32>,
     older_map: Map,
-    restore: Restore,
+    pub restore: Restore,
+    restore_end: u64,
+    /// Whether only a part of the backup is written, and the user has not accepted that.
+    is_half_restored: bool,
     pub deleted: BTreeSet<ShardId>,
     pub record: Record,
     pub trends: Trends,
@@ -138,6 +142,8 @@ impl World {
             map,
             goal: [(0, SLOTS)].into(),
             restore: Restore::Absent,
+            restore_end: 0,
+            is_half_restored: false,
             deleted: BTreeSet::new(),
             record: Record::default(),
             trends: Trends::default(),
@@ -212,10 +218,9 @@ impl World {
             self.deleted.retain(|id| self.groups.contains_key(id));
             self.older_map = self.map.clone();
         }
-        self.restore = match self.restore {
-            Restore::Running if self.random.bool() => Restore::Complete,
-            other => other,
-        };
+        if self.restore == Restore::Running && self.now >= self.restore_end {
+            (self.restore, self.is_half_restored) = (Restore::Complete, false);
+        }
         if self.fails() && self.fails() {
             // The operator is killed.
             self.trends = Trends::default();
@@ -291,6 +296,7 @@ impl World {
                     claim: Claim::Pending,
                     has_data: false,
                     noted_number: None,
+                    noted_restoring: false,
                 });
             }
         }
@@ -370,13 +376,14 @@ impl World {
             let dropped = group.voters().find(|node| (entry.size..before).contains(node));
             assert_eq!(dropped, None, "a voter of shard {id} loses its pod");
             group.set = Some((entry.size, entry.phase == Phase::Founding));
-            for volume in
-                group.volumes.values_mut().filter(|_| entry.number.is_some() && !self.record.is_restoring)
-            {
+            for volume in group.volumes.values_mut().filter(|_| entry.number.is_some()) {
                 volume.noted_number.clone_from(&entry.number);
+                volume.noted_restoring = self.record.is_restoring;
             }
             if self.record.serves(*id) && entry.number.is_some() {
                 assert!(self.map.shards.contains_key(id), "clients reach shard {id} outside the map");
+                assert_ne!(self.restore, Restore::Running, "the restore overwrites the keys of clients");
+                assert!(!self.is_half_restored, "clients get a part of the backup");
                 group.has_served = true;
             }
         }
@@ -403,7 +410,7 @@ impl World {
                 node,
                 number: format!("{:x}", group.number.unwrap()),
                 members: group.members.clone(),
-                keys: u64::from(group.has_served),
+                keys: u64::from(group.has_served || self.is_half_restored),
                 slots: (group.has_joined || id == 0 && self.map.is_enabled).then_some(group.slots),
                 load: Load {
                     memory: memory * share,
@@ -416,7 +423,9 @@ impl World {
             let pods = group.pods.iter().map(pod).collect();
             let claims = group.volumes.iter().map(|(node, volume)| (*node, volume.claim)).collect();
             let noted_number = group.volumes.values().find_map(|volume| volume.noted_number.clone());
-            let shard = Shard { has_set: group.set.is_some(), pods, claims, noted_number, leader };
+            let noted_restoring = group.volumes.values().any(|volume| volume.noted_restoring);
+            let shard =
+                Shard { has_set: group.set.is_some(), pods, claims, noted_number, noted_restoring, leader };
             if shard != Shard::default() {
                 shards.insert(id, shard);
             }
@@ -426,12 +435,17 @@ impl World {
         }
         let map = if self.fails() { self.older_map.clone() } else { self.map.clone() };
         let answers = shards.get(&0).is_some_and(|shard| shard.leader.is_some());
-        Observed { shards, map: answers.then_some(map), restore: self.restore }
+        let is_obsolete = self.restore == Restore::Running && !self.wish.restores;
+        let restore = if is_obsolete { Restore::Obsolete } else { self.restore };
+        Observed { shards, map: answers.then_some(map), restore }
     }
 
     fn execute(&mut self, action: Action) {
         match action {
-            Action::Record { record, .. } => self.record = record,
+            Action::Record { record, reason, .. } => {
+                self.is_half_restored &= reason != "RestoreCancelled";
+                self.record = record;
+            }
             Action::EnableSharding => self.map.is_enabled = true,
             Action::AddShard(id) => {
                 assert!(self.map.is_enabled && !self.deleted.contains(&id));
@@ -469,8 +483,10 @@ impl World {
             }
             Action::StartRestore => {
                 assert!(!self.groups[&0].has_served, "the restore overwrites the keys of clients");
-                self.restore = Restore::Running;
+                (self.restore, self.is_half_restored) = (Restore::Running, true);
+                self.restore_end = self.now + self.random.u64(3..20);
             }
+            Action::StopRestore => self.restore = Restore::Absent,
             _ => self.execute_at_node(&action),
         }
     }
