@@ -103,7 +103,7 @@ fn found(facts: Facts<'_>, id: ShardId, entry: &Entry, shard: &Shard) -> Option<
 }
 
 fn delete(facts: Facts<'_>, id: ShardId, shard: &Shard) -> Option<Step> {
-    if shard.has_set || shard.claims.values().any(|claim| claim.is_in_use()) {
+    if shard.has_objects_in_use() {
         return act(Action::DeleteShard(id));
     }
     if !shard.pods.is_empty() {
@@ -177,6 +177,10 @@ pub(crate) fn restore(facts: Facts<'_>) -> Option<Step> {
 pub(crate) fn purge(facts: Facts<'_>) -> Option<Step> {
     let mut removed = facts.observed.shards.iter().filter(|(id, _)| !facts.record.shards.contains_key(id));
     removed.find_map(|(id, shard)| {
+        // A second operator with an older record may have applied the StatefulSet again.
+        if shard.has_retired_claims() && shard.has_objects_in_use() {
+            return act(Action::DeleteShard(*id));
+        }
         let (node, _) = shard.claims.iter().find(|(_, claim)| **claim == Claim::Expired)?;
         act(Action::DeleteClaim(*id, *node))
     })

@@ -120,6 +120,11 @@ impl Shard {
         self.pods.get(&node).is_some_and(|pod| pod.is_ready)
     }
 
+    /// Whether its StatefulSet exists, or a claim that is neither retired nor deleted.
+    pub(crate) fn has_objects_in_use(&self) -> bool {
+        self.has_set || self.claims.values().any(|claim| claim.is_in_use())
+    }
+
     /// Whether the deletion of the shard has begun.
     pub(crate) fn has_retired_claims(&self) -> bool {
         self.claims.values().any(|claim| matches!(claim, Claim::Retired | Claim::Expired))

@@ -225,6 +225,19 @@ fn a_cancelled_restore_stops_before_clients_get_in() {
 }
 
 #[test]
+fn a_removed_shard_that_a_second_operator_brings_back_is_deleted_again() {
+    let mut world = running(Wish { shards: 2, ..three_voters() });
+    let before = world.record.clone();
+    world.wish.shards = 1;
+    while world.record.shards.len() > 1 {
+        world.tick();
+    }
+    world.apply_late(&before);
+    world.settle();
+    assert!(world.groups[&1].pods.is_empty());
+}
+
+#[test]
 fn a_shard_stays_if_the_others_have_no_room_for_its_keys() {
     let mut world = running(Wish { shards: 2, ..three_voters() });
     world.demand.memory = 1.2;

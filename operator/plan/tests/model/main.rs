@@ -39,7 +39,7 @@ fn run(seed: u64) -> BTreeSet<&'static str> {
     let mut world = World::new(seed, random_wish(&mut random));
     world.fault_percent = [2, 10, 30][random.usize(..3)];
     world.has_disasters = random.u8(..5) == 0;
-    let mut known = 0;
+    let (mut known, mut stalled) = (0, None);
     for _ in 0..600 {
         match random.u32(..300) {
             0..4 => world.wish = random_wish(&mut random),
@@ -51,8 +51,12 @@ fn run(seed: u64) -> BTreeSet<&'static str> {
             12 => world.recreate_resource(),
             // Some phases last for one pass only.
             13..19 if world.actions.len() > known => world.recreate_resource(),
+            19..25 => stalled = Some(world.record.clone()),
+            25..50 => stalled.take().iter().for_each(|record| world.apply_late(record)),
             _ => {}
         }
+        // Kubernetes collects the objects of a deleted resource.
+        stalled = stalled.filter(|_| !world.record.shards.is_empty());
         known = world.actions.len();
         world.tick();
     }

@@ -389,6 +389,17 @@ impl World {
         }
     }
 
+    /// A second operator has read this record some seconds ago, and applies its StatefulSets now.
+    pub fn apply_late(&mut self, record: &Record) {
+        for (id, entry) in record.shards.iter().filter(|(_, entry)| entry.phase != Phase::Removed) {
+            let group = self.groups.entry(*id).or_default();
+            // The claims of a removed shard are kept far longer than a pass takes.
+            if !self.deleted.contains(id) || group.volumes.values().any(|it| it.claim == Claim::Retired) {
+                group.set = Some((entry.size, entry.phase == Phase::Founding));
+            }
+        }
+    }
+
     fn observe(&mut self) -> Observed {
         let mut shards = BTreeMap::new();
         for id in self.groups.keys().copied().collect::<Vec<_>>() {
