@@ -10,7 +10,7 @@
 //! ```
 
 use crate::step::wait;
-use crate::{Entry, Facts, Map, Phase, Shard, ShardId, Step};
+use crate::{Claim, Entry, Facts, Map, Phase, Shard, ShardId, Step};
 
 /// Makes the first record.
 pub(crate) fn begin(facts: Facts<'_>) -> Option<Step> {
@@ -21,7 +21,8 @@ pub(crate) fn begin(facts: Facts<'_>) -> Option<Step> {
     if let Some((id, _)) = observed.iter().find(|(_, shard)| shard.has_set || !shard.pods.is_empty()) {
         return wait(*id, "pods of an earlier resource exist; delete their StatefulSet to adopt the volumes");
     }
-    let entries: Vec<_> = observed.iter().filter_map(|(id, shard)| Some((*id, entry_of(shard)?))).collect();
+    let entries: Vec<_> =
+        observed.iter().filter_map(|(id, shard)| Some((*id, entry_of(facts, shard)?))).collect();
     let adopted = || entries.iter().filter(|(_, entry)| entry.phase == Phase::Adopted);
     // Other shards prove that shard 0 had a group, even if its volumes are gone.
     let has_formed = adopted().any(|(id, entry)| *id != 0 || entry.number.is_some());
@@ -41,10 +42,13 @@ pub(crate) fn begin(facts: Facts<'_>) -> Option<Step> {
 }
 
 /// The entry for the claims of a shard; `None` if they are all retired or deleted.
-fn entry_of(shard: &Shard) -> Option<Entry> {
-    let (last, _) = shard.claims.iter().rfind(|(_, claim)| claim.is_in_use())?;
+fn entry_of(facts: Facts<'_>, shard: &Shard) -> Option<Entry> {
+    shard.claims.values().find(|claim| claim.is_in_use())?;
+    // A pod that never had a volume may be one that cannot be scheduled.
+    let last = shard.claims.iter().rfind(|(_, claim)| claim.is_in_use() && **claim != Claim::Pending);
+    let size = last.map_or(facts.wish.voters, |(node, _)| node + 1);
     let phase = if shard.has_retired_claims() { Phase::Removed } else { Phase::Adopted };
-    Some(Entry { phase, size: last + 1, number: shard.noted_number.clone() })
+    Some(Entry { phase, size, number: shard.noted_number.clone() })
 }
 
 fn without_volumes(facts: Facts<'_>) -> Entry {

@@ -4,11 +4,13 @@ use crate::step::{act, wait};
 use crate::{Action, Facts, Leader, NodeId, Phase, Shard, ShardId, Standing, Step};
 
 /// Replaces an outdated pod whose container does not run. That takes nothing from its shard, and it
-/// is the way back from an image or a setting that does not start.
+/// is the way back from an image or a setting that does not start. A shard that has not formed has
+/// no clients, so there a running container is replaced, too.
 pub(crate) fn replace_broken_pod(facts: Facts<'_>) -> Option<Step> {
-    facts.shards().filter(|(_, entry, _)| entry.phase != Phase::Removed).find_map(|(id, _, shard)| {
-        let mut pods = shard.pods.iter();
-        let (node, _) = pods.find(|(_, pod)| !pod.is_current && !pod.is_running && !pod.is_terminating)?;
+    facts.shards().filter(|(_, entry, _)| entry.phase != Phase::Removed).find_map(|(id, entry, shard)| {
+        let is_unformed = entry.phase == Phase::Founding && shard.leader.is_none();
+        let mut outdated = shard.pods.iter().filter(|(_, pod)| !pod.is_current && !pod.is_terminating);
+        let (node, _) = outdated.find(|(_, pod)| !pod.is_running || is_unformed)?;
         act(Action::RestartPod(id, *node))
     })
 }

@@ -69,6 +69,30 @@ fn a_template_that_does_not_start_costs_one_pod_and_can_be_taken_back() {
 }
 
 #[test]
+fn a_new_cluster_whose_pods_run_and_form_no_group_can_be_corrected() {
+    let mut world = World::new(1, three_voters());
+    world.mute_template = Some(0);
+    pass(&mut world, 50);
+    assert_eq!(world.record.shards[&0].phase, Phase::Founding);
+    world.change_template(true);
+    world.settle();
+}
+
+#[test]
+fn a_new_resource_does_not_wait_for_pods_that_never_had_a_volume() {
+    let mut world = World::new(1, Wish { voters: 5, ..three_voters() });
+    world.mute_template = Some(0);
+    pass(&mut world, 50);
+    world.recreate_resource();
+    let group = world.groups.get_mut(&0).unwrap();
+    group.pods.clear();
+    group.volumes.range_mut(3..).for_each(|(_, volume)| volume.claim = Claim::Pending);
+    world.wish.voters = 3;
+    world.tick();
+    assert_eq!(world.record.shards[&0].size, 3);
+}
+
+#[test]
 fn a_lost_majority_is_reported_and_left_alone() {
     for lost in [2, 3] {
         let mut world = running(three_voters());

@@ -27,6 +27,8 @@ pub struct Demand {
 pub struct Process {
     template: usize,
     may_found: bool,
+    /// Whether its container runs without ever taking part in the group.
+    is_mute: bool,
     pub is_running: bool,
     is_terminating: bool,
 }
@@ -59,7 +61,7 @@ impl Group {
     }
 
     fn runs(&self, node: NodeId) -> bool {
-        self.pods.get(&node).is_some_and(|pod| pod.is_running && !pod.is_terminating)
+        self.pods.get(&node).is_some_and(|pod| pod.is_running && !pod.is_terminating && !pod.is_mute)
     }
 
     fn is_up(&self, node: NodeId) -> bool {
@@ -97,6 +99,8 @@ pub struct World {
     pub has_disasters: bool,
     /// For each template so far, whether its pods start.
     templates: Vec<bool>,
+    /// A template whose pods run, and never become ready.
+    pub mute_template: Option<usize>,
     pub groups: BTreeMap<ShardId, Group>,
     pub map: Map,
     pub goal: BTreeMap<ShardId, u32>,
@@ -137,6 +141,7 @@ impl World {
             fault_percent: 0,
             has_disasters: false,
             templates: vec![true],
+            mute_template: None,
             groups: BTreeMap::new(),
             older_map: map.clone(),
             map,
@@ -289,9 +294,16 @@ impl World {
         for node in 0..size {
             if !group.pods.contains_key(&node) && self.random.bool() {
                 let template = self.templates.len() - 1;
-                group
-                    .pods
-                    .insert(node, Process { template, may_found, is_running: false, is_terminating: false });
+                group.pods.insert(
+                    node,
+                    Process {
+                        template,
+                        may_found,
+                        is_mute: self.mute_template == Some(template),
+                        is_running: false,
+                        is_terminating: false,
+                    },
+                );
                 group.volumes.entry(node).or_insert(Volume {
                     claim: Claim::Pending,
                     has_data: false,
@@ -517,9 +529,10 @@ impl World {
         };
         let group = self.groups.get_mut(&id).unwrap();
         let (had_quorum, is_alone) = (group.has_quorum(), group.voters().count() == 1);
+        let may_pause = is_alone || self.record.shards.get(&id).is_some_and(|it| it.phase == Phase::Founding);
         match action {
             Action::RestartPod(..) => {
-                assert!(is_alone || group.leader != Some(node), "the leader is restarted");
+                assert!(may_pause || group.leader != Some(node), "the leader is restarted");
                 group.pods.get_mut(&node).unwrap().is_terminating = true;
             }
             Action::Transfer(..) => {
@@ -550,7 +563,7 @@ impl World {
             }
             _ => assert_eq!(group.members.remove(&node), Some(Standing::Learner)),
         }
-        let is_only_voter = is_alone && matches!(action, Action::RestartPod(..));
-        assert!(group.has_quorum() || !had_quorum || is_only_voter, "{action} takes the majority away");
+        let is_allowed = may_pause && matches!(action, Action::RestartPod(..));
+        assert!(group.has_quorum() || !had_quorum || is_allowed, "{action} takes the majority away");
     }
 }
