@@ -165,7 +165,8 @@ fn instructions(session: &Session, load: Load, scratch: &Scratch) -> Vec<Row> {
             ),
             Row::new("  allocations", "", Better::Lower, None),
         ];
-        fill(session, ONCE, rows, |contestant| {
+        // With `--quick` the rivals may be unoptimised, and then take minutes under callgrind.
+        fill(session, if session.quick { &[Contestant::Moon] } else { ONCE }, rows, |contestant| {
             difference(sizes, |count| {
                 let output = scratch.file("callgrind");
                 calls(session, contestant, load, count, &under(side, tools::callgrind(&output)))?;
