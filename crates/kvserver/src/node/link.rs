@@ -26,6 +26,10 @@ impl Link for Node {
         Some(self.leader_now(self.group.replica.get()?.standing().2)?.0)
     }
 
+    fn reaches_leader(&self) -> bool {
+        Link::leader(self).is_some() || self.detour().is_some()
+    }
+
     fn cluster_name(&self) -> &str {
         &self.config.settings.cluster
     }

@@ -43,6 +43,7 @@ impl Node {
         let replica = self.readable()?;
         let may_read = options.forwarding != Forwarding::Off
             && matches!(replica.standing(), (Role::Follower, _, Some(_)))
+            && replica.caught_up()
             && batch.iter().all(is_plain_read)
             && !self.group.counts_reads();
         let uptime = || time::now().saturating_duration_since(self.started);
@@ -102,10 +103,7 @@ impl Node {
     /// The replica, if clients may see its state.
     fn readable(&self) -> Option<&Replica<KvMachine>> {
         let is_sound = !self.is_stopping() && !self.findings.differs();
-        self.group
-            .replica
-            .get()
-            .filter(|it| is_sound && it.caught_up() && self.group.understands(APPLICATION_VERSION))
+        self.group.replica.get().filter(|_| is_sound && self.group.understands(APPLICATION_VERSION))
     }
 
     /// Leaves time to ask the leader for the values before `deadline`.

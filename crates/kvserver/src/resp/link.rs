@@ -18,6 +18,9 @@ pub(crate) trait Link: Send + Sync {
 
     fn leader(&self) -> Option<u64>;
 
+    /// Whether it knows a leader, or a node that forwards to one.
+    fn reaches_leader(&self) -> bool;
+
     /// What `SENTINEL` calls the master.
     fn cluster_name(&self) -> &str;
 

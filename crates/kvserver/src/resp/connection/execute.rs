@@ -188,6 +188,7 @@ impl Serving<'_> {
     fn run_some(&mut self, programs: &[Program], deadline: Instant, mode: ReadMode) -> Vec<Answer> {
         let (backend, link) = (&*self.door.backend, self.door.link.as_deref());
         if let Some((link, local)) = link.zip(self.session.local_reads.as_mut())
+            && self.door.knew_users()
             && let Some(answers) = link.read_local(programs, local, deadline, REPLY_BYTES)
         {
             return answers;

@@ -99,6 +99,10 @@ impl Serving<'_> {
             Run::Local(_) | Run::Plain(_) => {
                 !spec.has(DIAGNOSTIC) && spec.is_in("dangerous") && !self.door.knew_users()
             }
+            // Nothing but this node's own state can answer it, and that is as old as its users.
+            Run::Read(_) if self.session.local_reads.is_some() && self.door.knew_users() => {
+                self.door.link.as_ref().is_none_or(|link| link.reaches_leader())
+            }
             _ => true,
         }
     }
