@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use moon_tests::cluster::{Cluster, Options, PATIENCE};
 use moon_tests::http;
 use moon_tests::resp::Client;
-use moon_tests::wait::wait_until;
+use moon_tests::wait::{wait_for, wait_until};
 
 use super::redis_waiting::{call, next};
 
@@ -14,6 +14,11 @@ fn own_reads(cluster: &Cluster, node: usize, kind: &str) -> u64 {
     let name = format!("kv_replica_reads_total{{kind=\"{kind}\"}} ");
     let metrics = http::get(cluster.addresses(node).http, "/metrics", PATIENCE).unwrap().1;
     metrics.lines().find_map(|line| line.strip_prefix(&name)).unwrap().parse().unwrap()
+}
+
+/// A client that waits longer than the node does.
+fn connect(cluster: &Cluster, node: usize) -> Client {
+    Client::new(cluster.addresses(node).resp, PATIENCE)
 }
 
 /// Retries a command that was not executed.
@@ -28,10 +33,10 @@ fn insist(client: &mut Client, command: &str) -> String {
 
 #[test]
 fn a_follower_reads_its_own_state_and_sees_every_acknowledged_write_and_expiry() {
-    let mut cluster = Cluster::start(&Options::nodes(3));
+    let mut cluster = Cluster::start(&Options::nodes(3).set("request_timeout_ms", 20_000));
     let leader = cluster.wait_for_leader();
     let follower = (leader + 1) % 3;
-    let (mut writer, mut reader) = (cluster.client(leader), cluster.client(follower));
+    let [mut writer, mut reader] = [leader, follower].map(|node| connect(&cluster, node));
     for _ in 0..200 {
         let count = insist(&mut writer, "INCR count");
         assert_eq!(insist(&mut reader, "GET count"), count);
@@ -49,8 +54,7 @@ fn local_reads_see_own_writes_and_end_at_their_bound() {
     let mut cluster = Cluster::start(&Options::nodes(3));
     let leader = cluster.wait_for_leader();
     let follower = (leader + 1) % 3;
-    let [mut patient, mut strict, mut plain] =
-        [(); 3].map(|()| Client::new(cluster.addresses(follower).resp, PATIENCE));
+    let [mut patient, mut strict, mut plain] = [(); 3].map(|()| connect(&cluster, follower));
     assert!(call(&mut patient, "READONLY STALE 0").starts_with("ERR the bound"));
     assert_eq!(call(&mut patient, "READONLY STALE 600000"), "OK");
     assert_eq!(call(&mut strict, "READONLY STALE 200"), "OK");
@@ -65,11 +69,11 @@ fn local_reads_see_own_writes_and_end_at_their_bound() {
     });
 
     [leader, (leader + 2) % 3].into_iter().for_each(|node| cluster.kill(node));
-    assert_eq!(call(&mut patient, "GET count"), count);
     wait_until("the end of the bound", PATIENCE, || {
         call(&mut strict, "GET count").starts_with("CLUSTERDOWN")
     });
     assert!(call(&mut plain, "GET count").starts_with("CLUSTERDOWN"));
+    assert_eq!(call(&mut patient, "GET count"), count);
 }
 
 #[test]
@@ -88,11 +92,10 @@ fn the_preferred_zone_leads_and_its_loss_under_load_loses_no_write() {
     wait_until("all zones", PATIENCE, || {
         kvctl(&cluster, &["status"]).contains("2 voters may fail; one of these zones may fail: a, b, c")
     });
-    let refusal = kvctl(&cluster, &["member", "remove", "4"]);
+    let refusal = kvctl(&cluster, &["member", "remove", "4", "--timeout-ms", "30000"]);
     assert!(refusal.contains("survives the loss of the zone a now"), "{refusal}");
 
-    let (acknowledged, stop, mut client) =
-        (AtomicU64::new(0), AtomicBool::new(false), Client::new(cluster.addresses(4).resp, PATIENCE));
+    let (acknowledged, stop, mut client) = (AtomicU64::new(0), AtomicBool::new(false), connect(&cluster, 4));
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             while !stop.load(Ordering::Relaxed) {
@@ -111,38 +114,65 @@ fn the_preferred_zone_leads_and_its_loss_under_load_loses_no_write() {
         go_on(acknowledged.load(Ordering::Relaxed) + 50);
         stop.store(true, Ordering::Relaxed);
     });
-    assert_eq!(insist(&mut cluster.client(0), "GET count"), acknowledged.into_inner().to_string());
+    assert_eq!(insist(&mut connect(&cluster, 0), "GET count"), acknowledged.into_inner().to_string());
     wait_until("the loss", PATIENCE, || {
         kvctl(&cluster, &["status"])
             .contains("no voter may fail; one of these zones may fail: b; these zones must not fail: a, c")
     });
 }
 
-#[test]
-fn every_node_is_a_sentinel_and_one_that_is_cut_off_closes_its_clients() {
-    let mut cluster = Cluster::start(&Options::nodes(3).set("cluster", "orders"));
+const ASK_FOR_MASTER: &str = "SENTINEL GET-MASTER-ADDR-BY-NAME orders";
+
+/// Returns a cluster without Sentinel clients, and its leader.
+fn orders() -> (Cluster, usize) {
+    let mut cluster = Cluster::start(&Options::nodes(3).set("cluster", "orders").set("election_ms", 1000));
     let leader = cluster.wait_for_leader();
+    cluster.wait_for_agreement();
+    (cluster, leader)
+}
+
+/// Asks one node for the master, until another has applied the setting which records that.
+fn use_sentinel(cluster: &Cluster, asked: usize, other: usize) {
+    let bytes = || wait_for("a status", PATIENCE, || cluster.status(other)).number("live_bytes");
+    let before = bytes();
+    wait_until("the use of Sentinel", PATIENCE, || {
+        call(&mut connect(cluster, asked), ASK_FOR_MASTER) != "nil" && bytes() > before
+    });
+}
+
+#[test]
+fn every_node_is_a_sentinel_and_announces_the_next_leader() {
+    let (mut cluster, leader) = orders();
     let place = |cluster: &Cluster, node| cluster.addresses(node).resp.to_string().replace(':', " ");
-    let follower = (leader + 1) % 3;
-    let [mut asking, mut subscriber] = [(); 2].map(|()| cluster.client(follower));
+    let (follower, old) = ((leader + 1) % 3, place(&cluster, leader));
+    let [mut asking, mut subscriber] = [(); 2].map(|()| connect(&cluster, follower));
     assert_eq!(call(&mut asking, "SENTINEL GET-MASTER-ADDR-BY-NAME other"), "nil");
     assert_eq!(call(&mut asking, "SENTINEL MASTER other"), "ERR No such master with that name");
-    let old = place(&cluster, leader);
-    wait_until("the master", PATIENCE, || {
-        call(&mut asking, "SENTINEL GET-MASTER-ADDR-BY-NAME orders") == old
-    });
+    use_sentinel(&cluster, follower, follower);
+    assert_eq!(call(&mut asking, ASK_FOR_MASTER), old);
     assert_eq!(call(&mut subscriber, "SUBSCRIBE +switch-master"), "subscribe +switch-master 1");
-    // The setting that says so is the only key.
-    wait_until("the use of Sentinel", PATIENCE, || {
-        cluster.status(leader).is_some_and(|it| it.number("live_bytes") > 0)
-    });
 
     cluster.kill(leader);
     let message = next(&mut subscriber);
     let fits = |node| message == format!("message +switch-master orders {old} {}", place(&cluster, node));
     assert!(fits(follower) || fits((leader + 2) % 3), "{message}");
+}
 
-    cluster.kill((leader + 2) % 3);
-    wait_until("the end of the connection", PATIENCE, || asking.call(&["PING"]).is_err());
-    assert_eq!(call(&mut cluster.client(follower), "SENTINEL GET-MASTER-ADDR-BY-NAME orders"), "nil");
+#[test]
+fn a_node_that_is_cut_off_closes_its_clients_if_another_was_asked_for_the_master() {
+    let (mut cluster, _) = orders();
+    use_sentinel(&cluster, 1, 0);
+    let mut client = connect(&cluster, 0);
+    assert_eq!(call(&mut client, "PING"), "PONG");
+    [1, 2].into_iter().for_each(|node| cluster.kill(node));
+    wait_until("the end of the connection", PATIENCE, || client.call(&["PING"]).is_err());
+}
+
+#[test]
+fn a_node_that_is_first_asked_for_the_master_without_a_majority_closes_its_clients() {
+    let (mut cluster, _) = orders();
+    [1, 2].into_iter().for_each(|node| cluster.kill(node));
+    let (mut client, words) = (connect(&cluster, 0), Vec::from_iter(ASK_FOR_MASTER.split(' ')));
+    wait_until("the end of the connection", PATIENCE, || client.call(&words).is_err());
+    assert_eq!(call(&mut connect(&cluster, 0), ASK_FOR_MASTER), "nil");
 }

@@ -141,19 +141,21 @@ impl Door {
         let Some(link) = &self.link else { return };
         let (mut master, mut has_closed, mut led_at) = (None, false, time::now());
         while !self.front.is_stopping() {
-            let is_in_use = || self.backend.setting(IN_USE).is_some();
+            let is_asked = self.is_sentinel.load(Ordering::Relaxed);
+            let is_recorded = || self.backend.setting(IN_USE).is_some();
             if let Some(leader) = link.leader() {
                 if let Some(former) = master.replace(leader).filter(|former| *former != leader) {
                     self.announce_master(link.cluster_name(), [former, leader]);
                 }
-                if self.is_sentinel.load(Ordering::Relaxed) && link.has_types() && !is_in_use() {
+                if is_asked && link.has_types() && !is_recorded() {
                     // After an error the next round tries again.
                     let _ = self.backend.keep_settings(&[(IN_USE, 1)], time::now() + self.request_timeout());
                 }
                 (has_closed, led_at) = (false, time::now());
             } else if !has_closed
                 && time::now() >= led_at + GRACE + link.round_trip() * 12
-                && is_in_use()
+                // A node can be cut off before it has applied the setting.
+                && (is_asked || is_recorded())
                 && self.backend.health().is_cut_off
             {
                 tracing::warn!(
