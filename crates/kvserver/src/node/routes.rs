@@ -263,7 +263,12 @@ impl Node {
             if is_over || (answers.len() == length && replica.read_point(deadline).is_ok()) {
                 return Some(answers);
             }
-            let has_stayed = present == term && leader.is_some() && time::now() >= patience;
+            // After a stall this node has not missed a dead leader yet, so the leader must answer.
+            let has_stayed = present == term
+                && leader.is_some()
+                && time::now() >= patience
+                && replica.read_point(deadline.min(time::now() + self.group.leader_patience())).is_ok()
+                && replica.standing().1 == term;
             if has_stayed || self.is_stopping() || time::now() + PAUSE >= deadline {
                 return None;
             }
