@@ -74,7 +74,7 @@ impl Clerk {
         call: impl Fn(Channel, Instant) -> Result<T, CallError>,
     ) -> Result<T, ClerkError> {
         let mut attempts = self.attempts();
-        let mut uncertain = false;
+        let (mut uncertain, mut is_first) = (false, true);
         loop {
             // A node may have to wait for a leader, so an attempt takes longer than one at a key.
             let config = self.shared.config;
@@ -97,7 +97,10 @@ impl Clerk {
                 }
                 Err(error) => {
                     uncertain |= !error.is_not_executed();
-                    attempts.note(error.to_string());
+                    // An attempt that the deadline has cut short says less than the one before.
+                    if std::mem::take(&mut is_first) || time::now() < attempts.deadline {
+                        attempts.note(error.to_string());
+                    }
                 }
             }
             if !attempts.pause() {

@@ -117,7 +117,18 @@ pub fn join_shards(
     patience: Duration,
     is_stopping: &dyn Fn() -> bool,
 ) -> Result<(), ClerkError> {
-    let change = |wish: Wish| clerk.run(move |clerk| clerk.change_shards(&wish, false));
+    // Each wish is safe to retry.
+    let change = |wish: Wish| {
+        let end = Instant::now() + patience;
+        loop {
+            let wish = wish.clone();
+            match clerk.run(move |clerk| clerk.change_shards(&wish, false)) {
+                Err(ClerkError::NotAppended { .. } | ClerkError::OutcomeUnknown { .. })
+                    if !is_stopping() && Instant::now() < end => {}
+                result => return result,
+            }
+        }
+    };
     change(Wish::Enable)?;
     for nodes in new {
         change(Wish::Add(nodes.clone()))?;

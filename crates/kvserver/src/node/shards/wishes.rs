@@ -191,8 +191,10 @@ impl Node {
             new.ownership.as_ref().map_or(is_there, |own| own.shard == *id && (is_there || own.copied > 0))
         };
         if let Some((id, _)) = map.shards.iter().find(|it| is_same(*it)) {
-            // They have not joined, so they have lost the data of that shard.
-            let has_joined = self.describe_nodes(&places, |it| it.ownership.is_some()).is_ok();
+            // If they answer and have not joined, they have lost the data of that shard.
+            let found = self.describe_nodes(&places, |it| it.ownership.is_some());
+            let found = found.or_else(|_| self.describe_nodes(&places, |_| true)).map_err(unavailable)?;
+            let has_joined = found.ownership.is_some();
             let message = format!("shard {id} has these addresses, and these nodes do not have its data");
             return if has_joined { Ok(()) } else { Err(Status::invalid_argument(message)) };
         }
