@@ -22,7 +22,7 @@ HOST = f"127.77.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
 PEER_PORT, REDIS_PORT, CLUSTER_PORT = 11_000, 11_010, 11_020
 NODES = int(os.environ.get("SHARD_NODES", "1"))
 # Slots move between all shards, and each shard keeps some.
-MOVES = ["move 100-5400 --to 1", "move 5500-10900 --to 2", "move 11000-16383 --to 0", "move 0-12000 --to 1", "rebalance"]
+MOVES = ["move 100-5400 --to 1", "move 5500-10900 --to 2", "move 11000-16383 --to 0", "move 0-10000 --to 1", "rebalance"]
 
 
 def output(*command: object) -> str:

@@ -75,6 +75,13 @@ fn build(folder: &Path) {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.current_dir(workspace()).args(["build", "--package", "kvserver", "--bins"]);
+    // Build scripts watch what cargo tells this test about its package, so libraries would be
+    // compiled again, and once more by the next `cargo test`.
+    for (name, _) in std::env::vars_os() {
+        if name.to_str().is_some_and(|it| it.starts_with("CARGO_PKG_") || it.starts_with("CARGO_MANIFEST_")) {
+            command.env_remove(name);
+        }
+    }
     if folder.file_name().is_some_and(|profile| profile == "release") {
         command.arg("--release");
     }

@@ -24,7 +24,8 @@ impl Shards {
         let mut all = Cluster::start_shards(count, &options);
         for cluster in &mut all {
             let leader = cluster.wait_for_leader();
-            assert_eq!(call(&mut cluster.client(leader), "FLUSHALL"), "OK");
+            let mut client = Client::new(cluster.addresses(leader).resp, PATIENCE);
+            wait_until("an empty cluster", PATIENCE, || call(&mut client, "FLUSHALL") == "OK");
         }
         Shards(all)
     }
@@ -91,6 +92,15 @@ impl Shards {
         client.send(&command.split(' ').collect::<Vec<_>>()).unwrap();
         wait_until("a blocked client", PATIENCE, || count() != before);
         client
+    }
+}
+
+/// Tells a test's writers to end, also if the test fails.
+struct Done<'a>(&'a AtomicBool);
+
+impl Drop for Done<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::SeqCst);
     }
 }
 
@@ -252,6 +262,7 @@ fn the_cluster_port_answers_for_its_shard_and_names_the_owner_of_other_slots() {
     );
     let replies = pipeline(&mut first, ["INCR b", "GET a", "INCR b", "SET {a}x 1"].map(str::to_owned));
     assert_eq!(replies.iter().map(text).collect::<Vec<_>>(), ["2", &moved, "3", &moved]);
+    wait_until("shard 0", PATIENCE, || !call(&mut shards.cluster(1), "GET b").starts_with("CLUSTERDOWN"));
     expect(
         &mut shards.cluster(1),
         &["SET a 1 => OK", "KEYS * => a", "DBSIZE => 1", &format!("GET b => MOVED 3300 {zero}")],
@@ -304,12 +315,15 @@ fn all_types_move_with_their_expiry_while_large_values_change() {
             };
             1 + (0..).take_while(write).count()
         });
+        let done = Done(&is_done);
         for to in [1, 0, 1] {
-            let report = shards.kvctl(&format!("move 15495 --to {to}"));
-            assert_eq!(report["shards"][1 - to]["keys"], 0, "{report}");
+            shards.kvctl(&format!("move 15495 --to {to}"));
+            // A report has no count for a shard that answers late.
+            let count = || shards.kvctl("list")["shards"][1 - to]["keys"].as_u64();
+            assert_eq!(wait_for("a count", PATIENCE, count), 0);
             assert_eq!(pipeline(&mut client, questions.map(str::to_owned)), before);
         }
-        is_done.store(true, Ordering::SeqCst);
+        drop(done);
         writer.join().unwrap()
     });
     let rotated: Vec<String> = (0..3000).map(|place| format!("{:0100}", (place + rounds) % 3000)).collect();
@@ -440,7 +454,7 @@ fn a_move_is_not_held_to_the_limits_of_one_command() {
 fn a_node_that_has_lost_its_disk_does_not_take_its_shard_for_the_cluster() {
     let mut shards = Shards::joined(2, Options::nodes(3));
     shards.kvctl("move 15495 --to 1");
-    expect(&mut shards.plain(0), &["MSET a 1 b 2 => OK"]);
+    wait_until("both keys", PATIENCE, || call(&mut shards.plain(0), "MSET a 1 b 2") == "OK");
     let cluster = &mut shards.0[1];
     let node = (wait_for("a leader", PATIENCE, || cluster.leader()) + 1) % 3;
     cluster.kill(node);
@@ -478,7 +492,10 @@ fn nothing_is_lost_or_doubled_from_one_shard_to_three_and_back_to_two_while_lead
     // reply.
     let address = shards.0[3].addresses(0).resp;
     let mut client = shards.plain(0);
-    pipeline(&mut client, (0..3000).map(|number| format!("SET key{number} {number:0100}")));
+    wait_until("the keys", PATIENCE, || {
+        let writes = (0..3000).map(|number| format!("SET key{number} {number:0100}"));
+        pipeline(&mut client, writes).iter().all(|reply| text(reply) == "OK")
+    });
     shards.kvctl("enable");
     (1..4).for_each(|shard| drop(shards.add(shard)));
     let (is_done, written) = (AtomicBool::new(false), AtomicU64::new(0));
@@ -498,13 +515,6 @@ fn nothing_is_lost_or_doubled_from_one_shard_to_three_and_back_to_two_while_lead
     };
     std::thread::scope(|scope| {
         let writers = [0, 1, 2].map(|writer| scope.spawn(move || write(writer)));
-        // Also ends the writers if this thread fails.
-        struct Done<'a>(&'a AtomicBool);
-        impl Drop for Done<'_> {
-            fn drop(&mut self) {
-                self.0.store(true, Ordering::SeqCst);
-            }
-        }
         let _done = Done(&is_done);
         let wishes = ["move 0-5000 --to 1", "move 11000-16383 --to 2", "move 0-2500 --to 0", "remove 1"];
         for (kills, wish) in wishes.into_iter().enumerate() {

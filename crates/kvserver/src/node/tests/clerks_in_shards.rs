@@ -215,7 +215,9 @@ fn a_clerk_of_any_shard_reads_and_writes_the_keys_of_all() {
 fn writes_over_several_slots_are_counted_beforehand_and_then_refused() {
     in_runtime(|| {
         let sharded = Sharded(vec![Cluster::start(1, &[])]);
-        let clerk = sharded.clerk(0);
+        // A retry would be counted, too.
+        let config = ClerkConfig { timeout: PATIENCE, attempt_timeout: PATIENCE, ..ClerkConfig::default() };
+        let clerk = Clerk::new(sharded.0[0].endpoints(), config).unwrap();
         let put_both = |keys: [&'static str; 2]| {
             let pairs = keys.map(|key| (Bytes::from(key), Bytes::from("v"))).to_vec();
             [
