@@ -60,6 +60,11 @@ impl Options {
         self.settings.push((key.to_owned(), value.to_string()));
         self
     }
+
+    /// The same, unless the conf file has that key.
+    pub fn or_set(self, key: &str, value: impl ToString) -> Options {
+        if self.settings.iter().any(|(other, _)| other == key) { self } else { self.set(key, value) }
+    }
 }
 
 /// The addresses of one node.

@@ -20,7 +20,7 @@ struct Shards(Vec<Cluster>);
 impl Shards {
     fn start(count: usize, options: Options) -> Shards {
         let options =
-            options.set("request_timeout_ms", 20_000).set("cluster_secret", "all shards have this secret");
+            options.or_set("request_timeout_ms", 20_000).set("cluster_secret", "all shards have this secret");
         let mut all = Cluster::start_shards(count, &options);
         for cluster in &mut all {
             let leader = cluster.wait_for_leader();
@@ -262,6 +262,8 @@ fn the_cluster_port_answers_for_its_shard_and_names_the_owner_of_other_slots() {
     );
     let replies = pipeline(&mut first, ["INCR b", "GET a", "INCR b", "SET {a}x 1"].map(str::to_owned));
     assert_eq!(replies.iter().map(text).collect::<Vec<_>>(), ["2", &moved, "3", &moved]);
+    let metrics = http::get(shards.0[0].addresses(0).http, "/metrics", PATIENCE).unwrap().1;
+    assert!(metrics.contains("kv_request_errors_total{kind=\"invalid\"} 0\n"), "a redirect is no failure");
     wait_until("shard 0", PATIENCE, || !call(&mut shards.cluster(1), "GET b").starts_with("CLUSTERDOWN"));
     expect(
         &mut shards.cluster(1),
@@ -448,6 +450,19 @@ fn a_move_is_not_held_to_the_limits_of_one_command() {
     pipeline(&mut client, strings.chain((0..500).map(|number| format!("RPUSH a {number:0400}"))));
     shards.kvctl("move 15495 --to 1");
     expect(&mut shards.cluster(1), &["DBSIZE => 501", "LLEN a => 500"]);
+}
+
+#[test]
+fn the_retry_of_a_shared_change_is_not_acknowledged_before_all_shards_have_it() {
+    let mut shards = Shards::joined(2, Options::nodes(1).set("request_timeout_ms", 4000));
+    wait_until("the user", PATIENCE, || call(&mut shards.plain(0), "ACL SETUSER ada on >pw") == "OK");
+    shards.0[1].kill(0);
+    let mut client = shards.cluster(0);
+    expect(&mut client, &["ACL DELUSER ada => UNKNOWN...", "ACL DELUSER ada => UNKNOWN..."]);
+    expect(&mut client, &["FUNCTION DELETE gone => UNKNOWN..."]);
+    shards.0[1].start_node(0);
+    wait_until("the answer of all shards", PATIENCE, || call(&mut client, "ACL DELUSER ada") == "0");
+    expect(&mut shards.cluster(1), &["AUTH ada pw => WRONGPASS..."]);
 }
 
 #[test]

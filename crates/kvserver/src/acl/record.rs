@@ -95,12 +95,18 @@ fn change_parsed<T>(
         let (revision, record) = seen(&reply).ok_or_else(|| unexpected(&reply))?;
         let users = parse(record.as_ref())?;
         let (changed, result) = edit(&users).map_err(|message| KvError::Invalid { message })?;
-        let Some(changed) = changed else { return Ok((Arc::new(users), result)) };
+        // Without a change the record is written again. This may be the retry of a change that some
+        // shard lacks, and only a write waits for all of them.
+        let Some(record) = changed.as_ref().map(Directory::record).or(record) else {
+            return Ok((Arc::new(users), result));
+        };
         let key = Bytes::from_static(USERS);
         let watched = vec![Watched { database: RESERVED_DATABASE, key, revision }];
-        let calls = vec![call("SET", Some(changed.record()))];
+        let calls = vec![call("SET", Some(record))];
         match run(Program::Transaction { watched, calls })? {
-            Reply::Array(replies) if replies == [Reply::OK] => return Ok((Arc::new(changed), result)),
+            Reply::Array(replies) if replies == [Reply::OK] => {
+                return Ok((Arc::new(changed.unwrap_or(users)), result));
+            }
             Reply::NullArray => {}
             reply => return Err(unexpected(&reply)),
         }

@@ -43,17 +43,17 @@ impl Shards<'_> {
     /// Executes a program in shard 0, and answers when all shards have what it has changed.
     pub(super) fn change_shared(self, program: &Program, terms: Terms, port: Port) -> Answer<Program> {
         let batch = std::slice::from_ref(program);
-        let reply = self.run_in(FIRST_SHARD, batch, terms).remove(0)?;
+        let mut reply = self.run_in(FIRST_SHARD, batch, terms).remove(0)?;
         let name = |call: &Call| redis::find(&&call.words[..]).map_or("", |spec| spec.name);
-        let (first, has_failed) =
-            (program.calls().first().map_or("", name), matches!(reply, Reply::Error(_)));
+        let first = program.calls().first().map_or("", name);
         // Cluster clients send it to each shard, and the first one has deleted it for all.
         if port == Port::Cluster
             && first == "function|delete"
             && reply == Reply::Error(redis::NO_LIBRARY.into())
         {
-            return Ok(Reply::OK);
+            reply = Reply::OK;
         }
+        let has_failed = matches!(reply, Reply::Error(_));
         // A shard that lacks a script gets it when it is needed.
         if has_failed || !program.needs().writes || (first == "script|load" && program.calls().len() == 1) {
             return Ok(reply);
