@@ -34,7 +34,8 @@ pub(super) enum ShardCommand {
     },
     /// Add an empty cluster as a shard. It has no slots until `rebalance` or `move`
     Add {
-        /// Peer ports of the new cluster, which has the same cluster secret and CA certificate
+        /// Peer ports of the new cluster, which has the same cluster secret, password and CA
+        /// certificate
         #[arg(value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = address, required = true)]
         nodes: Vec<String>,
         #[command(flatten)]
@@ -149,15 +150,15 @@ fn settle(
 ) -> Result<Report, ClerkError> {
     let (mut progress, mut total) = (Progress::new(), 0);
     let (mut unasked, mut answered) = (VecDeque::new(), Instant::now());
-    let mut shown_problem = String::new();
+    let mut shown_problems = Vec::new();
     while !report.is_settled {
         total = report.slots_to_move.max(total);
         let keys = report.moving.as_ref().map_or(0, |moving| moving.keys);
         progress.slots(total - report.slots_to_move, total, keys);
-        if !report.problem.is_empty() && report.problem != shown_problem {
+        if !report.problem.is_empty() && !shown_problems.contains(&report.problem) {
             progress.end_line();
-            say!("kvctl: warning: {}. The cluster retries", report.problem);
-            shown_problem.clone_from(&report.problem);
+            say!("kvctl: warning: {}. The cluster retries", report.problem.trim_end_matches('.'));
+            shown_problems.push(report.problem.clone());
         }
         std::thread::sleep(PAUSE);
         if unasked.is_empty() {

@@ -53,6 +53,10 @@ fn is_elsewhere(address: &SocketAddr) -> bool {
 }
 
 impl Node {
+    pub(super) fn has_conf_password(&self) -> bool {
+        self.openings().password.lock(|password| password.reveal().is_some())
+    }
+
     /// Notes another password of the conf file.
     pub(super) fn note_password(&self, password: &Password) {
         if let Some(openings) = self.openings.get() {

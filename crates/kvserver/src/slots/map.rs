@@ -117,6 +117,11 @@ impl Map {
         Ok(())
     }
 
+    /// Cancels the removal of a shard. Its goal stays empty until the next wish.
+    pub(crate) fn keep(&mut self, id: ShardId) {
+        self.shards.entry(id).and_modify(|shard| shard.is_leaving = false);
+    }
+
     /// Gives all shards that stay equally many slots, and moves as few as possible.
     pub(crate) fn rebalance(&mut self) {
         let mut staying: Vec<&mut Shard> = self.shards.values_mut().filter(|it| !it.is_leaving).collect();
@@ -147,7 +152,9 @@ impl Map {
     pub(crate) fn assign(&mut self, slots: &Slots, to: ShardId) -> Result<(), String> {
         match self.shards.get(&to) {
             None => return Err(format!("there is no shard {to}")),
-            Some(shard) if shard.is_leaving => return Err(format!("shard {to} is being removed")),
+            Some(shard) if shard.is_leaving => {
+                return Err(format!("shard {to} is being removed; kvctl shard add cancels that"));
+            }
             Some(_) => {}
         }
         for (id, shard) in &mut self.shards {

@@ -36,17 +36,22 @@ impl ClientInterceptor for AsNode {
 }
 
 /// Why there are no answers.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
     /// Nothing was executed, and nothing will be.
+    #[error("{0}")]
     NotStarted(Refusal),
     /// The same: there is no connection, for this reason.
+    #[error("{0}")]
     Unreachable(String),
     /// The same: the caller has not logged in, or lacks a right.
+    #[error("{0}")]
     Refused(String),
     /// The same: the node runs an older release, which does not know the request.
+    #[error("{0}")]
     Unsupported(String),
     /// The programs may have been executed.
+    #[error("{0}")]
     Unknown(String),
 }
 

@@ -39,6 +39,8 @@ pub(crate) struct Description {
     pub(crate) offsets: Vec<(u64, u64)>,
     /// Its setting `cluster_port_offset`.
     pub(crate) port_offset: u16,
+    /// Its conf file has a password.
+    pub(crate) has_password: bool,
     /// Without foreign ones.
     pub(crate) keys: u64,
     pub(crate) used_memory: u64,

@@ -57,13 +57,14 @@ fn reported(place: &Place, arguments: &str) -> Value {
 
 /// The output of a command that fails while a node answers late.
 fn once_healthy(place: &Place, arguments: &str) -> String {
-    let mut printed = Vec::new();
-    wait_until(arguments, || {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
         let output = place.kvctl(&Vec::from_iter(arguments.split(' ')));
-        printed = output.stdout;
-        output.status.success()
-    });
-    String::from_utf8(printed).unwrap()
+        if output.status.success() {
+            return String::from_utf8(output.stdout).unwrap();
+        }
+        assert!(Instant::now() < deadline, "{arguments}: {}", text(&output));
+    }
 }
 
 fn column(report: &Value, name: &str) -> Value {
@@ -127,6 +128,35 @@ fn a_cluster_gets_a_shard_and_loses_it_again() {
         let report = reported(place, "shard remove 1");
         assert_eq!((column(&report, "slots"), column(&report, "keys")), (json!(["0-16383"]), json!([100])));
     }
+}
+
+#[test]
+fn a_cluster_with_a_password_takes_no_shard_without_one() {
+    let (host, new_host) = (own_host(), own_host());
+    let (first, second) = (place_at(&host, 1, "password=pw\n"), place_at(&new_host, 1, "cluster=second\n"));
+    let _nodes = [start_node(&first), start_node(&second)];
+    printed(&first, "shard enable");
+    let add = ["shard", "add", &format!("{new_host}:11000"), "--timeout-ms", "20000"];
+    assert_fails(&first.kvctl(&add), 1, "the new shard has no password");
+}
+
+#[test]
+fn a_removal_that_does_not_fit_can_be_cancelled() {
+    let (host, new_host) = (own_host(), own_host());
+    let (first, second) =
+        (place_at(&host, 1, "max_memory=1MiB\n"), place_at(&new_host, 1, "cluster=second\n"));
+    let _nodes = [start_node(&first), start_node(&second)];
+    let add = format!("shard add {new_host}:11000");
+    for command in ["shard enable", &add, "shard move 15495 --to 1"] {
+        printed(&first, command);
+    }
+    let commands = Vec::from_iter((0..30).map(|key| format!("SETRANGE {{a}}{key} 100000 x"))).join("\r\n");
+    assert_eq!(ask(&format!("{new_host}:11010"), &commands), ":100001\r\n".repeat(30));
+    assert_eq!(column(&reported(&first, "shard remove 1 --no-wait"), "is_leaving"), json!([false, true]));
+    printed(&first, &format!("{add} --no-wait"));
+    let report = reported(&first, "shard move 15495 --to 1");
+    assert_eq!(column(&report, "is_leaving"), json!([false, false]));
+    assert_eq!(report["shards"][1]["slots"], "15495");
 }
 
 #[test]

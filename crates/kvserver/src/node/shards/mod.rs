@@ -84,6 +84,7 @@ impl Node {
         Description {
             name: self.config.settings.cluster.clone(),
             port_offset: self.config.settings.later().cluster_port_offset,
+            has_password: self.has_conf_password(),
             used_memory: self.group.store.view().memory_bytes(),
             max_memory: self.group.memory_limit(),
             ownership: self.group.store.routes().map(|routes| Ownership::clone(&routes.own)),

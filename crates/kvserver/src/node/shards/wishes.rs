@@ -166,8 +166,10 @@ impl Node {
     /// Describes a cluster that is to become a shard, by its leader.
     fn candidate(&self, places: &[String], cluster: u64) -> Result<Description, Status> {
         let not_ready = |problem: String| Status::not_executed(Code::Unavailable, problem);
-        let problem = |problem| {
-            not_ready(format!("the new shard does not answer, or runs a release before 0.3.0: {problem}"))
+        let problem = |problem: String| {
+            let advice =
+                if problem.contains("unknown service") { ". Upgrade it to 0.3.0 or later" } else { "" };
+            not_ready(format!("the new shard does not answer: {problem}{advice}"))
         };
         let found = self.describe_nodes(places, |_| true).map_err(problem)?;
         match &found.ownership {
@@ -175,6 +177,9 @@ impl Node {
                 Err(Status::invalid_argument("these nodes are a shard of another cluster"))
             }
             _ if found.leader_place().is_none() => Err(not_ready("the new shard has no leader".to_owned())),
+            None if self.has_conf_password() && !found.has_password => Err(Status::invalid_argument(
+                "the new shard has no password, and would open the keys of all shards: give it that of this cluster",
+            )),
             None if found.keys > 0 => Err(Status::invalid_argument(format!(
                 "a new shard must be empty, and this one has {} keys",
                 found.keys
@@ -190,13 +195,16 @@ impl Node {
             let is_there = shard.nodes.iter().any(|place| places.contains(place));
             new.ownership.as_ref().map_or(is_there, |own| own.shard == *id && (is_there || own.copied > 0))
         };
-        if let Some((id, _)) = map.shards.iter().find(|it| is_same(*it)) {
+        if let Some((&id, _)) = map.shards.iter().find(|it| is_same(*it)) {
             // If they answer and have not joined, they have lost the data of that shard.
             let found = self.describe_nodes(&places, |it| it.ownership.is_some());
             let found = found.or_else(|_| self.describe_nodes(&places, |_| true)).map_err(unavailable)?;
-            let has_joined = found.ownership.is_some();
-            let message = format!("shard {id} has these addresses, and these nodes do not have its data");
-            return if has_joined { Ok(()) } else { Err(Status::invalid_argument(message)) };
+            if found.ownership.is_none() {
+                let message = format!("shard {id} has these addresses, and these nodes do not have its data");
+                return Err(Status::invalid_argument(message));
+            }
+            map.keep(id);
+            return Ok(());
         }
         let id = map.add(new.name.clone(), places).map_err(Status::invalid_argument)?;
         if dry_run {
@@ -226,10 +234,13 @@ impl Node {
             ))
         };
         match answers
-            .map_err(|failure| unavailable(format!("the new shard does not answer: {failure:?}")))?
+            .map_err(|failure| unavailable(format!("the new shard does not answer: {failure}")))?
             .0
             .remove(0)
         {
+            Ok(Reply::Error(error)) if error.contains("unknown command") => {
+                Err(refusal("upgrade all its nodes to 0.3.0 or later"))
+            }
             Ok(Reply::Error(error)) => Err(refusal(&error)),
             Ok(_) => Ok(()),
             Err(crate::command::KvError::Invalid { message }) => Err(refusal(&message)),
