@@ -127,10 +127,16 @@ impl Clerk {
     /// As [`Clerk::repeat_until_done`].
     pub(crate) fn replies(&self, mut programs: &[Program]) -> Result<Vec<Reply>, ClerkError> {
         let mut replies = Vec::with_capacity(programs.len());
-        let mut attempts = self.attempts();
+        let (mut attempts, mut attempt_timeout) = (self.attempts(), self.shared.config.attempt_timeout);
         while !programs.is_empty() {
-            let deadline = attempts.deadline.min(time::now() + self.shared.config.attempt_timeout);
-            match self.shared.endpoints.run(programs, deadline, self.read_mode) {
+            let began = time::now();
+            let deadline = attempts.deadline.min(began + attempt_timeout);
+            let result = self.shared.endpoints.run(programs, deadline, self.read_mode);
+            // Programs that need longer than an attempt would be cut off each time.
+            if time::now() >= began + attempt_timeout / 2 {
+                attempt_timeout *= 2;
+            }
+            match result {
                 Ok(answers) => {
                     let before = programs.len();
                     for answer in answers {
