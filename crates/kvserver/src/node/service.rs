@@ -19,7 +19,7 @@ use crate::group::{Answer, Group, Operation};
 use crate::keyspace::Pin;
 use crate::keyspace::dump::Parts;
 use crate::metrics::{Counter, Histogram, Registry};
-use crate::redis::Route;
+use crate::redis::{CROSS_SLOT, Route};
 use crate::service::{ExecuteOptions, Forwarding, Host, KvService};
 use crate::shards::Port;
 use crate::slots::{Elsewhere, ShardId};
@@ -97,7 +97,13 @@ impl Node {
         let (start, ClerkMetrics { duration, errors }) = (time::now(), &self.clerk_metrics);
         let answers = execute();
         duration.observe_many(time::now().saturating_duration_since(start), answers.len() as u64);
-        errors.add(answers.iter().filter(|it| it.is_err() && Elsewhere::of(it).is_none()).count() as u64);
+        // After these two, a clerk goes to the owner, or deletes slot by slot.
+        let is_detour = |error: &KvError| {
+            Elsewhere::of_error(error).is_some()
+                || matches!(error, KvError::Invalid { message } if message == CROSS_SLOT)
+        };
+        let failures = answers.iter().filter_map(|it| it.as_ref().err()).filter(|error| !is_detour(error));
+        errors.add(failures.count() as u64);
         let refused = batch.iter().take(answers.len()).filter(|it| it.route() == Route::Refused);
         refused.for_each(|_| self.cross_slot.increment());
         answers

@@ -34,7 +34,7 @@ use crate::front::{Front, Full, Terms};
 use crate::metrics::{Counter, Gauge, Histogram, Registry};
 use crate::redis::{self, monitor::Monitors, session::Listener};
 use crate::shards::Port;
-use crate::slots::Routes;
+use crate::slots::{Elsewhere, Routes};
 use crate::traces::Traces;
 
 /// Settings of the Redis door.
@@ -265,7 +265,7 @@ impl Metrics {
         let errors = |kind| {
             registry.counter(
                 "kv_request_errors_total",
-                "Requests the node had no answer to, by kind: not_appended may be repeated, outcome_unknown may have happened.",
+                "Requests that failed, by kind: not_appended is safe to retry, outcome_unknown may have taken effect, invalid is beyond a limit.",
                 &[("kind", kind)],
             )
         };
@@ -319,6 +319,8 @@ impl Metrics {
         match error {
             KvError::NotAppended { .. } => self.not_appended.increment(),
             KvError::OutcomeUnknown { .. } => self.outcome_unknown.increment(),
+            // A redirect is no failure.
+            _ if Elsewhere::of_error(error).is_some_and(|it| it.owner.is_some()) => {}
             KvError::Invalid { .. } => self.invalid.increment(),
         }
     }

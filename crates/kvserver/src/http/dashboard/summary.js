@@ -5,7 +5,7 @@ import { NONE, bar, bytes, count, duration, element, moment, number, percent, se
 // From this share on, memory is nearly full.
 const NEARLY_FULL = 0.9;
 
-// As the alert rules.
+// The thresholds of the alert rules.
 const CERTIFICATE_NOTICE_MS = 14 * 86400 * 1000;
 const FAILING_SHARE = 0.01;
 

@@ -118,7 +118,20 @@ impl History {
         }
     }
 
-    pub(super) fn apply(&mut self, sender: u64, update: Update) {
+    /// Takes the answers of the members to one question. Returns whether that completes the periods
+    /// until `ended_ms`.
+    pub(super) fn apply_round(&mut self, mut updates: Vec<(u64, Update)>, ended_ms: u64) -> bool {
+        let is_complete = updates.iter().all(|(_, update)| !update.is_partial);
+        // A member with a short history would move `known` past samples that have yet to arrive.
+        updates.retain(|(_, update)| is_complete || update.is_partial);
+        updates.into_iter().for_each(|(sender, update)| self.apply(sender, update));
+        if is_complete {
+            self.complete_ms = ended_ms;
+        }
+        is_complete
+    }
+
+    fn apply(&mut self, sender: u64, update: Update) {
         self.reports.extend(update.report.map(|report| (sender, report)));
         for sample in update.samples {
             let known = self.known.entry(sample.node).or_default();
@@ -256,6 +269,20 @@ mod tests {
         let requests: Vec<f32> =
             Timeline::new(&restarted.complete()).points.iter().map(|it| it.requests).collect();
         assert_eq!((requests, restarted.events.len()), (vec![4.0, 4.0, 4.0, 4.0, 4.0, 2.0], 1));
+    }
+
+    #[test]
+    fn a_member_that_has_just_restarted_leaves_no_hole_in_its_past() {
+        let [mut asker, mut survivor, mut restarted] = [(); 3].map(|()| History::default());
+        (1..=10).for_each(|period| survivor.add(sample(period, 2, 1, 1)));
+        restarted.add(sample(10, 2, 1, 1));
+        let mut round = || {
+            let update = |(id, asked): (u64, &History)| (id, asked.update_for(&asker.known, id, 4));
+            let updates = [(1, &survivor), (2, &restarted)].map(update).into();
+            asker.apply_round(updates, 10 * PERIOD_MS)
+        };
+        assert_eq!([round(), round(), round()], [false, false, true]);
+        assert_eq!(asker.complete().len(), 10);
     }
 
     #[test]

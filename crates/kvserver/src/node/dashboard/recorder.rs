@@ -164,15 +164,10 @@ fn fetch(node: &Node, ended_ms: u64) -> bool {
     let request = HistoryRequest { known: serde_json::json!(known).to_string() };
     let deadline = node.group.call_deadline(PATIENCE);
     let ask = move |channel: Channel| KvHistoryClient::new(channel).fetch(&request, deadline);
-    let mut is_complete = true;
-    for (id, heard) in survey(&node.transport, node.id, &members, deadline, ask) {
-        let Heard::Answer(answer) = heard else { continue };
-        let Ok(update) = serde_json::from_str::<Update>(&answer.json) else { continue };
-        is_complete &= !update.is_partial;
-        node.history.lock(|history| history.apply(id.0, update));
-    }
-    if is_complete {
-        node.history.lock(|history| history.complete_ms = ended_ms);
-    }
-    is_complete
+    let updates = survey(&node.transport, node.id, &members, deadline, ask).filter_map(|(id, heard)| {
+        let Heard::Answer(answer) = heard else { return None };
+        Some((id.0, serde_json::from_str::<Update>(&answer.json).ok()?))
+    });
+    let updates = updates.collect();
+    node.history.lock(|history| history.apply_round(updates, ended_ms))
 }
