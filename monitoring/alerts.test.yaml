@@ -22,7 +22,7 @@ tests:
           - exp_labels: {severity: warning, job: kvserver, instance: c}
             exp_annotations:
               summary: Node c does not answer
-              description: If most nodes are down, the cluster serves no requests. The log of the node says why it has ended.
+              description: If most nodes are down, the cluster serves no requests. The log of the node says why it has exited.
       - eval_time: 20m
         alertname: KvNoLeader
         exp_alerts:

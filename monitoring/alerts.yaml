@@ -8,7 +8,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.instance }} does not answer"
-          description: "If most nodes are down, the cluster serves no requests. The log of the node says why it has ended."
+          description: "If most nodes are down, the cluster serves no requests. The log of the node says why it has exited."
 
       - alert: KvNoLeader
         expr: kv_raft_has_leader == 0

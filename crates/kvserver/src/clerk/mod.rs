@@ -98,7 +98,7 @@ impl Default for ClerkConfig {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClerkError {
     /// The deadline passed and the operation certainly had no effect and never will have.
-    #[error("not done: {reason}")]
+    #[error("not executed, safe to retry: {reason}")]
     NotAppended {
         /// The error of the last attempt.
         reason: String,

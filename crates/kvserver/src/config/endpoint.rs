@@ -77,7 +77,9 @@ fn parse(text: &str, http_port: u16, complete: fn(&str) -> Option<String>) -> Re
     if authority.contains('@') {
         return Err("must not contain a password: put it into OTEL_EXPORTER_OTLP_HEADERS".to_owned());
     }
-    let shown = text.split('?').next().unwrap_or_default();
+    // A password with a slash reaches into the path.
+    let without_query = text.split('?').next().unwrap_or_default();
+    let shown = if text.contains('@') { "the value".to_owned() } else { format!("{without_query:?}") };
     let has_port =
         authority.rsplit_once(':').is_some_and(|(host, _)| !host.contains(':') || host.ends_with(']'));
     let (scheme, port) = match (is_encrypted, text.contains("://")) {
@@ -87,11 +89,11 @@ fn parse(text: &str, http_port: u16, complete: fn(&str) -> Option<String>) -> Re
     };
     let place = if has_port { authority.to_owned() } else { format!("{authority}:{port}") };
     let path = complete(path).filter(|path| path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'#'));
-    let path = path.ok_or_else(|| format!("{shown:?} has a path or a query that collectors do not have"))?;
+    let path = path.ok_or_else(|| format!("{shown} has a path or a query that collectors do not have"))?;
     // `Uri` accepts these three only percent-encoded.
     let path = path.replace('<', "%3C").replace('>', "%3E").replace('`', "%60");
     let url = format!("{scheme}://{place}{path}").parse().ok().filter(|_| is_place(&place));
-    url.map(Endpoint).ok_or_else(|| format!("{shown:?} is not a URL such as http://collector.example:4318"))
+    url.map(Endpoint).ok_or_else(|| format!("{shown} is not a URL such as http://collector.example:4318"))
 }
 
 #[cfg(test)]

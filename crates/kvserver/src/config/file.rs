@@ -56,10 +56,14 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<(Assignments, Vec<String>
         }
         let key_and_value = line.split_once('=').map(|(key, value)| (canonical(key), value));
         let is_word = |key: &str| !key.is_empty() && !key.contains([' ', '\t', ':']);
+        // A secret in base64 ends with `=`, and must not be shown as an unknown key.
+        let is_secret = line.ends_with('=') && line.contains(char::is_uppercase);
         let rest = lines.by_ref().map(|(_, line)| line);
         let (key, written) = match key_and_value {
             Some((key, written)) if is_key(&key) => (key, written),
-            Some((key, _)) if is_word(&key) => return Err(mistakes::unknown_key(&key, origin, rest)),
+            Some((key, _)) if is_word(&key) && !is_secret => {
+                return Err(mistakes::unknown_key(&key, origin, rest));
+            }
             _ => return Err(mistakes::bad_line(line, origin, rest)),
         };
         if let Some((_, first)) = assignments.get(&key).filter(|(value, _)| !value.is_empty()) {

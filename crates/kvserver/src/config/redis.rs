@@ -64,8 +64,9 @@ const ROWS: &[(&str, &str)] = &[
     ("maxmemory-samples maxmemory-eviction-tenacity lfu-* lazyfree-* active* hz dynamic-hz jemalloc-bg-thread disable-thp \
       oom-score-adj* *-cpulist tcp-backlog max-new-* bind-source-addr socket-mark-id lookahead",
         "Remove it: Moon has no such tuning."),
+    ("latency-tracking*", "Run `CONFIG SET` on each node. The value holds until the node restarts."),
     ("always-show-logo set-proc-title proc-title-template locale-collate crash-* ignore-warnings hide-user-data-from-log \
-      latency-tracking* slowlog-entry-* key-memory-histograms propagation-error-behavior shutdown-on-*",
+      slowlog-entry-* key-memory-histograms propagation-error-behavior shutdown-on-*",
         "Remove it: Moon has no such option."),
 ];
 

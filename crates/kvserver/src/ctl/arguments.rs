@@ -210,7 +210,7 @@ pub(super) enum Command {
     },
     /// Show or change the shards, and move slots between them
     ///
-    /// Any node of any shard takes these commands, and each may be repeated. The cluster moves the
+    /// Any node of any shard takes these commands, and each is safe to retry. The cluster moves the
     /// slots by itself, so a move goes on if kvctl is interrupted.
     Shard {
         #[command(subcommand)]

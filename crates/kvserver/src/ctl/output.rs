@@ -36,6 +36,7 @@ impl Output {
 
     pub(super) fn error(&self, kind: &str, message: &str) {
         if self.json {
+            let message = terminal::without_logins(message);
             self.line(json!({ "error": kind, "message": message }).to_string().as_bytes());
         } else {
             say!("kvctl: {message}");

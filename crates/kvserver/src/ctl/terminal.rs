@@ -32,7 +32,7 @@ pub fn show_usage(error: &clap::Error) -> u8 {
 }
 
 /// Replaces `USER:PASSWORD@` in all URLs of a message.
-fn without_logins(message: &str) -> String {
+pub(super) fn without_logins(message: &str) -> String {
     let mut parts = message.split("://");
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |text, part| match part.lines().next().and_then(|line| line.rfind('@')) {

@@ -67,7 +67,7 @@ pub(super) fn rows() -> Vec<Spec> {
         plain("config|rewrite", |_| Err("ERR settings are changed in the node's conf file".into())).flags(MANAGES)
             .doc("Refused: the node does not write its conf file."),
 
-        container("acl").doc("Shows and changes the users and their rights.")
+        container("acl").doc("Shows and changes the users and their permissions.")
             .differs("Users are kept with the data on all nodes: see [Users](security.md#users)."),
         plain("acl|cat [category]", categories).flags(OWN).doc("Lists the categories, or the commands of one."),
         local("acl|deluser username...", Local::Acl(Acl::DelUser)).flags(MANAGES).not_in_multi(NO_USERS_IN_MULTI)

@@ -20,7 +20,7 @@ pub(super) fn rows() -> Vec<Spec> {
     family("generic", "set sortedset list dangerous", TYPES_SINCE, [
         any(write("sort key [BY pattern] [LIMIT offset count] [GET pattern...] [ASC|DESC] [ALPHA] [STORE destination]", sort))
             .found_keys(("", 0), destination, OW | UPDATE).flags(DENYOOM).doc("Sorts the elements of a collection, and optionally stores them.")
-            .differs("`ALPHA` compares bytes, whatever the locale. Patterns need the right to all keys."),
+            .differs("`ALPHA` compares bytes, whatever the locale. Patterns need permission for all keys."),
         any(read("sort_ro key [BY pattern] [LIMIT offset count] [GET pattern...] [ASC|DESC] [ALPHA]", sort_only))
             .doc("Sorts the elements of a collection."),
     ])

@@ -66,7 +66,7 @@ pub(crate) struct Gate {
 
 impl Gate {
     pub(crate) fn new(node: Arc<dyn Host>, metrics: &Registry) -> Gate {
-        let help = "Calls on the peer port that were refused for a missing login or right.";
+        let help = "Calls on the peer port that were refused for a missing login or permission.";
         let refusals = metrics.counter("kv_peer_port_refusals_total", help, &[]);
         Gate { node, refusals, log: Throttle::default() }
     }

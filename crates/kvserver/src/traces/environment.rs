@@ -62,6 +62,15 @@ impl Environment {
         let (share, follows_parent) = parse(named("OTEL_TRACES_SAMPLER"), sampler).unwrap_or((None, true));
         let share = share.or_else(|| parse(named("OTEL_TRACES_SAMPLER_ARG"), str::parse));
         let headers = pairs(&option("HEADERS").map(|(_, text)| text).unwrap_or_default());
+        if headers.iter().any(|(name, value)| !is_header(name, value)) {
+            tracing::warn!("a header in OTEL_EXPORTER_OTLP_HEADERS is ignored: HTTP forbids its characters");
+        }
+        let (certificate, key) = (path("CLIENT_CERTIFICATE"), path("CLIENT_KEY"));
+        if certificate.is_some() != key.is_some() {
+            tracing::warn!(
+                "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and _CLIENT_KEY are ignored unless both are set"
+            );
+        }
         Environment {
             endpoint,
             share,
@@ -73,7 +82,7 @@ impl Environment {
                 .unwrap_or(false),
             timeout: parse(option("TIMEOUT"), milliseconds),
             authorities: path("CERTIFICATE"),
-            identity: path("CLIENT_CERTIFICATE").zip(path("CLIENT_KEY")),
+            identity: certificate.zip(key),
         }
     }
 }

@@ -67,6 +67,10 @@ fn flags_of_redis_get_their_keys_and_no_error_shows_a_password() {
         (&["check", "--requirepass=hunter2"], 2, "password_file=FILE"),
         (&["check", "--password", "hunter2"], 2, "`password=VALUE`"),
         (&["check", "--set", "requirepass hunter2"], 2, "KEY=VALUE"),
+        (&["check", "--set", "password", "hunter2"], 2, "KEY=VALUE"),
+        (&["--set", "password", "hunter2"], 2, "KEY=VALUE"),
+        (&["check", "--set", "traces_endpoint=https://me:hunter2/x@host"], 1, "not a URL"),
+        (&["ctl", "--json", "-e", "redis://:hunter2@127.0.0.1:1", "status"], 2, ""),
         (&["check", "--set", "requirepass=hunter2"], 1, "password_file=FILE"),
         (&["ctl", "-e", "redis://:hunter2@127.0.0.1:1", "status"], 2, "peer port"),
     ] {
@@ -74,4 +78,9 @@ fn flags_of_redis_get_their_keys_and_no_error_shows_a_password() {
         assert_fails(&output, code, advice);
         assert!(!text(&output).contains("hunter2"), "{}", text(&output));
     }
+    let wrapped = std::fs::read_to_string(&conf).unwrap() + "cluster_secret=\nQx9hunter2Zk=\n";
+    std::fs::write(&conf, wrapped).unwrap();
+    let output = place.kvserver(&["check"]).output().unwrap();
+    assert_fails(&output, 1, "key=value");
+    assert!(!text(&output).contains("hunter2"), "{}", text(&output));
 }

@@ -91,7 +91,7 @@ pub(crate) fn run(
     let announcer = std::thread::spawn({
         let (shards, stopping) = (shards.clone(), Arc::clone(&stopping));
         let pids: Vec<u32> = nodes.iter().map(|node| node.child.id()).collect();
-        move || announce(&shards, wanted_shards.is_some(), &pids, &stopping)
+        move || announce(&shards, shard_count.is_some(), &pids, &stopping)
     });
 
     let is_told_to_stop = watch(&mut signals, &mut nodes, &program);
@@ -99,7 +99,7 @@ pub(crate) fn run(
     let result = if is_told_to_stop {
         stop(nodes, Instant::now() + stop_time, &mut signals)
     } else {
-        Err("every node has ended".to_owned())
+        Err("every node has exited".to_owned())
     };
     if announcer.join().is_err() {
         return Err("the thread that announces the cluster panicked".to_owned());
@@ -255,9 +255,9 @@ fn command_line(program: &Path, arguments: &[String]) -> String {
 
 fn describe(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
-        (Some(code), _) => format!("ended with status {code}"),
+        (Some(code), _) => format!("exited with status {code}"),
         (None, Some(signal)) => format!("was killed by signal {signal}"),
-        (None, None) => format!("ended: {status}"),
+        (None, None) => format!("exited: {status}"),
     }
 }
 

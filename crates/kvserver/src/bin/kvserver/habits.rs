@@ -30,6 +30,11 @@ pub(super) fn arranged(program: &Command, mut words: Vec<OsString>) -> Vec<OsStr
 
 /// Replaces the error for an unknown flag, if flags are settings of Redis or keys of the conf file.
 pub(super) fn explained(program: &Command, words: &[OsString], error: clap::Error) -> clap::Error {
+    // clap would quote the next word, which may be a password.
+    let lacks_value = |pair: &[OsString]| pair[0] == "--set" && !pair[1].to_string_lossy().contains('=');
+    if error.use_stderr() && words.windows(2).any(lacks_value) {
+        return clap::Error::raw(ErrorKind::InvalidValue, "--set takes KEY=VALUE, as one word");
+    }
     let flags = words.iter().filter_map(|word| word.to_str()?.split('=').next());
     let unknown =
         flags.filter(|flag| find(program, flag).is_none()).filter_map(|flag| flag.strip_prefix("--"));

@@ -44,7 +44,7 @@ const SINGLE_DATA: &str = "data/single";
         kvserver cluster -n 3 --shards 3     three shards of three nodes each\n  \
         kvserver cluster -f conf/test.conf   all nodes of a conf file\n  \
         kvserver --id 0 -f conf/test.conf    one of them\n\n\
-        SIGTERM and SIGINT shut a node down gracefully; a second signal ends it at once. SIGHUP reloads the log level, the \
+        SIGTERM and SIGINT shut a node down gracefully; a second signal makes it exit at once. SIGHUP reloads the log level, the \
         password and the certificates, and reopens the log file. A node without log_file or nohup stops when its \
         terminal is closed. SIGUSR1 prints the state of each fiber."
 )]
