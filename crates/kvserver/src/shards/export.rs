@@ -29,9 +29,6 @@ use crate::value::{Collection, Value};
 /// Bytes of effects in one entry, about. A longer value is large.
 const PART_BYTES: usize = 64 << 10;
 
-/// Other fibers get a turn after so many keys of a pass. A client's write needs several turns.
-const TURN_KEYS: usize = 256;
-
 /// The slots are frozen after so many rounds of changes, however many are left.
 const MAX_ROUNDS: usize = 32;
 
@@ -154,7 +151,7 @@ impl Shards<'_> {
             |database, key, _| {
                 Effect::Remove { database, key }.put(&mut effects);
                 // A removal takes as long as a key with its value.
-                if effects.len() < PART_BYTES / 8 {
+                if effects.len() < PART_BYTES / 4 {
                     Ok(())
                 } else {
                     send(std::mem::take(&mut effects), false)
@@ -172,13 +169,9 @@ fn visit(
     is_wanted: impl Fn(u16) -> bool,
     mut each: impl FnMut(u8, Bytes, Item) -> Result<(), String>,
 ) -> Result<(), String> {
-    let (mut result, mut visited) = (Ok(()), 0_usize);
+    let mut result = Ok(());
     for database in 0..DATABASES {
         pin.visit_stored(database, false, |key, _, held| {
-            visited += 1;
-            if visited.is_multiple_of(TURN_KEYS) {
-                fiber_runtime::yield_now();
-            }
             if result.is_ok() && is_wanted(slot(key)) && !is_hidden(database, key) {
                 result = each(database, Bytes::copy_from_slice(key), held.datum().item);
             }
