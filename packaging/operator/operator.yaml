@@ -652,7 +652,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: "moon-operator:0.3.0"
+          image: "moon-operator:0.4.0"
           imagePullPolicy: IfNotPresent
           args:
             - run
