@@ -54,6 +54,8 @@ mod durable;
 
 mod front;
 
+mod hash;
+
 mod per_thread;
 
 mod runtime;
@@ -61,6 +63,8 @@ mod runtime;
 mod stop;
 
 mod stream;
+
+mod tunable;
 
 mod rdb;
 

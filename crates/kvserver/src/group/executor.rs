@@ -31,10 +31,11 @@ use crate::command::{DatabaseCounts, KvError, Origin, Program, Refusal, Reply};
 use crate::keyspace::draft::MAX_WORK;
 use crate::keyspace::{Audience, Bounds, Draft, Pending, Usage};
 use crate::machine::KvMachine;
+use crate::tunable::Tunable;
 use crate::{legacy, redis, runtime};
 
 /// Most jobs of one round.
-const ROUND_JOBS: usize = 1024;
+const ROUND_JOBS: Tunable = Tunable::new(1024, &[1024, 2]);
 
 /// A round ends when its entries have so many bytes.
 const ROUND_BYTES: usize = 256 << 10;
@@ -85,8 +86,8 @@ pub(super) fn run(group: &Group) {
     let mut taken = Vec::new();
     loop {
         let received = match &executor.chain {
-            Some(_) => queue.recv_many_until(&mut taken, ROUND_JOBS, time::now() + IDLE),
-            None => queue.recv_many(&mut taken, ROUND_JOBS).map_err(|_| RecvTimeoutError::Closed),
+            Some(_) => queue.recv_many_until(&mut taken, ROUND_JOBS.get(), time::now() + IDLE),
+            None => queue.recv_many(&mut taken, ROUND_JOBS.get()).map_err(|_| RecvTimeoutError::Closed),
         };
         match received {
             Ok(_) => {}

@@ -12,9 +12,10 @@ use crate::command::stop::{OUT_OF_MEMORY, Stop};
 use crate::command::{Call, Command, KvError, Outcome, Program, Refusal, Reply};
 use crate::keyspace::Draft;
 use crate::redis::{self, Needs, Route};
+use crate::tunable::Tunable;
 
 /// Most bytes of replies in one receipt.
-const RECEIPT_BYTES: usize = 32 << 10;
+const RECEIPT_BYTES: Tunable = Tunable::new(32 << 10, &[32 << 10, 32 << 10, 64]);
 
 /// The answer to one operation.
 pub(crate) type Answer<T> = Result<<T as Operation>::Output, KvError>;
@@ -183,10 +184,10 @@ impl Operation for Program {
     }
 
     fn receipt(earlier: &[Answer<Program>], last: &Answer<Program>) -> Bytes {
-        if earlier.is_empty() && Program::answer_bytes(last) <= RECEIPT_BYTES {
+        if earlier.is_empty() && Program::answer_bytes(last) <= RECEIPT_BYTES.get() {
             return encode_answers(std::slice::from_ref(last), Types::All);
         }
-        let mut room = RECEIPT_BYTES;
+        let mut room = RECEIPT_BYTES.get();
         let kept = |answer: &Answer<Program>| match room.checked_sub(Program::answer_bytes(answer)) {
             Some(left) => {
                 room = left;

@@ -17,7 +17,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use foldhash::HashMap;
 use raft_core::core::NodeId;
 
 use crate::command::effect::Effect;
@@ -25,6 +24,7 @@ use crate::command::events::Topic;
 use crate::command::program::encode_replies_with;
 use crate::command::reply::Types;
 use crate::command::{Call, Reply, random};
+use crate::hash::HashMap;
 use crate::keyspace::Draft;
 use crate::keyspace::reserved::OWNERSHIP;
 use crate::redis::blocking::{self, Wanted};

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::sync::{Semaphore, Spin};
+use fiber_runtime::{no_yield, time};
 
 use super::Group;
 use super::operation::Context;
@@ -41,7 +42,7 @@ impl Group {
     pub(crate) fn slow_script(&self, least: Duration) -> Option<bool> {
         self.scripts
             .running
-            .lock(|running| running.iter().find(|(began, ..)| began.elapsed() >= least).map(|it| it.2))
+            .lock(|running| running.iter().find(|(began, ..)| time::now() >= *began + least).map(|it| it.2))
     }
 
     /// Lets scripts call `INFO`, and counts their commands. Only the first call counts.
@@ -68,7 +69,7 @@ impl Scripts {
         program: &Program,
         context: &mut Context<'_>,
     ) -> Result<Reply, KvError> {
-        let (began, killed) = (Instant::now(), Arc::<AtomicBool>::default());
+        let (began, killed) = (time::now(), Arc::<AtomicBool>::default());
         // The last tenth of the time is for the reply.
         let until = began + context.deadline.saturating_duration_since(began) * 9 / 10;
         let session = Session {
@@ -80,7 +81,8 @@ impl Scripts {
         };
         let is_function = redis::name_of_program(program).starts_with("fcall");
         self.running.lock(|running| running.push((began, Arc::clone(&killed), is_function)));
-        let (reply, notes) = session.run(|| redis::run(draft, program));
+        // The state of a script is in thread-locals, and all simulated nodes share one thread.
+        let (reply, notes) = no_yield(|| session.run(|| redis::run(draft, program)));
         self.running.lock(|running| running.retain(|(_, other, _)| !Arc::ptr_eq(other, &killed)));
         if context.version >= RESERVED_SINCE {
             context.texts.extend(notes.texts);
@@ -88,7 +90,7 @@ impl Scripts {
         context.has_missed |= notes.has_missed;
         // It has waited for most of its time, so it may be retried.
         if notes.stop == Some(Stop::Late)
-            && began.elapsed() < began.saturating_duration_since(context.arrived)
+            && time::now() - began < began.saturating_duration_since(context.arrived)
         {
             draft.take_stop();
             draft.undo();
@@ -121,7 +123,7 @@ impl Scripts {
     /// Stops the scripts that have run for `least` or longer. Returns whether there are any.
     pub(super) fn kill(&self, least: Duration) -> bool {
         self.running.lock(|running| {
-            let slow = running.iter().filter(|(began, ..)| began.elapsed() >= least);
+            let slow = running.iter().filter(|(began, ..)| time::now() >= *began + least);
             // Relaxed: no other data depends on it.
             slow.map(|(_, killed, _)| killed.store(true, Ordering::Relaxed)).count() > 0
         })

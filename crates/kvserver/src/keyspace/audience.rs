@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use foldhash::HashMap;
 
 use crate::command::events::{Events, Topic};
+use crate::hash::HashMap;
 
 #[derive(Default)]
 pub(crate) struct Audience {

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use fiber_runtime::sync::{Notified, Notify, Spin};
+use fiber_runtime::sync::{Notified, Notify, Semaphore, Spin};
 
 use super::contents::{Item, Value};
 use crate::command::change::{Change, Event, Scope};
@@ -48,6 +48,9 @@ const BATCH_BYTES: usize = 256;
 
 /// Most holdings that are kept. A watch that needs an older one is told that its changes are gone.
 const MAX_HOLDINGS: usize = 1024;
+
+/// Most large values that watches send at a time: each is a copy. Further ones wait.
+const MAX_LARGE_PARTS: usize = 8;
 
 /// One change. Its key stands in [`Batch::packed`] from `start` on, and its value behind the key.
 #[derive(Debug)]
@@ -276,6 +279,8 @@ pub(crate) struct Changes {
     news: Notify,
     /// From there to the watches.
     told: Notify,
+    /// A watch holds a permit while it sends a large value.
+    pub(crate) large_parts: Semaphore,
 }
 
 /// Counts a watch until it is dropped.
@@ -345,6 +350,7 @@ impl Default for Changes {
             watches: AtomicUsize::new(0),
             news: Notify::new(),
             told: Notify::new(),
+            large_parts: Semaphore::new(MAX_LARGE_PARTS),
         }
     }
 }

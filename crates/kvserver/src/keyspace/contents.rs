@@ -372,6 +372,12 @@ impl View {
         self.contents.published.load(Ordering::Acquire)
     }
 
+    /// Whether a revision before the published one is pinned.
+    #[cfg(feature = "sim")]
+    pub(crate) fn has_old_pin(&self) -> bool {
+        self.contents.horizon().revision < self.published()
+    }
+
     /// About how much memory the keys and values take. Equal on every node at equal revisions.
     pub(crate) fn memory_bytes(&self) -> u64 {
         self.contents.memory_bytes.load(Ordering::Relaxed)

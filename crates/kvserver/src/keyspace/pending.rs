@@ -10,12 +10,12 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use foldhash::HashMap;
 
 use super::contents::{Item, Value};
 use super::draft::Changes;
 use super::sessions::SessionRecord;
 use crate::command::program::DATABASES;
+use crate::hash::HashMap;
 
 /// A table keeps memory for so many keys while it is empty.
 const KEPT_KEYS: usize = 4096;

@@ -14,15 +14,16 @@ use std::time::Instant;
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
-use foldhash::HashMap;
 
 use crate::command::random;
+use crate::hash::HashMap;
+use crate::tunable::Tunable;
 
 /// Marks the ticket of a node in another shard.
 const REMOTE: u64 = 1 << 63;
 
 /// Most bytes that the receipts of such tickets take, and what each takes beside its answers.
-const REMOTE_BYTES: usize = 8 << 20;
+const REMOTE_BYTES: Tunable = Tunable::new(8 << 20, &[8 << 20, 8 << 20, 1 << 10]);
 const RECEIPT_BYTES: usize = 64;
 
 #[derive(Debug)]
@@ -87,7 +88,7 @@ impl Receipts {
             self.remote.lock(|remote| {
                 remote.bytes += answers.len() + RECEIPT_BYTES;
                 remote.receipts.push_back(receipt);
-                while remote.bytes > REMOTE_BYTES
+                while remote.bytes > REMOTE_BYTES.get()
                     && let Some((applied, _, answers)) = remote.receipts.pop_front()
                 {
                     remote.bytes -= answers.len() + RECEIPT_BYTES;

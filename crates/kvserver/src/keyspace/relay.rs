@@ -12,12 +12,13 @@ use fiber_runtime::time;
 use super::notices::Notice;
 use crate::command::codec::{DecodeError, Reader, put_bytes, put_varint};
 use crate::command::events::Message;
+use crate::tunable::Tunable;
 
 /// Most bytes that are kept. A reader that lags more gets [`Notice::Gap`].
-const KEPT_BYTES: usize = 32 << 20;
+const KEPT_BYTES: Tunable = Tunable::new(32 << 20, &[32 << 20, 2 << 10]);
 
 /// About the most bytes of one answer.
-const ANSWER_BYTES: usize = 1 << 20;
+const ANSWER_BYTES: Tunable = Tunable::new(1 << 20, &[1 << 20, 128]);
 
 /// Changed keys are noted for so long after a reader has asked for them.
 const CHANGES_TIME: Duration = Duration::from_secs(5);
@@ -55,7 +56,7 @@ impl Relay {
         self.kept.lock(|kept| {
             kept.bytes += encoded.iter().map(|(_, notice)| notice.len() + 32).sum::<usize>();
             kept.notices.extend(encoded);
-            while kept.bytes > KEPT_BYTES
+            while kept.bytes > KEPT_BYTES.get()
                 && let Some((index, notice)) = kept.notices.pop_front()
             {
                 (kept.lost, kept.bytes) = (index, kept.bytes - notice.len() - 32);
@@ -111,7 +112,7 @@ impl Kept {
         for (index, notice) in
             self.notices.range(self.notices.partition_point(|(index, _)| *index <= after)..)
         {
-            if out.len() >= ANSWER_BYTES && *index > last {
+            if out.len() >= ANSWER_BYTES.get() && *index > last {
                 return (out, last);
             }
             add(&mut out, *index, notice);

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
-use foldhash::HashMap;
 
 use super::{Pin, is_hidden};
 use crate::command::effect::Effect;
+use crate::hash::HashMap;
 use crate::slots::{Slots, slot};
 
 /// Most bytes of edits that wait. Beyond it, changed values are sent whole.

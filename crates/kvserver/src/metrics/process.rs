@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use fiber_runtime::sim::is_simulated;
+
 use super::text::Text;
 
 /// Linux reports times in ticks of this length on every architecture.
@@ -25,10 +27,20 @@ pub struct Usage {
     pub started: f64,
 }
 
+/// Reads a file of the kernel. A simulated host has none: their figures would differ in each run.
+fn read(path: impl AsRef<Path>) -> std::io::Result<String> {
+    if is_simulated() { Err(std::io::ErrorKind::NotFound.into()) } else { fs::read_to_string(path) }
+}
+
+/// The ID of this process; 1 on a simulated host.
+pub(crate) fn id() -> u32 {
+    if is_simulated() { 1 } else { std::process::id() }
+}
+
 /// Reads the kernel's figures; zeros where `/proc` is not there.
 pub fn usage() -> Usage {
     let mut usage = Usage::default();
-    if let Ok(status) = fs::read_to_string("/proc/self/status") {
+    if let Ok(status) = read("/proc/self/status") {
         for line in status.lines() {
             let Some((key, value)) = line.split_once(':') else { continue };
             let number = || value.split_whitespace().next().and_then(|number| number.parse::<u64>().ok());
@@ -40,7 +52,7 @@ pub fn usage() -> Usage {
             }
         }
     }
-    if let Ok(stat) = fs::read_to_string("/proc/self/stat") {
+    if let Ok(stat) = read("/proc/self/stat") {
         // The program's name stands in parentheses and may hold blanks; fields are counted behind
         // it.
         let fields: Vec<&str> =
@@ -56,7 +68,7 @@ pub fn usage() -> Usage {
 
 /// A figure of the kernel that it gives in KiB; 0 if it is not there.
 pub(crate) fn kernel_bytes(file: &str, name: &str) -> u64 {
-    let text = fs::read_to_string(file).unwrap_or_default();
+    let text = read(file).unwrap_or_default();
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     let number = line.and_then(|line| line.split_whitespace().next()).and_then(|number| number.parse().ok());
     number.unwrap_or(0_u64) * 1024
@@ -65,18 +77,18 @@ pub(crate) fn kernel_bytes(file: &str, name: &str) -> u64 {
 /// The memory that this process may take: that of the machine, or the limit of its control group
 /// or of one above it.
 pub(crate) fn usable_memory_bytes() -> u64 {
-    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let groups = read("/proc/self/cgroup").unwrap_or_default();
     let own = groups.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default();
     let limits = Path::new(own).ancestors().filter_map(|group| {
         let file = Path::new("/sys/fs/cgroup").join(group).join("memory.max");
-        fs::read_to_string(file).ok()?.trim().parse().ok()
+        read(file).ok()?.trim().parse().ok()
     });
     limits.fold(kernel_bytes("/proc/meminfo", "MemTotal:"), u64::min)
 }
 
 /// When the machine was started, in seconds since 1970.
 fn boot_time() -> f64 {
-    let text = fs::read_to_string("/proc/stat").unwrap_or_default();
+    let text = read("/proc/stat").unwrap_or_default();
     let time = text.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse().ok());
     time.unwrap_or(0.0)
 }
@@ -98,7 +110,9 @@ pub fn encode(out: &mut String) {
         usage.started,
     );
     text.gauge("process_threads", "Threads of the process.", usage.threads);
-    if let Ok(descriptors) = fs::read_dir("/proc/self/fd") {
+    if !is_simulated()
+        && let Ok(descriptors) = fs::read_dir("/proc/self/fd")
+    {
         text.gauge("process_open_fds", "Open file descriptors.", descriptors.count());
     }
 }

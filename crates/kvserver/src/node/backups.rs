@@ -27,7 +27,8 @@ use fiber_runtime::{offload, time};
 
 use self::archive::Archive;
 use super::Node;
-use super::space::{free_and_total, needed_bytes};
+use super::space::needed_bytes;
+use super::volume::Volume;
 use crate::command::{BackupStatus, NodeStatus, Role};
 use crate::durable::{self, NewFile};
 use crate::keyspace::Totals;
@@ -202,7 +203,7 @@ fn fill(node: &Node, parts: Parts, directory: &Path, mut file: &File) -> io::Res
 
 /// Refuses to write `bytes` if the node then lacks room for its own data.
 fn check_room(node: &Node, directory: &Path, bytes: u64) -> io::Result<()> {
-    let (free, total) = free_and_total(directory)?;
+    let (free, total) = Volume::REAL.free_and_total(directory)?;
     let is_shared = directory.metadata()?.dev() == node.config.settings.data.metadata()?.dev();
     let needed = if is_shared { needed_bytes(node.group.store.summary().live_bytes, total) } else { 0 };
     // With the margin of the node itself.

@@ -44,6 +44,10 @@ pub(super) fn limit_connections(settings: &Settings, peers: usize) -> Connection
         http: http::Config::default().max_connections,
         rpc: settings.max_connections,
     };
+    // Simulated connections have no descriptors.
+    if fiber_runtime::sim::is_simulated() {
+        return wanted;
+    }
     let reserved = open_files() + OWN_FILES + MEMBER_CONNECTIONS + FILES_PER_PEER * peers;
     let files = raise(reserved + wanted.resp + wanted.http + wanted.rpc);
     let limits = share(files.saturating_sub(reserved), wanted);

@@ -7,15 +7,14 @@
 //! refuses to start if there is one.
 
 use std::io;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use raft_core::core::NodeId;
-use raft_core::wal::is_damage;
+use raft_core::wal::{Disk as _, is_damage};
 
 use super::NodeError;
+use super::volume::Volume;
 use crate::config::is_quote;
-use crate::durable;
 
 /// Opening quotes that a misnamed directory may begin with. The empty one is for names that only
 /// end oddly.
@@ -35,10 +34,10 @@ pub(super) fn path(data: &Path, id: NodeId) -> PathBuf {
 ///
 /// # Errors
 /// It cannot be made, or the node's data is in a misnamed one.
-pub(super) fn prepare(data: &Path, id: NodeId) -> Result<PathBuf, NodeError> {
+pub(super) fn prepare(volume: &Volume, data: &Path, id: NodeId) -> Result<PathBuf, NodeError> {
     check(data, id)?;
     let path = path(data, id);
-    make_private(data, &path).map_err(|source| NodeError::Data { path: path.clone(), source })?;
+    volume.create_private(data, &path).map_err(|source| NodeError::Data { path: path.clone(), source })?;
     Ok(path)
 }
 
@@ -59,34 +58,21 @@ pub(super) fn check(data: &Path, id: NodeId) -> Result<(), NodeError> {
     Err(NodeError::Data { path, source: io::Error::other(advice) })
 }
 
-fn make_private(data: &Path, path: &Path) -> io::Result<()> {
-    if let Some(parent) = data.parent() {
-        durable::create_directory(parent, 0o777)?;
-    }
-    durable::create_directory(path, 0o700)?;
-    // Earlier versions let every user of the machine read it.
-    if path.metadata()?.permissions().mode() & 0o077 != 0 {
-        std::fs::set_permissions(path, PermissionsExt::from_mode(0o700))?;
-    }
-    Ok(())
-}
-
 /// Whether a node has, or had, data in its directory. The directory of snapshots is made after the
 /// log is durable.
-pub(super) fn has_data(path: &Path) -> io::Result<bool> {
-    let names = match path.join("wal").read_dir() {
-        Ok(names) => names,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return path.join("snapshots").try_exists(),
+pub(super) fn has_data(volume: &Volume, path: &Path) -> io::Result<bool> {
+    match volume.list(&path.join("wal")) {
+        Ok(names) if names.iter().any(|name| name.ends_with(".wal")) => return Ok(true),
         // The log reports the damage when it is opened.
         Err(error) if is_damage(&error) => return Ok(true),
-        Err(error) => return Err(error),
-    };
-    for name in names {
-        if name.as_ref().is_err_and(is_damage) || name?.path().extension().is_some_and(|kind| kind == "wal") {
-            return Ok(true);
-        }
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
     }
-    path.join("snapshots").try_exists()
+    match volume.list(&path.join("snapshots")) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) if !is_damage(&error) => Err(error),
+        _ => Ok(true),
+    }
 }
 
 fn holds_log(path: &Path) -> bool {
@@ -137,6 +123,8 @@ fn find_node(dir: &Path, id: NodeId, depth: usize) -> Option<PathBuf> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
 
     /// Data of node 0 in a directory of this name, below one of its own.
@@ -153,10 +141,12 @@ mod tests {
         for name in ["kv # fast", "kv\t# fast", "kv\"", "kv # on /dev/sda", "kv' # it's fast"] {
             let (folder, node) = place(name);
             let data = folder.path().join("kv");
-            let error = prepare(&data, NodeId(0)).expect_err("the node must not start empty").to_string();
+            let error = prepare(&Volume::REAL, &data, NodeId(0))
+                .expect_err("the node must not start empty")
+                .to_string();
             assert!(error.contains(&format!("the data of node 0 is in {node:?}")), "{error}");
             assert!(!data.exists(), "nothing was made");
-            prepare(&data, NodeId(1)).expect("there is no data of node 1");
+            prepare(&Volume::REAL, &data, NodeId(1)).expect("there is no data of node 1");
         }
     }
 
@@ -164,25 +154,25 @@ mod tests {
     fn other_directories_beside_the_data_are_of_no_account() {
         for name in ["kv2", "kv#1", "kv-old", "other # kv"] {
             let (folder, _) = place(name);
-            prepare(&folder.path().join("kv"), NodeId(0)).expect(name);
+            prepare(&Volume::REAL, &folder.path().join("kv"), NodeId(0)).expect(name);
         }
         let (folder, node) = place("kv");
         std::fs::create_dir_all(folder.path().join("kv # old/node-0/wal")).unwrap();
-        assert_eq!(prepare(&folder.path().join("kv"), NodeId(0)).unwrap(), node);
+        assert_eq!(prepare(&Volume::REAL, &folder.path().join("kv"), NodeId(0)).unwrap(), node);
     }
 
     #[test]
     fn a_directory_has_data_as_soon_as_its_log_is_durable_and_until_all_of_it_is_gone() {
         let (_folder, node) = place("kv");
-        assert!(has_data(&node).unwrap());
+        assert!(has_data(&Volume::REAL, &node).unwrap());
         std::fs::remove_file(node.join("wal/0000000000000001.wal")).unwrap();
         std::fs::write(node.join("wal/LOCK"), "").unwrap();
         std::fs::write(node.join("wal/0000000000000001.tmp"), "").unwrap();
-        assert!(!has_data(&node).unwrap());
+        assert!(!has_data(&Volume::REAL, &node).unwrap());
         std::fs::create_dir(node.join("snapshots")).unwrap();
-        assert!(has_data(&node).unwrap(), "the log is lost");
+        assert!(has_data(&Volume::REAL, &node).unwrap(), "the log is lost");
         std::fs::remove_dir_all(node.join("wal")).unwrap();
-        assert!(has_data(&node).unwrap(), "the log is lost");
+        assert!(has_data(&Volume::REAL, &node).unwrap(), "the log is lost");
     }
 
     #[test]
@@ -190,8 +180,8 @@ mod tests {
         let (folder, node) = place("kv");
         std::fs::set_permissions(&node, PermissionsExt::from_mode(0o755)).unwrap();
         let mode = |path: PathBuf| path.metadata().unwrap().permissions().mode() & 0o777;
-        assert_eq!(mode(prepare(&folder.path().join("kv"), NodeId(0)).unwrap()), 0o700);
-        assert_eq!(mode(prepare(&folder.path().join("a/b/new"), NodeId(0)).unwrap()), 0o700);
+        assert_eq!(mode(prepare(&Volume::REAL, &folder.path().join("kv"), NodeId(0)).unwrap()), 0o700);
+        assert_eq!(mode(prepare(&Volume::REAL, &folder.path().join("a/b/new"), NodeId(0)).unwrap()), 0o700);
         assert_eq!(mode(folder.path().join("a/b/new")), 0o700);
     }
 }

@@ -1,20 +1,20 @@
 //! The file system under the log and the snapshots, with the sync that `sync=none` leaves out.
 //! It reports a lack of room to [`Space`], and measures the fsyncs of the log.
 
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
 
-use raft_core::wal::{Disk, DiskFile, RealDisk, is_full};
+use fiber_runtime::time;
+use raft_core::wal::{Disk, DiskFile, is_full};
 
 use super::space::Space;
+use super::volume::{Volume, VolumeFile};
 use crate::config::SyncMode;
 use crate::metrics::{Histogram, Registry};
 
-/// [`RealDisk`], synced or not.
-#[derive(Clone, Debug)]
+/// A [`Volume`], synced or not.
+#[derive(Clone)]
 pub(super) struct NodeDisk {
     sync: SyncMode,
     space: Arc<Space>,
@@ -41,15 +41,14 @@ impl NodeDisk {
 }
 
 /// An open file of a [`NodeDisk`].
-#[derive(Debug)]
 pub(super) struct NodeFile {
-    file: File,
+    file: VolumeFile,
     disk: NodeDisk,
     path: PathBuf,
 }
 
 impl NodeFile {
-    fn new(file: File, disk: &NodeDisk, path: &Path) -> NodeFile {
+    fn new(file: VolumeFile, disk: &NodeDisk, path: &Path) -> NodeFile {
         NodeFile { file, disk: disk.clone(), path: path.to_owned() }
     }
 
@@ -61,41 +60,41 @@ impl NodeFile {
 
 impl Disk for NodeDisk {
     type File = NodeFile;
-    type Lock = <RealDisk as Disk>::Lock;
+    type Lock = <Volume as Disk>::Lock;
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        RealDisk.create_dir(path)
+        self.space.volume().create_dir(path)
     }
 
     fn create(&self, path: &Path) -> io::Result<NodeFile> {
-        Ok(NodeFile::new(self.noted(path, RealDisk.create(path))?, self, path))
+        Ok(NodeFile::new(self.noted(path, self.space.volume().create(path))?, self, path))
     }
 
     fn open(&self, path: &Path) -> io::Result<NodeFile> {
-        Ok(NodeFile::new(RealDisk.open(path)?, self, path))
+        Ok(NodeFile::new(self.space.volume().open(path)?, self, path))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        RealDisk.list(dir)
+        self.space.volume().list(dir)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.noted(to, RealDisk.rename(from, to))
+        self.noted(to, self.space.volume().rename(from, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        RealDisk.remove(path)
+        self.space.volume().remove(path)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         match self.sync {
-            SyncMode::Full => RealDisk.sync_dir(dir),
+            SyncMode::Full => self.space.volume().sync_dir(dir),
             SyncMode::None => Ok(()),
         }
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<Self::Lock>> {
-        RealDisk.lock(path)
+        self.space.volume().lock(path)
     }
 }
 
@@ -125,10 +124,10 @@ impl DiskFile for NodeFile {
         hanging::wait(&self.path);
         match self.disk.sync {
             SyncMode::Full => {
-                let start = Instant::now();
+                let start = time::now();
                 DiskFile::sync_data(&self.file)?;
                 if self.is_segment() {
-                    self.disk.fsyncs.observe(start.elapsed());
+                    self.disk.fsyncs.observe(time::now() - start);
                 }
                 Ok(())
             }
@@ -175,7 +174,7 @@ mod tests {
 
     #[test]
     fn the_log_gives_up_its_spare_files_before_the_disk_is_full() {
-        let (folder, space) = (tempfile::tempdir().unwrap(), Arc::new(Space::default()));
+        let (folder, space) = (tempfile::tempdir().unwrap(), Arc::new(Space::new(Volume::REAL)));
         let file = NodeDisk::new(SyncMode::Full, space.clone(), &Registry::new())
             .create(&folder.path().join("file"))
             .unwrap();

@@ -68,17 +68,25 @@ mod shards;
 
 mod signals;
 
+#[cfg(feature = "sim")]
+#[doc(hidden)]
+pub mod sim;
+
 mod space;
 
 mod startup;
 
 mod status;
 
+mod supervisor;
+
 mod survey;
 
 mod surroundings;
 
 mod vanished;
+
+mod volume;
 
 mod watches;
 
@@ -100,7 +108,6 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use raft_core::core::NodeId;
 use raft_core::replica::{RaftService, Replica, RpcTransport};
-use raft_core::wal::RealDisk;
 
 pub use certificates::check_certificates;
 pub use process::{NodeError, Options, check, run, run_reloading, run_with, warnings};
@@ -198,6 +205,7 @@ impl Node {
         id: NodeId,
         options: Options,
         config: Config,
+        volume: volume::Volume,
         transport: Arc<RpcTransport>,
         pool: Pool,
     ) -> Node {
@@ -212,9 +220,9 @@ impl Node {
         let calls = CallMetrics::new();
         let diagnostics = Diagnostics::new().pool("forward", &pool).calls(&calls);
         let path = directory::path(&config.settings.data, id);
-        let roster = Arc::new(Roster::new(host::conf(&config, id, options), path, Arc::new(RealDisk)));
+        let roster = Arc::new(Roster::new(host::conf(&config, id, options), path, Arc::new(volume.clone())));
         let monitors = Arc::<Monitors>::default();
-        let space = Arc::<space::Space>::default();
+        let space = Arc::new(space::Space::new(volume));
         let host = Surroundings { id, transport: Arc::clone(&transport), space: Arc::clone(&space) };
         let group_config = surroundings::group_config(&config.settings, id, options);
         Node {

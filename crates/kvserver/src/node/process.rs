@@ -1,4 +1,4 @@
-//! The process of a node: waits for a reason to stop, and reports why the node ended.
+//! The process of a node: its logging, signals and runtime.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,19 +8,19 @@ use std::time::Duration;
 
 use fiber_runtime::sync::Mutex;
 use fiber_runtime::sync::channel::Sender;
-use fiber_runtime::{FiberBuilder, JoinHandle, Runtime};
+use fiber_runtime::{FiberBuilder, Runtime};
 use raft_core::core::NodeId;
 use raft_core::replica::ReplicaError;
 use rustix::fs::Mode;
 use signal_hook::consts::{SIGHUP, SIGUSR1};
 use signal_hook::iterator::Signals;
 
-use super::comparison::repair;
 use super::reload::{self, Reload};
-use super::running::Running;
 use super::signals::{Terminal, stop_signals};
-use super::startup::{load_password, load_secret, no_traces, start_with};
-use super::{Node, check_certificates, directory, manager};
+use super::startup::{load_password, load_secret, no_traces, start_on};
+use super::supervisor::{Event, MAX_EVENTS, Stop, supervise};
+use super::volume::Volume;
+use super::{check_certificates, directory, manager};
 use crate::command::APPLICATION_VERSION;
 use crate::config::{Config, LogFormat, Settings};
 use crate::logging;
@@ -87,23 +87,6 @@ pub enum NodeError {
         /// Why.
         source: Arc<ReplicaError>,
     },
-}
-
-/// Why a node is to end.
-#[derive(Debug)]
-enum Stop {
-    Signal(i32),
-    InputClosed,
-    /// It has no place in its cluster.
-    Refused(NodeError),
-    Failed(Arc<ReplicaError>),
-}
-
-/// What the main fiber of a node waits for.
-enum Event {
-    Stop(Stop),
-    /// The state of the node differs from that of the majority, and the report says how.
-    Differs(String),
 }
 
 /// How a node is run, beside its configuration.
@@ -199,7 +182,7 @@ fn run_node(config: Config, id: u64, options: Options, read: Option<reload::Read
         LogFormat::Json => logging::Format::Json,
     };
     let (_logging, log) = logging::init_with(format, &settings.log_level, settings.log_file.as_deref())?;
-    let (stop, stops) = fiber_runtime::sync::channel::bounded(4);
+    let (stop, stops) = fiber_runtime::sync::channel::bounded(MAX_EVENTS);
     let (hangup, hangups) = fiber_runtime::sync::channel::bounded(1);
     let terminal = Terminal::find().filter(|_| settings.log_file.is_none());
     listen_for_stop(stop.clone(), options.stop_with_stdin, read.is_some().then_some(hangup), terminal)?;
@@ -207,8 +190,8 @@ fn run_node(config: Config, id: u64, options: Options, read: Option<reload::Read
         .map_err(|source| NodeError::System { action: "listen for SIGUSR1", source })?;
 
     let runtime = runtime(&settings)?;
-    let running = runtime.block_on(move || start_with(config, NodeId(id), options));
-    let mut running = match running {
+    let running = runtime.block_on(move || start_on(Volume::REAL, config, NodeId(id), options));
+    let running = match running {
         Ok(running) => running,
         Err(error) => {
             runtime.stop(Duration::ZERO);
@@ -223,7 +206,7 @@ fn run_node(config: Config, id: u64, options: Options, read: Option<reload::Read
         resp: running.resp.as_ref().map(|(handle, _)| handle.clone()),
     });
     let reload = reload.map(|reload| Arc::new(Mutex::new(reload)));
-    let (running, reason) = runtime.block_on(move || {
+    let result = runtime.block_on(move || {
         manager::tell(manager::READY);
         manager::keep_telling();
         if let Some(reload) = reload.clone() {
@@ -234,31 +217,8 @@ fn run_node(config: Config, id: u64, options: Options, read: Option<reload::Read
             };
             FiberBuilder::new().name("reload").spawn(follow).detach();
         }
-        loop {
-            watch(&mut running, &stop);
-            let report = match stops.recv().unwrap_or(Event::Stop(Stop::InputClosed)) {
-                Event::Stop(reason) => return (Some(running), reason),
-                Event::Differs(report) => report,
-            };
-            let mut reload = reload.as_ref().map(|reload| reload.lock());
-            let mut config = running.node.config.clone();
-            reload.iter().for_each(|reload| config.settings.clone_from(&reload.settings));
-            running = match repair(running, &report, config, options) {
-                Ok(running) => running,
-                Err(error) => return (None, Stop::Refused(error)),
-            };
-            reload.iter_mut().for_each(|reload| reload.follow(&running));
-        }
+        supervise(running, options, &stop, &stops, reload.as_deref())
     });
-    manager::tell(manager::STOPPING);
-    match &reason {
-        Stop::Signal(signal) => tracing::info!(signal, "stopping"),
-        Stop::InputClosed => tracing::info!("stopping: the program that started this node has ended"),
-        Stop::Refused(error) => tracing::error!(%error, "stopping"),
-        Stop::Failed(error) => tracing::error!(%error, "stopping: the replica cannot go on"),
-    }
-    let grace = if matches!(reason, Stop::Failed(_)) { Duration::ZERO } else { settings.stop_timeout_ms };
-    runtime.block_on(move || running.map(|running| running.stop(grace)));
     let report = runtime.stop(Duration::from_millis(100));
     // Fibers that wait for ever are cancelled. One that does not end then holds something up.
     if report.leftover.is_empty() {
@@ -266,44 +226,7 @@ fn run_node(config: Config, id: u64, options: Options, read: Option<reload::Read
     } else {
         tracing::warn!(%report, "stopped");
     }
-    match reason {
-        Stop::Failed(source) => Err(NodeError::Failed { id, source }),
-        Stop::Refused(error) => Err(error),
-        Stop::Signal(_) | Stop::InputClosed => Ok(()),
-    }
-}
-
-/// Sends an event when the node cannot go on as it is.
-fn watch(running: &mut Running, events: &Sender<Event>) {
-    let spawn = |name: &'static str, wait: Box<dyn FnOnce() -> Option<Event> + Send>| {
-        let events = events.clone();
-        // Full or closed: the node is stopping already.
-        FiberBuilder::new()
-            .name(name)
-            .spawn(move || drop(wait().map(|event| events.try_send(event))))
-            .detach();
-    };
-    let (agent, comparing) = (running.agent.take(), running.comparing.take());
-    let node = Arc::clone(&running.node);
-    spawn("watch-cluster", Box::new(|| wait_for_refusal(agent?).map(Event::Stop)));
-    spawn("watch-state", Box::new(|| comparing?.join().ok()?.map(Event::Differs)));
-    spawn("watch", Box::new(move || wait_for_failure(&node).map(Event::Stop)));
-}
-
-/// Waits until the member code finds no place for the node. `None` if the node was asked to stop.
-fn wait_for_refusal(agent: JoinHandle<Result<(), NodeError>>) -> Option<Stop> {
-    let panicked = |_| {
-        Err(NodeError::System { action: "join the cluster", source: io::Error::other("a fiber panicked") })
-    };
-    agent.join().unwrap_or_else(panicked).err().map(Stop::Refused)
-}
-
-/// Waits until the replica cannot go on. `None` if the node was asked to stop.
-fn wait_for_failure(node: &Node) -> Option<Stop> {
-    while node.group.replica.get().is_none() && !node.is_stopping() {
-        node.pause(Duration::from_millis(100));
-    }
-    node.group.replica.get()?.wait_fatal().map(Stop::Failed)
+    result
 }
 
 fn runtime(settings: &Settings) -> Result<Runtime, NodeError> {

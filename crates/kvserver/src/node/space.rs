@@ -13,9 +13,7 @@
 //! overwrite needs room. So a node keeps a file `ballast`. When the file system refuses a write,
 //! the node removes that file, and counts as full until it can make the file again.
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -25,10 +23,12 @@ use fiber_runtime::{FiberBuilder, offload, time};
 use raft_core::core::NodeId;
 use raft_core::core::{Member, Role};
 use raft_core::replica::Replica;
-use raft_core::wal::{self, DiskFile as _};
+use raft_core::wal::{self, Disk as _, DiskFile as _};
 
+use super::volume::Volume;
 use super::{Node, directory};
 use crate::machine::KvMachine;
+use crate::tunable::Tunable;
 
 /// Interval between two checks of the free space.
 const PERIOD: Duration = Duration::from_millis(200);
@@ -43,17 +43,14 @@ const PLENTY: u64 = 16 << 30;
 const RELIEF_PERIOD: Duration = Duration::from_secs(2);
 
 /// Room for the log: the bytes that may be written between two checks, and the next segments.
-const LOG_ROOM: u64 = 32 << 20;
+const LOG_ROOM: Tunable = Tunable::new(32 << 20, &[64 << 10]);
 
 /// Name of the file in the directory of a node that keeps room for removals.
 const BALLAST: &str = "ballast";
 
-/// With fewer free inodes a disk is full: a node needs some for a segment and a snapshot.
-const MIN_INODES: u64 = 4;
-
 /// The free space of a node's disk at the last check.
-#[derive(Debug, Default)]
 pub(super) struct Space {
+    volume: Volume,
     free_bytes: AtomicU64,
     total_bytes: AtomicU64,
     is_full: AtomicBool,
@@ -63,6 +60,21 @@ pub(super) struct Space {
 }
 
 impl Space {
+    pub(super) fn new(volume: Volume) -> Space {
+        Space {
+            volume,
+            free_bytes: AtomicU64::new(0),
+            total_bytes: AtomicU64::new(0),
+            is_full: AtomicBool::new(false),
+            is_scarce: AtomicBool::new(false),
+            is_refused: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn volume(&self) -> &Volume {
+        &self.volume
+    }
+
     /// Bytes that this process may still write.
     pub(super) fn free_bytes(&self) -> u64 {
         self.free_bytes.load(Ordering::Relaxed)
@@ -97,19 +109,19 @@ impl Space {
     /// Notes that a write in the directory of the node found no room, and gives up the ballast.
     pub(super) fn note_refusal(&self, dir: &Path) {
         self.is_refused.store(true, Ordering::Relaxed);
-        let _ = std::fs::remove_file(dir.join(BALLAST)); // it may be gone already
+        self.volume.release(&dir.join(BALLAST));
     }
 
     /// Makes the ballast if it is missing, and notes whether there is room for it. Blocks the
     /// thread.
     fn keep_ballast(&self, dir: &Path, bytes: u64) {
         let path = dir.join(BALLAST);
-        if path.metadata().is_ok_and(|file| file.len() == bytes) && !self.is_refused.load(Ordering::Relaxed) {
+        let size = self.volume.open(&path).and_then(|file| file.size());
+        if size.is_ok_and(|size| size == bytes) && !self.is_refused.load(Ordering::Relaxed) {
             return;
         }
         // Twice its size must fit, or it would take back the very room that it has given.
-        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&path);
-        match file.and_then(|file| file.allocate(0, 2 * bytes).and_then(|()| file.set_len(bytes))) {
+        match self.volume.reserve(&path, bytes) {
             Err(error) if wal::is_full(&error) => self.note_refusal(dir),
             _ => self.is_refused.store(false, Ordering::Relaxed),
         }
@@ -185,23 +197,14 @@ pub(super) fn watch(node: &Arc<Node>, replica: &Replica<KvMachine>, dir: &Path) 
     FiberBuilder::new().name("space").spawn(body).detach();
 }
 
-/// Returns [`free_and_total`] for the directory of a node, and keeps its ballast. Blocks the
-/// thread.
+/// Returns [`Volume::free_and_total`] for the directory of a node, and keeps its ballast. Blocks
+/// the thread.
 fn measure(space: &Space, dir: &Path, live_bytes: u64) -> io::Result<(u64, u64)> {
-    let (free, total) = free_and_total(dir)?;
+    let (free, total) = space.volume.free_and_total(dir)?;
     if free >= needed_bytes(live_bytes, total) {
         space.keep_ballast(dir, needed_bytes(0, total) / 4);
     }
     Ok((free, total))
-}
-
-/// Bytes of the disk that `path` is on: those that this process may still write, and all. Without
-/// free inodes it may write none.
-pub(super) fn free_and_total(path: &Path) -> io::Result<(u64, u64)> {
-    let disk = rustix::fs::statvfs(path)?;
-    // File systems that make inodes on demand report none at all.
-    let has_inodes = disk.f_files == 0 || disk.f_favail >= MIN_INODES;
-    Ok((if has_inodes { disk.f_bavail * disk.f_frsize } else { 0 }, disk.f_blocks * disk.f_frsize))
 }
 
 fn look(node: &Node, free: u64, total: u64) {
@@ -225,7 +228,7 @@ fn look(node: &Node, free: u64, total: u64) {
 
 /// What a node must be able to write to make room: a snapshot of its data, and its log meanwhile.
 pub(super) fn needed_bytes(live_bytes: u64, total: u64) -> u64 {
-    live_bytes + live_bytes / 8 + LOG_ROOM.min(total / 8)
+    live_bytes + live_bytes / 8 + (LOG_ROOM.get() as u64).min(total / 8)
 }
 
 /// Removes what can be removed, and lets another node lead if it has room.
@@ -254,7 +257,7 @@ mod tests {
 
     #[test]
     fn a_disk_is_full_until_there_is_room_and_a_margin() {
-        let space = Space::default();
+        let space = Space::new(Volume::REAL);
         assert!(!space.note(100 << 20, 80 << 20) && !space.is_full());
         assert!(space.note(79 << 20, 80 << 20) && space.is_full());
         assert!(
@@ -266,7 +269,7 @@ mod tests {
 
     #[test]
     fn after_a_refused_write_a_disk_is_full_until_the_ballast_is_back() {
-        let (folder, space) = (tempfile::tempdir().unwrap(), Space::default());
+        let (folder, space) = (tempfile::tempdir().unwrap(), Space::new(Volume::REAL));
         let ballast = || folder.path().join(BALLAST).metadata().ok().map(|file| file.len());
         space.keep_ballast(folder.path(), 4096);
         assert_eq!(ballast(), Some(4096));

@@ -29,6 +29,7 @@ use super::running::Running;
 use super::shards::{ShardsService, record_members};
 use super::surroundings::ClockService;
 use super::vanished::leave_vanished_leaders;
+use super::volume::Volume;
 use super::watches::tell_watches;
 use super::{Node, certificates, directory};
 use crate::clerk::Credentials;
@@ -39,13 +40,18 @@ use crate::service::KvService;
 use crate::service::gate::Gate;
 use crate::service::login::LoginService;
 use crate::traces::Traces;
+use crate::tunable::Tunable;
 use crate::wire::proto::{KvClockServer, KvShardsServer};
 use crate::{http, resp};
 
 /// What a frame with one entry takes beside it, at most.
 const FRAME_OVERHEAD: usize = 64 << 10;
 /// Smaller segments of the log would cost more syncs than they free space.
-const SMALLEST_SEGMENT: u64 = 4 << 20;
+const SMALLEST_SEGMENT: Tunable = Tunable::new(4 << 20, &[32 << 10]);
+/// Alignment of the batches of the log.
+const BLOCK_BYTES: Tunable = Tunable::new(4096, &[512]);
+/// Size of the parts in which a snapshot is sent.
+const CHUNK_BYTES: Tunable = Tunable::new(1 << 20, &[1 << 20, 2 << 10]);
 
 /// Starts everything, in order. Called in a fiber.
 #[cfg(test)]
@@ -53,15 +59,26 @@ pub(super) fn start(config: Config, id: NodeId) -> Result<Running, NodeError> {
     start_with(config, id, Options::default())
 }
 
+/// The same with options.
+#[cfg(test)]
+pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result<Running, NodeError> {
+    start_on(Volume::REAL, config, id, options)
+}
+
 /// Starts everything, in order. A node without data may have to wait for others before it takes
 /// part; it does so on a fiber of its own. Called in a fiber.
-pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result<Running, NodeError> {
+pub(super) fn start_on(
+    volume: Volume,
+    config: Config,
+    id: NodeId,
+    options: Options,
+) -> Result<Running, NodeError> {
     let addresses = listen_addresses(&config, id.0)?;
     let settings = config.settings.clone();
     let tls = certificates::load(&config, id.0)?;
-    let path = directory::prepare(&settings.data, id)?;
-    let has_data =
-        directory::has_data(&path).map_err(|source| NodeError::Data { path: path.clone(), source })?;
+    let path = directory::prepare(&volume, &settings.data, id)?;
+    let has_data = directory::has_data(&volume, &path)
+        .map_err(|source| NodeError::Data { path: path.clone(), source })?;
 
     let channels = channel_config(&settings, tls.as_ref());
     // Every connection to another node comes from the pool or the transport, and begins with this.
@@ -71,7 +88,7 @@ pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result
         .with_login(login.clone());
     let cluster = xxh3_64(settings.cluster.as_bytes());
     let transport = Arc::new(RpcTransport::with_login(cluster, &BTreeMap::new(), &channels, login));
-    let node = Arc::new(Node::new(id, options, config.clone(), Arc::clone(&transport), pool));
+    let node = Arc::new(Node::new(id, options, config.clone(), volume, Arc::clone(&transport), pool));
     node.group.store.changes().set_limit(settings.watch_history_bytes);
     if let Some(traces) = Traces::start(&settings, id.0, &node.metrics).map_err(no_traces)? {
         assert!(node.traces.set(traces).is_ok(), "a node starts once");
@@ -317,14 +334,17 @@ pub(super) fn replica_config(
     replica.tick = settings.tick_ms;
     replica.snapshot_log_bytes = settings.snapshot_log_bytes as u64;
     // Whole segments are removed, so several must fit into what is kept.
-    replica.segment_bytes = (replica.snapshot_log_bytes / 4).clamp(SMALLEST_SEGMENT, replica.segment_bytes);
+    let smallest = SMALLEST_SEGMENT.get() as u64;
+    replica.segment_bytes = (replica.snapshot_log_bytes / 4).clamp(smallest, replica.segment_bytes);
+    replica.fill_bytes = smallest / 4;
+    replica.block_bytes = BLOCK_BYTES.get() as u32;
     // An older snapshot is of no use without the log after it, which is gone.
     replica.snapshots.keep = 1;
     replica.snapshot_wal_bytes = (4 * replica.snapshot_log_bytes).max(2 * replica.segment_bytes);
     replica.max_pending_bytes = settings.max_inflight_bytes;
     replica.max_command_bytes = settings.max_frame_bytes - FRAME_OVERHEAD;
     // A part of a snapshot must fit into a frame.
-    replica.chunk_bytes = replica.chunk_bytes.min(settings.max_frame_bytes / 2);
+    replica.chunk_bytes = CHUNK_BYTES.get().min(settings.max_frame_bytes / 2);
     replica.core.max_append_bytes = replica.core.max_append_bytes.min(settings.max_frame_bytes / 2);
     replica.core.heartbeat_ticks = settings.heartbeat_ticks();
     replica.core.election_ticks = settings.election_ticks();

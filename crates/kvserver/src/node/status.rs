@@ -17,7 +17,7 @@ impl Node {
         let mut status = NodeStatus {
             id: self.id.0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            pid: std::process::id(),
+            pid: process::id(),
             uptime_ms: time::now().saturating_duration_since(self.started).as_millis() as u64,
             applied_index: summary.applied_index,
             revision: summary.revision,

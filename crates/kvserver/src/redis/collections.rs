@@ -238,7 +238,7 @@ pub(super) fn sample(collection: &Collection, count: i64) -> impl Iterator<Item 
     let (length, wanted) = (collection.len(), count.unsigned_abs() as usize);
     let wanted = if count < 0 && length > 0 { wanted } else { wanted.min(length) };
     // A shuffle that only notes the places that it has changed.
-    let mut moved = foldhash::HashMap::<usize, usize>::default();
+    let mut moved = crate::hash::HashMap::<usize, usize>::default();
     (0..wanted).filter_map(move |drawn| {
         if count < 0 || wanted == length {
             return collection.at(if count < 0 { random::below(length) } else { drawn });

@@ -1,7 +1,6 @@
 //! Scripts: `EVAL` and its relatives, and what `redis.call` reaches.
 
 use std::borrow::Cow;
-use std::time::Instant;
 
 use bytes::Bytes;
 
@@ -312,10 +311,14 @@ impl Calls<'_, '_> {
             }
             Run::Local(_) => Err(NOT_ALLOWED.into()),
             _ => {
-                let start = Instant::now();
+                let start = fiber_runtime::time::now();
                 let reply = self.on_keys(spec, words);
                 if let Some(listener) = self.session.surroundings.listener.get() {
-                    listener.note_call(spec, start.elapsed(), matches!(reply, Reply::Error(_)));
+                    listener.note_call(
+                        spec,
+                        fiber_runtime::time::now() - start,
+                        matches!(reply, Reply::Error(_)),
+                    );
                 }
                 Ok(reply)
             }

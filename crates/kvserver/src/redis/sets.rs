@@ -67,7 +67,7 @@ impl Operation {
                 smallest..smallest + 1
             }
         };
-        let mut seen = foldhash::HashSet::default();
+        let mut seen = crate::hash::HashSet::default();
         metered(draft, sets[walked].iter().flat_map(Collection::iter)).filter(move |(member, _)| {
             let has = |set: &Collection| change(draft) && set.get(member).is_some();
             match self {

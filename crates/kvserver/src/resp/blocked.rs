@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fiber_runtime::sync::{Notify, Spin};
 use fiber_runtime::time;
-use foldhash::HashMap;
 
 use super::lease::{Lease, number, unexpected};
 use super::reply::Answer;
@@ -15,6 +14,7 @@ use super::server::Door;
 use crate::command::program::decode_replies_with;
 use crate::command::reply::Types;
 use crate::command::{Call, KvError, Refusal, Reply, random};
+use crate::hash::HashMap;
 use crate::redis::blocking::AWAIT;
 use crate::shards::Port;
 use crate::slots::{Elsewhere, Routes, ShardId};

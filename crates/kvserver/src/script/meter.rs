@@ -2,7 +2,9 @@
 //! neither.
 
 use std::cell::{Cell, RefCell};
+use std::time::{Duration, Instant};
 
+use fiber_runtime::{sim, time};
 use mlua::{Lua, Value};
 
 use super::{Patience, Stop};
@@ -26,17 +28,33 @@ pub(super) const MAX_BYTES: usize = 64 << 20;
 /// Most results of one function: the stack of Lua has no room for more.
 const MAX_RESULTS: usize = 7000;
 
+/// What a script is charged in the simulator each time it reads the clock.
+const SIMULATED_STEP: Duration = Duration::from_micros(100);
+
 thread_local! {
     /// The meter of the script that this thread runs.
     static PATIENCE: RefCell<Option<Patience>> = const { RefCell::new(None) };
     static STOP: Cell<Option<Stop>> = const { Cell::new(None) };
     /// Work since the clock was read.
     static WORK: Cell<usize> = const { Cell::new(0) };
+    /// The sum of these steps for the program in progress.
+    static SIMULATED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
 /// Begins a program. If one of its scripts is stopped, no further one of them runs.
 pub(crate) fn begin_program() {
     STOP.set(None);
+    SIMULATED.take();
+}
+
+/// The time for a script. A simulated clock stands still while code runs, so there a script pays
+/// for its work, and an endless one times out.
+pub(super) fn now() -> Instant {
+    if cfg!(feature = "sim") && sim::is_simulated() {
+        SIMULATED.set(SIMULATED.get() + SIMULATED_STEP);
+        return time::now() + SIMULATED.get();
+    }
+    time::now()
 }
 
 /// Begins a script.

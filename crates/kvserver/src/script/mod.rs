@@ -97,7 +97,7 @@ impl Patience {
         if self.killed.load(Ordering::Relaxed) {
             return Some(Stop::Killed);
         }
-        (Instant::now() >= self.until).then_some(Stop::Late)
+        (meter::now() >= self.until).then_some(Stop::Late)
     }
 }
 

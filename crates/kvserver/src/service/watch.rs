@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Code, Status};
-use fiber_runtime::sync::Semaphore;
 use fiber_runtime::{time, with_timeout, yield_now};
 
 use super::gate;
@@ -34,10 +33,7 @@ const MAX_WATCHES: usize = 10_000;
 /// Bytes of changes in one message; a single change may take more.
 const PART_BYTES: usize = 64 << 10;
 
-/// Most parts under way with a value that is larger than [`PART_BYTES`]: each of them is a copy.
-static LARGE_PARTS: Semaphore = Semaphore::new(8);
-
-/// A client that does not take such a part for so long loses its watch, and may continue it.
+/// A client that does not take a larger part for so long loses its watch, and may continue it.
 const LARGE_PATIENCE: Duration = Duration::from_secs(60);
 
 fn unavailable(reason: impl ToString) -> Status {
@@ -166,7 +162,7 @@ impl proto::KvWatch for KvService {
             let is_large = changes.iter().any(|change| change.value.len() > PART_BYTES);
             let part = part(changes, place);
             if is_large {
-                let _room = LARGE_PARTS.acquire();
+                let _room = self.node.group().store.changes().large_parts.acquire();
                 with_timeout(LARGE_PATIENCE, || parts.send(&part))
                     .unwrap_or_else(|_| Err(unavailable("the client does not take a large value")))?;
             } else {

@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::time;
-use foldhash::HashMap;
 
 use super::driver::record;
 use super::{Chore, Shards, command, words};
@@ -20,14 +19,16 @@ use crate::command::Program;
 use crate::command::edit::{Edit, Kind};
 use crate::command::effect::Effect;
 use crate::command::program::DATABASES;
+use crate::hash::HashMap;
 use crate::keyspace::contents::Item;
 use crate::keyspace::tap::{Changed, Listener};
 use crate::keyspace::{Pin, is_hidden};
 use crate::slots::{self, Decision, Move, Ownership, Phase, Step, slot};
+use crate::tunable::Tunable;
 use crate::value::{Collection, Value};
 
 /// Bytes of effects in one entry, about. A longer value is large.
-const PART_BYTES: usize = 64 << 10;
+const PART_BYTES: Tunable = Tunable::new(64 << 10, &[64 << 10, 256]);
 
 /// The slots are frozen after so many rounds of changes, however many are left.
 const MAX_ROUNDS: usize = 32;
@@ -82,7 +83,7 @@ impl Shards<'_> {
             (parts.bytes, time) = (0, time.max(pin.time()));
             parts.add_changes(&pin, changed)?;
             parts.send(None)?;
-            if parts.bytes <= PART_BYTES {
+            if parts.bytes <= PART_BYTES.get() {
                 break;
             }
             if parts.bytes > former / 2 {
@@ -151,7 +152,7 @@ impl Shards<'_> {
             |database, key, _| {
                 Effect::Remove { database, key }.put(&mut effects);
                 // A removal takes as long as a key with its value.
-                if effects.len() < PART_BYTES / 4 {
+                if effects.len() < PART_BYTES.get() / 4 {
                     Ok(())
                 } else {
                     send(std::mem::take(&mut effects), false)
@@ -230,7 +231,7 @@ impl Parts<'_> {
         let edits = sent
             .zip(edits)
             .and_then(|(sent, edits)| leads_to(sent, &edits, self.time, &value).then_some(edits));
-        let is_large = edits.is_some() || value.len() > PART_BYTES;
+        let is_large = edits.is_some() || value.len() > PART_BYTES.get();
         let deadline = if is_large { 0 } else { deadline };
         match (edits, value.string_len(), &value) {
             (Some(edits), ..) => {
@@ -261,7 +262,7 @@ impl Parts<'_> {
         let (kind, mut edits) = (collection.kind(), Vec::new());
         let effect = |edits: Vec<u8>| Effect::Edit { database, key: key.clone(), kind, edits: edits.into() };
         for (rank, (field, value)) in collection.iter().enumerate() {
-            if edits.len() >= PART_BYTES {
+            if edits.len() >= PART_BYTES.get() {
                 effect(std::mem::take(&mut edits)).put(&mut self.effects);
                 self.send(None)?;
             }
@@ -288,7 +289,7 @@ impl Parts<'_> {
     }
 
     fn send_if_full(&mut self) -> Result<(), String> {
-        if self.effects.len() >= PART_BYTES { self.send(None).map(drop) } else { Ok(()) }
+        if self.effects.len() >= PART_BYTES.get() { self.send(None).map(drop) } else { Ok(()) }
     }
 
     /// Sends a part. With the source's time, `Own` follows it in the same round trip. Returns the

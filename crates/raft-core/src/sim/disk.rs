@@ -22,6 +22,9 @@ use crate::wal::{Disk, DiskFile};
 
 const SECTOR: usize = 512;
 
+/// Interval in which a sync that hangs looks whether the disk answers again.
+const HANG_STEP: Duration = Duration::from_millis(50);
+
 /// A simulated disk. Clones are the same disk.
 #[derive(Clone)]
 pub struct SimDisk {
@@ -69,6 +72,7 @@ struct State {
     locks: BTreeSet<PathBuf>,
     sync_latency: Option<(Duration, Duration)>,
     read_latency: Duration,
+    is_hanging: bool,
     /// Syncs that succeed before one fails.
     fail_sync_after: Option<u64>,
     /// Writes that succeed before one fails.
@@ -397,6 +401,21 @@ impl SimDisk {
         self.state().capacity = bytes;
     }
 
+    /// The most bytes that all files together may have.
+    pub fn capacity(&self) -> Option<u64> {
+        self.state().capacity
+    }
+
+    /// The bytes of all files together.
+    pub fn used_bytes(&self) -> u64 {
+        self.state().used()
+    }
+
+    /// While this is set, no sync of a file returns. A crash clears it.
+    pub fn set_hanging(&self, is_hanging: bool) {
+        self.state().is_hanging = is_hanging;
+    }
+
     /// How many syncs of files succeeded.
     pub fn syncs(&self) -> u64 {
         self.state().syncs
@@ -619,6 +638,9 @@ impl DiskFile for SimFile {
         };
         if let Some(latency) = latency {
             fiber_runtime::time::sleep(latency);
+        }
+        while self.disk.state().is_hanging {
+            fiber_runtime::time::sleep(HANG_STEP);
         }
         let is_failing = State::is_due(&mut self.disk.state().fail_sync_after);
         if is_failing {

@@ -1,9 +1,9 @@
 //! The keys that one entry changes. Most entries change one, and that needs no allocation.
 
 use bytes::Bytes;
-use foldhash::HashMap;
 use smallvec::SmallVec;
 
+use crate::hash::HashMap;
 use crate::keyspace::contents::Item;
 
 /// More keys than this are not searched one by one.

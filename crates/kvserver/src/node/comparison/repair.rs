@@ -3,19 +3,19 @@
 //! Log and snapshots are set aside like damaged ones, with a file [`REPORT`] beside them. The node
 //! reports the repair as long as that directory exists, also after a restart.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use fiber_runtime::offload;
 use raft_core::replica::set_aside;
-use raft_core::wal::RealDisk;
+use raft_core::wal::{Disk as _, DiskFile as _};
 
 use crate::config::Config;
 use crate::machine::KvMachine;
 use crate::node::Node;
 use crate::node::process::{NodeError, Options};
 use crate::node::running::Running;
-use crate::node::startup::start_with;
+use crate::node::startup::start_on;
 
 /// Name of the file that says why a directory was set aside.
 const REPORT: &str = "differs";
@@ -40,29 +40,28 @@ pub(in crate::node) fn repair(
 ) -> Result<Running, NodeError> {
     let (id, path) = (running.node.id, directory(&running.node));
     let store = running.node.group.store.clone();
+    let volume = running.node.space.volume().clone();
     running.stop(GRACE);
     // The memory is needed for the next state, whichever fiber still holds the former node.
     drop(KvMachine::behind(store));
-    let aside = offload(|| set_aside(&RealDisk, &path));
+    let aside = offload(|| set_aside(&volume, &path));
     let aside =
         aside.map_err(|source| NodeError::System { action: "set the data of this node aside", source })?;
-    if let Err(error) = offload(|| std::fs::write(aside.join(REPORT), format!("{report}\n"))) {
+    if let Err(error) =
+        offload(|| volume.create(&aside.join(REPORT))?.write_at(format!("{report}\n").as_bytes(), 0))
+    {
         tracing::warn!(%error, "cannot record why the files were set aside");
     }
     tracing::warn!(kept = %aside.display(), "the state that differed is set aside. The node resyncs from the others");
     // The flag was given for the first start, and would let the empty node vote. Whatever its conf
     // file names, it must not found a cluster.
-    start_with(config, id, Options { votes_without_data: false, joins: true, ..options })
+    start_on(volume, config, id, Options { votes_without_data: false, joins: true, ..options })
 }
 
 /// Returns the directories that repairs of this node have left.
 pub(super) fn kept(node: &Node) -> Vec<PathBuf> {
-    let find = |path: &Path| -> Vec<PathBuf> {
-        let entries = path.read_dir().into_iter().flatten().flatten();
-        entries.map(|entry| entry.path()).filter(|aside| aside.join(REPORT).exists()).collect()
-    };
     let path = directory(node);
-    let mut kept = offload(|| find(&path));
+    let mut kept = offload(|| node.space.volume().directories_with(&path, REPORT));
     kept.sort();
     kept
 }

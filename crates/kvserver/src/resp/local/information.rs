@@ -88,7 +88,7 @@ fn server_section(source: &Source<'_>, put: Put<'_>) {
     put("moon_version", &env!("CARGO_PKG_VERSION"));
     put("os", &std::env::consts::OS);
     put("arch_bits", &usize::BITS);
-    put("process_id", &std::process::id());
+    put("process_id", &process::id());
     put("run_id", &*RUN_ID);
     put("tcp_port", &source.port);
     put("uptime_in_seconds", &uptime);

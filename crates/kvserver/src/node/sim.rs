@@ -1,0 +1,82 @@
+//! Runs a node on a simulated host, and lets the simulator of `tests/simulation/` look at it.
+//!
+//! The node starts, is supervised and stops by the same code as in a process of its own. Only
+//! signals, logging and the runtime are left out.
+
+use std::sync::{Arc, Weak};
+
+use fiber_runtime::sync::Spin;
+use fiber_runtime::sync::channel::{Receiver, Sender, bounded};
+use raft_core::core::NodeId;
+use raft_core::sim::SimDisk;
+use signal_hook::consts::SIGTERM;
+
+use super::startup::start_on;
+use super::supervisor::{Event, MAX_EVENTS, Stop, supervise};
+use super::volume::Volume;
+use super::{Node, NodeError, Options};
+use crate::config::Config;
+use crate::tunable;
+
+/// Makes the internal limits of the nodes on this thread tiny. `choice` decides which of them, and
+/// 0 changes only the sizes of files.
+pub fn shrink_limits(choice: u64) {
+    tunable::CHOICE.set(Some(choice));
+}
+
+/// Returns the hash slot of a key.
+pub fn slot(key: &str) -> u16 {
+    crate::slots::slot(key.as_bytes())
+}
+
+/// One run of a node, from its start to its exit.
+pub struct Process {
+    events: (Sender<Event>, Receiver<Event>),
+    node: Spin<Weak<Node>>,
+}
+
+impl Default for Process {
+    fn default() -> Process {
+        Process { events: bounded(MAX_EVENTS), node: Spin::default() }
+    }
+}
+
+impl Process {
+    /// Runs the node until it stops. Called in a fiber of its host.
+    ///
+    /// # Errors
+    /// As [`run`](super::run).
+    pub fn run(&self, config: Config, id: u64, options: Options, disk: SimDisk) -> Result<(), NodeError> {
+        let running = start_on(Volume::Simulated(disk), config, NodeId(id), options)?;
+        self.node.lock(|node| *node = Arc::downgrade(&running.node));
+        supervise(running, options, &self.events.0, &self.events.1, None)
+    }
+
+    /// Begins a graceful shutdown.
+    pub fn terminate(&self) {
+        // Full: the node is stopping already.
+        let _ = self.events.0.try_send(Event::Stop(Stop::Signal(SIGTERM)));
+    }
+
+    /// The node, once it has started.
+    pub fn node(&self) -> Option<Arc<Node>> {
+        self.node.lock(|node| node.upgrade())
+    }
+}
+
+/// Returns the newest indices of a node's state, with their hashes.
+pub fn state_hashes(node: &Node) -> Vec<(u64, u64)> {
+    node.group.store.newest_hashes()
+}
+
+/// Returns a node's applied index, and whether its shard executes commands for `slot` at that
+/// index. A cluster that is no shard serves no slot.
+pub fn serves(node: &Node, slot: u16) -> (u64, bool) {
+    let store = &node.group.store;
+    (store.summary().applied_index, store.routes().is_some_and(|routes| routes.own.serves(slot)))
+}
+
+/// Whether a reader keeps a past revision of a node's state in memory.
+pub fn has_old_pin(node: &Node) -> bool {
+    node.group.store.view().has_old_pin()
+}
