@@ -4,7 +4,6 @@
 //! The fixed half keeps clients from hammering a dead peer. The random half keeps the clients of a
 //! restarted server from reconnecting all at once.
 
-use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 pub(crate) use fiber_runtime::sim::SplitMix64;
@@ -57,17 +56,6 @@ impl Backoff {
     pub fn attempts(&self) -> u32 {
         self.attempt
     }
-}
-
-/// Returns a seed for callers that were given none: the simulator's in a simulation, else one of
-/// the operating system.
-pub(crate) fn random_seed() -> u64 {
-    if fiber_runtime::sim::is_simulated() {
-        return fiber_runtime::sim::random_u64();
-    }
-    // Each RandomState carries fresh keys, so hashing a constant yields a random number without a
-    // dependency.
-    RandomState::new().hash_one(0u8)
 }
 
 #[cfg(test)]

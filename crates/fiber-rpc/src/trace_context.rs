@@ -20,7 +20,7 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 
-use crate::backoff::{SplitMix64, random_seed};
+use crate::backoff::SplitMix64;
 
 /// Length of a `traceparent` of version 00.
 const PARENT_LEN: usize = 55;
@@ -255,14 +255,14 @@ fn is_state_value(value: &str) -> bool {
 }
 
 /// The start values of this process's ids.
-static SEEDS: LazyLock<[u64; 2]> = LazyLock::new(|| [random_seed(), random_seed()]);
+static SEEDS: LazyLock<[u64; 2]> = LazyLock::new(|| [fiber_runtime::random(), fiber_runtime::random()]);
 static IDS: AtomicU64 = AtomicU64::new(1);
 
 /// Returns random numbers that only have to be unique: a counter from a random start, mixed. In a
 /// simulation they come from the simulator.
 fn random_pair() -> [u64; 2] {
     if fiber_runtime::sim::is_simulated() {
-        return [random_seed(), random_seed()];
+        return [fiber_runtime::random(), fiber_runtime::random()];
     }
     // Relaxed: each number is used once, and orders nothing else.
     let number = IDS.fetch_add(1, Ordering::Relaxed);

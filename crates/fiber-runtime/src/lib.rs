@@ -40,7 +40,8 @@
 //!   are used; [`trace`]: `tracing` spans that belong to fibers.
 //! - [`exposition`]: metrics as text, for people and for Prometheus.
 //! - [`cache`]: a prefetch for code without `unsafe`.
-//! - [`sim`]: the same runtime on virtual time, from a seed.
+//! - [`sim`]: the same runtime on virtual time, with simulated hosts and TCP, from a seed;
+//!   [`random()`] and [`time::date`] follow it.
 //! - [`soundness`]: when all this is safe, and which test shows it.
 //!
 //! # Features
@@ -51,7 +52,7 @@
 //! | `hook` | the libc calls of other code park the fiber; without it, only this crate's types do |
 //! | `diagnostics` | [`diagnostics`], its settings of [`Builder`], and the list of fibers in a [`StopReport`] |
 //! | `io_manager` | [`io_manager`] |
-//! | `sim` | running simulations: [`sim::Sim`], [`sim::explore`], [`sim::Group`] |
+//! | `sim` | running simulations: [`sim::Sim`], [`sim::explore`], [`sim::Host`], [`sim::network`], [`sim::Group`] |
 
 #[cfg(feature = "diagnostics")]
 pub mod diagnostics;
@@ -92,6 +93,7 @@ pub use engine::fiber::{
     current, current_deadline, in_fiber, no_yield, park, park_until, shielded, try_current, with_deadline,
     with_timeout, yield_last, yield_now,
 };
+pub use engine::scheduler::random::random;
 #[cfg(feature = "io_manager")]
 pub use io_manager::IoManager;
 pub use metrics::{Metrics, RunTimes, WorkerMetrics};

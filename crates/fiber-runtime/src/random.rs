@@ -54,6 +54,11 @@ impl Random {
         number
     }
 
+    /// Returns a number from 0 to `limit`.
+    pub(crate) fn below_or_equal(&self, limit: u64) -> u64 {
+        ((u128::from(self.next()) * (u128::from(limit) + 1)) >> 64) as u64
+    }
+
     /// Returns a number below `bound`, which is not zero.
     pub(crate) fn below(&self, bound: usize) -> usize {
         ((u128::from(self.next()) * bound as u128) >> 64) as usize

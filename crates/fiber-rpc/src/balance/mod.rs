@@ -35,7 +35,7 @@ pub use self::outlier::OutlierConfig;
 
 use self::outlier::{Record, outliers};
 use self::peer::{Load, Peer, Rank};
-use crate::backoff::{SplitMix64, random_seed};
+use crate::backoff::SplitMix64;
 use crate::call::{Caller, Readiness, Reply, Request};
 use crate::channel::{Channel, ChannelConfig, ClientStream};
 use crate::error::{CallError, NO_PEER, NotSent};
@@ -173,7 +173,7 @@ impl<C: Caller> Balanced<C> {
         let now = time::now();
         let state = State {
             peers: Arc::new([]),
-            random: SplitMix64::new(config.seed.unwrap_or_else(random_seed)),
+            random: SplitMix64::new(config.seed.unwrap_or_else(fiber_runtime::random)),
             turn: 0,
             compare_at: now + config.outliers.interval,
         };

@@ -12,7 +12,7 @@ use fiber_runtime::{FiberBuilder, time};
 use super::names::{self, Names};
 use super::session::{Connection, Events, Outbound};
 use super::{Counters, Shared};
-use crate::backoff::{Backoff, random_seed};
+use crate::backoff::Backoff;
 use crate::disconnect::{self, Disconnect};
 use crate::error::NotSent;
 use crate::frame::{Decoded, Kind, SendQueue};
@@ -25,7 +25,7 @@ use crate::transport::Transport;
 
 /// Body of the driver fiber. It ends when the channel is closed.
 pub(super) fn run(shared: &Arc<Shared>) {
-    let seed = shared.config.seed.unwrap_or_else(random_seed);
+    let seed = shared.config.seed.unwrap_or_else(fiber_runtime::random);
     let mut backoff = Backoff::new(shared.config.backoff, seed);
     let mut health = Health::new(shared.config.health);
     let mut names = Names::default();

@@ -22,7 +22,7 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::{Handle, time};
 
 use super::budget::{Budget, BudgetConfig};
-use crate::backoff::{Backoff, BackoffConfig, SplitMix64, random_seed};
+use crate::backoff::{Backoff, BackoffConfig, SplitMix64};
 use crate::call::{Caller, Readiness, Reply, Request};
 use crate::channel::ClientStream;
 use crate::error::{CallError, NotSent, Unknown};
@@ -203,7 +203,7 @@ impl<C: Caller> Retry<C> {
         config.budget.check();
         let state = State {
             budget: Budget::new(config.budget, time::now()),
-            random: SplitMix64::new(config.seed.unwrap_or_else(random_seed)),
+            random: SplitMix64::new(config.seed.unwrap_or_else(fiber_runtime::random)),
         };
         let counters = Counters::default();
         Retry { inner: Arc::new(Inner { caller, config, state: Spin::new(state), counters }) }

@@ -27,13 +27,18 @@ pub(super) const MAX_PADDING: usize = NEAR + DRIFT;
 /// Returns how many bytes to leave free at the beginning of an empty buffer, so that a payload
 /// behind them lies in the middle of a page. `buffer` is the memory of that buffer.
 pub(super) fn gap_before_payload(buffer: &[u8]) -> usize {
-    (PAGE + PAGE / 2 - buffer.as_ptr().addr() % PAGE) % PAGE
+    (PAGE + PAGE / 2 - offset_in_page(buffer)) % PAGE
 }
 
 /// Returns the bytes of padding to send before a payload that would be sent `position` bytes behind
 /// the beginning of a page.
 pub(super) fn padding(position: usize, payload: &[u8]) -> usize {
-    padding_between(position % PAGE, payload.as_ptr().addr() % PAGE)
+    padding_between(position % PAGE, offset_in_page(payload))
+}
+
+/// In a simulation, addresses must not decide what is sent: they differ between runs of a seed.
+fn offset_in_page(bytes: &[u8]) -> usize {
+    if fiber_runtime::sim::is_simulated() { 0 } else { bytes.as_ptr().addr() % PAGE }
 }
 
 fn padding_between(position: usize, from: usize) -> usize {

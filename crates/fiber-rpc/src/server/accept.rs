@@ -10,7 +10,7 @@ use fiber_runtime::net::TcpStream;
 use fiber_runtime::{FiberBuilder, time, yield_now};
 
 use super::{Shared, Stage, session};
-use crate::backoff::{Backoff, BackoffConfig, random_seed};
+use crate::backoff::{Backoff, BackoffConfig};
 use crate::frame::{Batch, HeaderRef, Kind};
 use crate::status::Code;
 
@@ -23,7 +23,7 @@ const REPORT: Duration = Duration::from_secs(60);
 
 /// Accepts until the server stops.
 pub(super) fn run(shared: &Arc<Shared>) {
-    let mut backoff = Backoff::new(BACKOFF, random_seed());
+    let mut backoff = Backoff::new(BACKOFF, fiber_runtime::random());
     let mut reported: Option<Instant> = None;
     while shared.state.read(|state| state.stage == Stage::Serving) {
         match shared.listener.accept() {

@@ -31,18 +31,24 @@ use std::time::{Duration, Instant};
 
 use crate::engine::config::Config;
 use crate::engine::fiber::cancel::Shield;
-use crate::engine::fiber::unwinding;
+use crate::engine::fiber::wake::Signals;
+use crate::engine::fiber::{group, park, unwinding};
+use crate::engine::host::DEFAULT_HOST;
 use crate::engine::scheduler::worker::Worker;
-use crate::engine::waiter::{self, Waiter};
+use crate::engine::waiter::{self, Waiter, Woken};
 use crate::metrics::Metrics;
 use crate::spin::Spin;
+
+/// On a simulated host, a call waits at most this long before it runs, and again after it.
+const SIMULATED_DELAY_NANOS: usize = 100_000;
 
 /// Runs `body` on a thread of the blocking pool and waits for it. Meanwhile the worker runs other
 /// fibers. `body` may borrow from the caller, because the caller always waits until it has ended.
 ///
 /// `body` runs on the calling thread in three cases: in a plain thread, in a simulation (which must
 /// be deterministic), and in a fiber that must not yield. If `body` panics, the caller panics, too.
-/// A cancelled fiber ends after `body` has ended.
+/// A cancelled fiber ends after `body` has ended. On a simulated host the call takes up to 0.2 ms
+/// of virtual time.
 ///
 /// ```
 /// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap();
@@ -80,8 +86,27 @@ where
     .flatten();
     match pool {
         Some(shared) => shared.pool.run(kind, body),
-        None => body(),
+        None => {
+            simulate_delay();
+            let result = body();
+            simulate_delay();
+            result
+        }
     }
+}
+
+/// On a simulated host, lets other fibers run for as long as a thread takes to wake.
+#[cold]
+fn simulate_delay() {
+    Worker::with_current_fiber(|worker, fiber| {
+        let Some(sim) = worker.sim() else { return };
+        if fiber.host() == DEFAULT_HOST || unwinding::keeps_worker() {
+            return;
+        }
+        let until = worker.now_nanos() + sim.below(SIMULATED_DELAY_NANOS) as u64;
+        while park::wait_nanos(worker, fiber, Signals::NONE, "offload", Some(until)) == Woken::Signal {}
+        group::unwind_if_process_ended();
+    });
 }
 
 /// The kinds of calls, which have separate limits.

@@ -1,8 +1,9 @@
 //! The clock of fibers: the system's monotonic one, or that of a simulation.
 
 use std::sync::OnceLock;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
+use crate::engine::scheduler::simulated::SimState;
 use crate::engine::scheduler::worker::Worker;
 
 /// The instant from which workers count nanoseconds: the first time the process asked.
@@ -64,4 +65,12 @@ pub fn since_boot() -> Duration {
 #[inline]
 pub fn now() -> Instant {
     Worker::with_current(|worker| worker.now()).unwrap_or_else(Instant::now)
+}
+
+/// Returns the date: `SystemTime::now()`, or in a simulation the date of the caller's host. A
+/// simulation begins at 2030-01-01 00:00:00 UTC. Unlike [`now`], the date may jump backwards.
+#[inline]
+pub fn date() -> SystemTime {
+    SimState::with_current(|worker, sim| sim.host(worker.current_host()).clock.date_at(sim.now()))
+        .unwrap_or_else(SystemTime::now)
 }

@@ -14,6 +14,7 @@
 //!   is.
 //! - [`waiter`]: waits of a fiber or a thread, for locks and channels.
 //! - [`blocking`]: threads for calls that would block a worker.
+//! - [`host`], [`network`]: the machines of a simulation, and TCP between them.
 //! - [`config`]: the settings of a runtime. [`cache`]: hints for the processor.
 #![cfg_attr(
     not(all(feature = "diagnostics", feature = "sim")),
@@ -25,6 +26,8 @@ pub mod cache;
 pub(crate) mod clock;
 pub(crate) mod config;
 pub(crate) mod fiber;
+pub(crate) mod host;
+pub(crate) mod network;
 pub(crate) mod reactor;
 pub(crate) mod scheduler;
 pub(crate) mod stack;

@@ -12,11 +12,12 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use libc::pollfd;
-use socket2::SockAddr;
+use socket2::{Domain, SockAddr};
 
 use super::endpoint::{Endpoint, native};
+use super::simulated;
 use crate::engine::reactor::several;
-use crate::{sys, time};
+use crate::time;
 
 /// How long an attempt may be alone (RFC 8305, section 5: the Connection Attempt Delay).
 const STAGGER: Duration = Duration::from_millis(250);
@@ -88,36 +89,45 @@ pub(super) fn first_to_answer(addresses: Vec<SocketAddr>, deadline: Option<Insta
             None => Some(next_start),
             Some(deadline) => Some(deadline.min(next_start)),
         };
-        let entry = |(_, endpoint): &(SocketAddr, Endpoint)| pollfd {
-            fd: endpoint.fd(),
-            events: libc::POLLOUT,
-            revents: 0,
-        };
-        let mut entries: Vec<pollfd> = begun.iter().map(entry).collect();
-        let ready = native(several::poll_until(&mut entries, until))?;
+        let has_ended = wait_for_any(&begun, until)?;
         // From the end, so that taking one out leaves the places of those before it.
-        for position in (0..entries.len()).rev().filter(|&position| entries[position].revents != 0) {
+        for position in (0..begun.len()).rev().filter(|&position| has_ended[position]) {
             let (address, endpoint) = begun.remove(position);
-            match sys::socket_option(endpoint.fd(), libc::SO_ERROR)? {
-                0 => return finish(endpoint),
-                errno => {
-                    failed.attempts.push((address, io::Error::from_raw_os_error(errno)));
+            match endpoint.take_error()? {
+                None => return finish(endpoint),
+                Some(error) => {
+                    failed.attempts.push((address, error));
                     // The next one need not wait for its time.
                     next_start = time::now();
                 }
             }
         }
-        if ready == 0 && deadline.is_some_and(|deadline| deadline <= time::now()) {
+        if !has_ended.contains(&true) && deadline.is_some_and(|deadline| deadline <= time::now()) {
             return Err(io::ErrorKind::TimedOut.into());
         }
     }
 }
 
+/// Waits for the end of an attempt, at most `until`. Returns which attempts have ended.
+fn wait_for_any(begun: &[(SocketAddr, Endpoint)], until: Option<Instant>) -> io::Result<Vec<bool>> {
+    let endpoints = begun.iter().map(|(_, endpoint)| endpoint);
+    if let Some(sockets) = endpoints.clone().map(Endpoint::simulated).collect::<Option<Vec<_>>>() {
+        return simulated::wait_for_connects(&sockets, until);
+    }
+    let entry = |endpoint: &Endpoint| pollfd { fd: endpoint.fd(), events: libc::POLLOUT, revents: 0 };
+    let mut entries: Vec<pollfd> = endpoints.map(entry).collect();
+    native(several::poll_until(&mut entries, until))?;
+    Ok(entries.iter().map(|entry| entry.revents != 0).collect())
+}
+
 /// Begins an attempt; true if it has succeeded at once.
 fn begin(address: &SocketAddr) -> io::Result<(Endpoint, bool)> {
-    let address = SockAddr::from(*address);
-    let endpoint = Endpoint::stream(&address)?;
-    match endpoint.socket().connect(&address) {
+    let endpoint = Endpoint::stream(Domain::for_address(*address))?;
+    if let Some(socket) = endpoint.simulated() {
+        socket.call(|network, id| network.connect(id, *address))?;
+        return Ok((endpoint, false));
+    }
+    match endpoint.socket().connect(&SockAddr::from(*address)) {
         Ok(()) => Ok((endpoint, true)),
         Err(error) if matches!(error.raw_os_error(), Some(libc::EINPROGRESS | libc::EINTR)) => {
             Ok((endpoint, false))
@@ -127,7 +137,9 @@ fn begin(address: &SocketAddr) -> io::Result<(Endpoint, bool)> {
 }
 
 fn finish(endpoint: Endpoint) -> io::Result<Endpoint> {
-    endpoint.set_nonblocking(false)?;
+    if endpoint.simulated().is_none() {
+        endpoint.set_nonblocking(false)?;
+    }
     Ok(endpoint)
 }
 

@@ -34,6 +34,7 @@ impl UnixDatagram {
     /// # Errors
     /// The process has too many descriptors open.
     pub fn unbound() -> io::Result<Self> {
+        super::simulated::refuse("Unix")?;
         Socket::new(Domain::UNIX, Type::DGRAM, None).map(|socket| Self::new(Endpoint::new(socket)))
     }
 

@@ -1,5 +1,5 @@
-//! The socket behind every type of [`super`]: an owned descriptor and how long its operations may
-//! wait.
+//! The socket behind every type of [`super`]: an owned descriptor or a simulated socket, and how
+//! long its operations may wait.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::net::Shutdown;
@@ -12,6 +12,8 @@ use libc::{c_int, iovec};
 use socket2::{Domain, SockAddr, SockRef, Socket, Type};
 
 use super::op::{self, Stop};
+use super::options::inet;
+use super::simulated::SimSocket;
 use crate::engine::reactor;
 use crate::spin::Spin;
 use crate::{sys, time};
@@ -21,7 +23,7 @@ pub(crate) const MAX_BUFFERS: usize = 1024;
 
 #[derive(Debug)]
 pub(crate) struct Endpoint {
-    socket: OwnedFd,
+    socket: Backing,
     /// Its receiving direction was shut down. The kernel's own answer for a Unix listener is "would
     /// block".
     shut_down: AtomicBool,
@@ -29,6 +31,12 @@ pub(crate) struct Endpoint {
     never_waits: AtomicBool,
     pub(crate) read_limit: Limit,
     pub(crate) write_limit: Limit,
+}
+
+#[derive(Debug)]
+enum Backing {
+    Kernel(OwnedFd),
+    Simulated(Box<SimSocket>),
 }
 
 /// How long the operations of one direction may wait.
@@ -72,8 +80,12 @@ impl Limit {
 
 impl Endpoint {
     pub(crate) fn new(socket: impl Into<OwnedFd>) -> Self {
+        Self::backed_by(Backing::Kernel(socket.into()))
+    }
+
+    fn backed_by(socket: Backing) -> Self {
         Self {
-            socket: socket.into(),
+            socket,
             shut_down: AtomicBool::new(false),
             never_waits: AtomicBool::new(false),
             read_limit: Limit::default(),
@@ -81,21 +93,26 @@ impl Endpoint {
         }
     }
 
-    /// A new stream socket for addresses like `address`, non-blocking.
-    pub(crate) fn stream(address: &SockAddr) -> io::Result<Self> {
-        let domain = Domain::from(c_int::from(address.family()));
-        Ok(Self::new(Socket::new(domain, Type::STREAM.nonblocking(), None)?))
+    /// A new stream socket, non-blocking. In a simulation it is a simulated one.
+    pub(crate) fn stream(domain: Domain) -> io::Result<Self> {
+        match SimSocket::open(domain) {
+            Some(socket) => Ok(Self::backed_by(Backing::Simulated(Box::new(socket?)))),
+            None => Ok(Self::new(Socket::new(domain, Type::STREAM.nonblocking(), None)?)),
+        }
     }
 
     /// A new stream socket, connected to `address`.
     pub(crate) fn connect(address: &SockAddr, deadline: Option<Instant>) -> io::Result<Self> {
-        let endpoint = Self::stream(address)?;
+        let endpoint = Self::stream(address.domain())?;
         endpoint.connect_to(address, deadline)?;
         Ok(endpoint)
     }
 
     /// Connects a non-blocking stream socket, which is blocking afterwards.
     pub(crate) fn connect_to(&self, address: &SockAddr, deadline: Option<Instant>) -> io::Result<()> {
+        if let Some(socket) = self.simulated() {
+            return socket.connect(inet(address)?, deadline);
+        }
         // SAFETY: the address lives through the call and its length is its own.
         let attempt = || unsafe { sys::connect_raw(self.fd(), address.as_ptr().cast(), address.len()) };
         native(op::connect(self.fd(), || Ok(deadline), attempt, || op::take_error(self.fd())))?;
@@ -105,19 +122,41 @@ impl Endpoint {
     /// A new stream socket that listens on `address`. It is non-blocking: `accept4` has no flag for
     /// it.
     pub(crate) fn listen(address: &SockAddr, backlog: c_int) -> io::Result<Self> {
-        let domain = Domain::from(c_int::from(address.family()));
-        let socket = Socket::new(domain, Type::STREAM.nonblocking(), None)?;
-        if domain != Domain::UNIX {
+        let endpoint = Self::stream(address.domain())?;
+        if address.domain() != Domain::UNIX {
             // A restarted server gets its port back while old connections linger.
-            socket.set_reuse_address(true)?;
+            endpoint.set_reuse_address(true)?;
         }
-        socket.bind(address)?;
-        socket.listen(backlog)?;
-        Ok(Self::new(socket))
+        endpoint.bind(address)?;
+        endpoint.start_listening(backlog)?;
+        Ok(endpoint)
     }
 
+    pub(super) fn bind(&self, address: &SockAddr) -> io::Result<()> {
+        let Some(socket) = self.simulated() else { return self.socket().bind(address) };
+        let address = inet(address)?;
+        socket.call(|network, id| network.bind(id, address))
+    }
+
+    pub(super) fn start_listening(&self, backlog: c_int) -> io::Result<()> {
+        let Some(socket) = self.simulated() else { return self.socket().listen(backlog) };
+        socket.call(|network, id| network.listen(id, backlog as usize))
+    }
+
+    #[inline(always)]
+    pub(super) fn simulated(&self) -> Option<&SimSocket> {
+        match &self.socket {
+            Backing::Kernel(_) => None,
+            Backing::Simulated(socket) => Some(socket),
+        }
+    }
+
+    #[inline]
     pub(crate) fn fd(&self) -> RawFd {
-        self.socket.as_raw_fd()
+        match &self.socket {
+            Backing::Kernel(fd) => fd.as_raw_fd(),
+            Backing::Simulated(_) => panic!("a simulated socket has no file descriptor"),
+        }
     }
 
     pub(crate) fn socket(&self) -> SockRef<'_> {
@@ -151,6 +190,9 @@ impl Endpoint {
     }
 
     pub(crate) fn shutdown(&self, how: Shutdown) -> io::Result<()> {
+        if let Some(socket) = self.simulated() {
+            return socket.call(|network, id| network.shutdown(id, how));
+        }
         if how != Shutdown::Write {
             // Release: a thread that the shutdown wakes sees it.
             self.shut_down.store(true, Ordering::Release);
@@ -159,6 +201,9 @@ impl Endpoint {
     }
 
     pub(crate) fn recv(&self, buffer: &mut [u8], flags: c_int) -> io::Result<usize> {
+        if let Some(socket) = self.simulated() {
+            return socket.recv(buffer, flags, self.find_deadline(&self.read_limit));
+        }
         let raw = (buffer.as_mut_ptr().cast(), buffer.len());
         let find_deadline = || self.find_deadline(&self.read_limit);
         // SAFETY: the kernel writes to at most the length of the buffer, which is borrowed through
@@ -172,6 +217,9 @@ impl Endpoint {
     /// before, and what comes after them into `rest`.
     pub(crate) fn recv_append(&self, buffer: &mut Vec<u8>, max: usize, rest: &mut [u8]) -> io::Result<usize> {
         buffer.reserve(max);
+        if let Some(socket) = self.simulated() {
+            return socket.recv_append(buffer, max, rest, self.find_deadline(&self.read_limit));
+        }
         let spare = buffer.spare_capacity_mut();
         let mut parts = [
             iovec { iov_base: spare.as_mut_ptr().cast(), iov_len: max },
@@ -202,6 +250,9 @@ impl Endpoint {
     }
 
     pub(crate) fn send(&self, buffer: &[u8]) -> io::Result<usize> {
+        if let Some(socket) = self.simulated() {
+            return socket.send(&[IoSlice::new(buffer)], self.find_deadline(&self.write_limit));
+        }
         let raw = (buffer.as_ptr().cast(), buffer.len());
         let find_deadline = || self.find_deadline(&self.write_limit);
         // SAFETY: the kernel reads at most the length of the buffer, which is borrowed through the
@@ -218,6 +269,9 @@ impl Endpoint {
     }
 
     pub(crate) fn recv_vectored(&self, buffers: &mut [IoSliceMut<'_>]) -> io::Result<usize> {
+        if let Some(socket) = self.simulated() {
+            return socket.recv_vectored(buffers, self.find_deadline(&self.read_limit));
+        }
         let count = buffers.len().min(MAX_BUFFERS);
         let mut message = op::plain_message(buffers.as_mut_ptr().cast::<iovec>(), count);
         let find_deadline = || self.find_deadline(&self.read_limit);
@@ -227,6 +281,9 @@ impl Endpoint {
     }
 
     pub(crate) fn send_vectored(&self, buffers: &[IoSlice<'_>]) -> io::Result<usize> {
+        if let Some(socket) = self.simulated() {
+            return socket.send(buffers, self.find_deadline(&self.write_limit));
+        }
         let count = buffers.len().min(MAX_BUFFERS);
         let message = op::plain_message(buffers.as_ptr().cast::<iovec>().cast_mut(), count);
         let find_deadline = || self.find_deadline(&self.write_limit);
@@ -237,6 +294,9 @@ impl Endpoint {
 
     /// As [`send_vectored`](Self::send_vectored), without waiting.
     pub(crate) fn try_send_vectored(&self, buffers: &[IoSlice<'_>]) -> io::Result<usize> {
+        if let Some(socket) = self.simulated() {
+            return socket.send(buffers, Err(Stop::Errno(libc::EAGAIN)));
+        }
         let count = buffers.len().min(MAX_BUFFERS);
         let message = op::plain_message(buffers.as_ptr().cast::<iovec>().cast_mut(), count);
         let find_deadline = || Err(op::Stop::Errno(libc::EAGAIN));
@@ -246,6 +306,10 @@ impl Endpoint {
 
     /// Accepts a connection on a non-blocking listener.
     pub(crate) fn accept(&self) -> io::Result<(Self, SockAddr)> {
+        if let Some(socket) = self.simulated() {
+            let (accepted, address) = socket.accept(self.find_deadline(&self.read_limit))?;
+            return Ok((Self::backed_by(Backing::Simulated(Box::new(accepted))), address.into()));
+        }
         let find_deadline = || self.find_deadline(&self.read_limit);
         // SAFETY: the address storage is as long as `length` says, and the kernel fills in what it
         // sets the length to; the descriptor it returns is new and has no other owner.
@@ -273,14 +337,19 @@ impl Endpoint {
 
 impl AsFd for Endpoint {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.socket.as_fd()
+        match &self.socket {
+            Backing::Kernel(fd) => fd.as_fd(),
+            Backing::Simulated(socket) => socket.as_fd(),
+        }
     }
 }
 
 impl Drop for Endpoint {
     fn drop(&mut self) {
         // Before the descriptor is closed, after which its number may be another file's.
-        reactor::closing(self.fd());
+        if let Backing::Kernel(fd) = &self.socket {
+            reactor::closing(fd.as_raw_fd());
+        }
     }
 }
 

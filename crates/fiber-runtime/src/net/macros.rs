@@ -143,7 +143,7 @@ macro_rules! impl_socket_options {
         /// # Errors
         /// The kernel's, which a living socket does not have.
         pub fn set_send_buffer_size(&self, bytes: usize) -> std::io::Result<()> {
-            self.endpoint.socket().set_send_buffer_size(bytes)
+            self.endpoint.set_send_buffer_size(bytes)
         }
 
         /// Bytes that wait to be sent, as the kernel counts them.
@@ -151,7 +151,7 @@ macro_rules! impl_socket_options {
         /// # Errors
         /// The kernel's, which a living socket does not have.
         pub fn send_buffer_size(&self) -> std::io::Result<usize> {
-            self.endpoint.socket().send_buffer_size()
+            self.endpoint.send_buffer_size()
         }
 
         /// Bytes that wait to be received (`SO_RCVBUF`); the kernel doubles it for its own needs.
@@ -159,7 +159,7 @@ macro_rules! impl_socket_options {
         /// # Errors
         /// The kernel's, which a living socket does not have.
         pub fn set_recv_buffer_size(&self, bytes: usize) -> std::io::Result<()> {
-            self.endpoint.socket().set_recv_buffer_size(bytes)
+            self.endpoint.set_recv_buffer_size(bytes)
         }
 
         /// Bytes that wait to be received, as the kernel counts them.
@@ -167,7 +167,7 @@ macro_rules! impl_socket_options {
         /// # Errors
         /// The kernel's, which a living socket does not have.
         pub fn recv_buffer_size(&self) -> std::io::Result<usize> {
-            self.endpoint.socket().recv_buffer_size()
+            self.endpoint.recv_buffer_size()
         }
 
         /// How many routers an IPv4 packet may pass (`IP_TTL`).
@@ -175,7 +175,7 @@ macro_rules! impl_socket_options {
         /// # Errors
         /// Zero, more than 255, or not an IPv4 socket.
         pub fn set_ttl(&self, ttl: u32) -> std::io::Result<()> {
-            self.endpoint.socket().set_ttl_v4(ttl)
+            self.endpoint.set_ttl_v4(ttl)
         }
 
         /// How many routers an IPv4 packet may pass.
@@ -183,7 +183,7 @@ macro_rules! impl_socket_options {
         /// # Errors
         /// Not an IPv4 socket.
         pub fn ttl(&self) -> std::io::Result<u32> {
-            self.endpoint.socket().ttl_v4()
+            self.endpoint.ttl_v4()
         }
 
         /// Takes the error that the socket holds (`SO_ERROR`).
@@ -191,7 +191,7 @@ macro_rules! impl_socket_options {
         /// # Errors
         /// The kernel's, which a living socket does not have.
         pub fn take_error(&self) -> std::io::Result<Option<std::io::Error>> {
-            self.endpoint.socket().take_error()
+            self.endpoint.take_error()
         }
     };
 }

@@ -8,8 +8,10 @@
 //! room to spare to see that the socket is empty: `read` into a large one, or a `BufReader`.) On a
 //! plain thread the same types block the thread, with the same deadlines.
 //!
-//! A simulation ([`crate::sim`]) has no descriptors: there, an operation that would wait fails with
-//! `ErrorKind::Unsupported`.
+//! In a simulation ([`crate::sim`]), TCP and name lookups use the simulated network. Such a socket
+//! has no descriptor: `as_raw_fd` panics, and the result of `as_fd` serves only `select!`. Binding
+//! or connecting a UDP or Unix socket fails with `ErrorKind::Unsupported`, and so does an operation
+//! that would wait for a real descriptor.
 //!
 //! # Deadlines
 //! A *timeout* (`set_read_timeout`) gives each call that long; a *deadline* (`set_read_deadline`)
@@ -56,6 +58,8 @@ mod connect;
 mod datagram;
 mod dns;
 mod endpoint;
+mod options;
+mod simulated;
 mod tcp;
 mod udp;
 mod unix;

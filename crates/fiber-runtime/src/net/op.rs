@@ -71,7 +71,7 @@ pub(crate) fn receive(
 /// that wait with nothing, and says "would block" to those that do not: asked where a wait was in
 /// vain, for it is rarely so.
 #[cold]
-fn is_shut_down(fd: RawFd) -> bool {
+pub(super) fn is_shut_down(fd: RawFd) -> bool {
     let mut asked = [pollfd { fd, events: libc::POLLRDHUP, revents: 0 }];
     poll(&mut asked, Some(Duration::ZERO)).is_ok() && asked[0].revents & libc::POLLRDHUP != 0
 }

@@ -23,6 +23,7 @@ impl UdpSocket {
     /// # Errors
     /// The last address's error if none can be had.
     pub fn bind(addresses: impl ToSocketAddrs) -> io::Result<Self> {
+        super::simulated::refuse("UDP")?;
         first_that_works(addresses, |address| {
             let socket = Socket::new(Domain::for_address(*address), Type::DGRAM, None)?;
             socket.bind(&SockAddr::from(*address))?;

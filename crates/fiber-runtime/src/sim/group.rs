@@ -7,17 +7,17 @@ use crate::engine::fiber::group::GroupCore;
 use crate::engine::fiber::{Fiber, JoinHandle, Placement, SpawnOptions, Spawner, park, spawn_unchecked};
 use crate::engine::scheduler::worker::Worker;
 
-/// The fibers of one simulated machine. Fibers belong to the group of the fiber that spawned them.
+/// Fibers that end together. Fibers belong to the group of the fiber that spawned them.
 ///
 /// [`cancel`](Group::cancel) is a crash: each fiber ends by unwinding from the suspension it is in
 /// and executes nothing after it but destructors.
 #[derive(Clone)]
 pub struct Group {
-    core: Arc<GroupCore>,
+    pub(super) core: Arc<GroupCore>,
 }
 
 impl Group {
-    /// An empty group.
+    /// An empty group. Its fibers run on the caller's [`Host`](super::Host).
     pub fn new(name: impl Into<String>) -> Self {
         Group { core: Arc::new(GroupCore::new(name.into())) }
     }

@@ -3,7 +3,7 @@
 //! A [`Sim`] runs fibers on the calling thread with the scheduler, timers, parks and channels of a
 //! real worker. Three things differ: the next fiber is chosen at random among the ready ones, by
 //! the seed; the clock stands still while anything is ready and jumps to the next timer when
-//! nothing is; and there are no descriptors. So a run is a function of its seed, a sleep of days
+//! nothing is; and TCP is simulated, too. So a run is a function of its seed, a sleep of days
 //! takes no time, and when nothing is ready and no timer is armed, nothing can ever happen again:
 //! the simulation panics and says what every fiber waits for.
 //!
@@ -21,6 +21,7 @@
 //! ```
 //!
 //! [`explore`] runs a closure under many seeds and names the one that fails.
+//! A [`Host`] is a machine that can freeze and crash, and [`network`] has the faults between hosts.
 //!
 //! The seed decides which of the ready fibers runs next. Everything that makes fibers ready at the
 //! same moment leaves the order in which they go on to it: timers with equal deadlines, a
@@ -36,12 +37,18 @@ mod explore;
 #[cfg(feature = "sim")]
 mod group;
 #[cfg(feature = "sim")]
+mod host;
+#[cfg(feature = "sim")]
+pub mod network;
+#[cfg(feature = "sim")]
 mod run;
 
 #[cfg(feature = "sim")]
 pub use explore::{Explored, Explorer, Failure, explore};
 #[cfg(feature = "sim")]
 pub use group::Group;
+#[cfg(feature = "sim")]
+pub use host::Host;
 #[cfg(feature = "sim")]
 pub use run::Sim;
 

@@ -13,6 +13,7 @@ use crate::engine::scheduler::shared::Shared;
 use crate::engine::scheduler::simulated::SimState;
 use crate::engine::scheduler::worker::Worker;
 use crate::engine::stack::overflow;
+use crate::spawning::CancelToken;
 
 /// One simulation, reproducible from its seed. See the [module's documentation](super).
 #[derive(Debug)]
@@ -49,8 +50,12 @@ impl Sim {
         crate::profile::warn(&config);
         let port = Port::acquire();
         let fresh = Deque::new_fifo();
-        let shared =
-            Arc::new(Shared::new(config, Box::new([port]), Box::new([fresh.stealer()]), Box::new(())));
+        let shared = Arc::new(Shared::new(
+            config,
+            Box::new([port]),
+            Box::new([fresh.stealer()]),
+            Box::new(CancelToken::new()),
+        ));
         let worker = Worker::simulated(shared, fresh, Box::new(SimState::new(self.seed)));
         let _alternate = overflow::AlternateStack::for_this_thread();
         let entered = worker.enter();
@@ -101,7 +106,7 @@ fn finish(worker: &Worker) {
     let sim = worker.sim().expect("the worker was made for a simulation");
     worker.shared().begin_cancel();
     let limit = sim.steps() + CLEARING_STEPS;
-    sim.begin_clearing();
+    sim.begin_clearing(worker);
     worker.cancel_all();
     worker.run_until(&|worker| worker.shared().all_ended() || sim.steps() > limit || sim.has_failed());
     if !worker.shared().all_ended() {

@@ -1,13 +1,9 @@
 //! Opens the log and the newest snapshot of a node, and refuses a directory that another node or
 //! cluster has written.
 
-use std::collections::hash_map::RandomState;
-use std::hash::{BuildHasher, Hasher};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-
-use fiber_runtime::sim;
 
 use crate::core::{ConfigError, EntryKind, Index, Membership};
 use crate::snapshot::SnapshotStore;
@@ -48,7 +44,7 @@ pub(super) fn open<S: StateMachine, D: Disk>(
         segment_bytes: config.segment_bytes,
         fill_bytes: config.fill_bytes,
         block_bytes: config.block_bytes,
-        new_store_id: if origin.incarnation == 0 { fresh_id() } else { origin.incarnation },
+        new_store_id: if origin.incarnation == 0 { fiber_runtime::random() } else { origin.incarnation },
     };
     let (wal_dir, snapshot_dir) = (config.dir.join("wal"), config.dir.join("snapshots"));
     refuse_missing_log(&*disk, &wal_dir, &snapshot_dir)?;
@@ -144,9 +140,4 @@ fn refuse_missing_log<D: Disk>(disk: &D, wal_dir: &Path, snapshot_dir: &Path) ->
     }
     let expected = format!("a log, since {} exists", snapshot_dir.display());
     Err(WalError::corrupt(wal_dir, 0, expected, "none"))
-}
-
-/// Returns a unique number: drawn from the seed in a simulation, else from the system's randomness.
-pub(super) fn fresh_id() -> u64 {
-    if sim::is_simulated() { sim::random_u64() } else { RandomState::new().build_hasher().finish() }
 }

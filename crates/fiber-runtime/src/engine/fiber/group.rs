@@ -1,27 +1,50 @@
 //! The group that a fiber belongs to, and its children after it: a machine of a simulation.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::Fiber;
+use super::header::Header;
+use super::{Fiber, cancel};
+use crate::engine::host::{DEFAULT_HOST, HostId};
+use crate::engine::scheduler::worker::Worker;
 use crate::spin::Spin;
 
 /// A group's fibers, which end together.
 pub(crate) struct GroupCore {
     pub(crate) name: String,
+    host: HostId,
+    /// The process of the host on which the group was made. Its fibers are in that group, too.
+    parent: Option<Arc<GroupCore>>,
     cancelled: AtomicBool,
     /// By number, so that a crash reaches them in the same order in every run.
     members: Spin<BTreeMap<u64, Fiber>>,
 }
 
 impl GroupCore {
-    /// An empty group.
+    /// An empty group on the caller's host.
     pub(crate) fn new(name: String) -> Self {
-        GroupCore { name, cancelled: AtomicBool::new(false), members: Spin::new(BTreeMap::new()) }
+        let parent = current_process();
+        let host = parent.as_ref().map_or(DEFAULT_HOST, |process| process.host);
+        GroupCore { parent, ..GroupCore::process(name, host) }
+    }
+
+    /// An empty group for all fibers of `host`, until it crashes.
+    pub(crate) fn process(name: String, host: HostId) -> Self {
+        GroupCore {
+            name,
+            host,
+            parent: None,
+            cancelled: AtomicBool::new(false),
+            members: Spin::new(BTreeMap::new()),
+        }
     }
 
     /// A fiber joins, before it is queued. In a cancelled group it will end without starting.
     pub(crate) fn enter(&self, fiber: &Fiber) {
+        if let Some(parent) = &self.parent {
+            parent.enter(fiber);
+        }
         let fiber = fiber.clone();
         self.members.lock(|members| members.insert(fiber.id(), fiber.clone()));
         // SeqCst: either `cancel`, which sets the flag before it lists the members, lists this one,
@@ -33,6 +56,9 @@ impl GroupCore {
 
     /// A fiber has ended.
     pub(crate) fn leave(&self, id: u64) {
+        if let Some(parent) = &self.parent {
+            parent.leave(id);
+        }
         // Dropped outside the lock: it may be the last reference.
         let _fiber = self.members.lock(|members| members.remove(&id));
     }
@@ -54,8 +80,46 @@ impl GroupCore {
         self.members.lock(|members| members.keys().copied().collect())
     }
 
+    /// Its fibers and what they wait for. Called on their worker.
+    pub(crate) fn waits(&self) -> Vec<String> {
+        let describe = |fiber: &Fiber| format!("{fiber}: {}", fiber.header().label.get());
+        self.members.lock(|members| members.values().map(describe).collect())
+    }
+
     /// How many fibers have not ended.
     pub(crate) fn len(&self) -> usize {
         self.members.lock(|members| members.len())
+    }
+}
+
+impl Header {
+    /// The simulated host that the fiber runs on.
+    pub(crate) fn host(&self) -> HostId {
+        match &self.group {
+            Some(group) => group.host,
+            None => DEFAULT_HOST,
+        }
+    }
+
+    fn process(&self) -> Option<&Arc<GroupCore>> {
+        let group = self.group.as_ref().filter(|group| group.host != DEFAULT_HOST)?;
+        Some(group.parent.as_ref().unwrap_or(group))
+    }
+}
+
+/// Returns the process of the calling fiber, if it runs on a simulated host.
+pub(crate) fn current_process() -> Option<Arc<GroupCore>> {
+    Worker::with_current_fiber(|_, fiber| fiber.process().cloned())?
+}
+
+/// Returns whether the process of the calling fiber has crashed or was killed.
+pub(crate) fn has_process_ended() -> bool {
+    current_process().is_some_and(|process| process.is_cancelled())
+}
+
+/// Unwinds a fiber whose process has ended. Unlike other cancelled fibers, it gets no error first.
+pub(crate) fn unwind_if_process_ended() {
+    if Worker::with_current_fiber(|_, fiber| fiber.must_end()) == Some(true) && has_process_ended() {
+        cancel::unwind();
     }
 }

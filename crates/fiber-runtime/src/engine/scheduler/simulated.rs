@@ -1,11 +1,15 @@
-//! The state of a simulated worker: its virtual clock and its random choices.
+//! The state of a simulated worker: its virtual clock, its random choices, its hosts and their
+//! network.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
 use std::ptr::NonNull;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::run_queues::ring::FiberRing;
 use super::worker::Worker;
 use crate::engine::fiber::header::Header;
+use crate::engine::host::{DEFAULT_HOST, HostId, HostState};
+use crate::engine::network::Network;
 use crate::random::Random;
 
 /// How long a simulation in which nothing else can happen waits for a thread outside that may hold
@@ -16,13 +20,23 @@ const OUTSIDE_MILLIS: u32 = 2_000;
 /// Virtual time begins a while after the clock's base, so that code may subtract from it.
 const BEGIN_NANOS: u64 = 1_000_000_000_000;
 
+/// Tells the simulations of a process apart, for hosts and sockets that outlive theirs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct RunId(u64);
+
 /// See the module's documentation.
 pub(crate) struct SimState {
+    run: RunId,
     now: Cell<u64>,
     /// Chooses among ready fibers. Its own sequence, so that what user code draws does not change
     /// the schedule.
     schedule: Random,
     random: Random,
+    network: RefCell<Network>,
+    /// By [`HostId`].
+    hosts: RefCell<Vec<HostState>>,
+    /// Whether the monotonic clock of any host differs from virtual time.
+    has_drift: Cell<bool>,
     next_id: Cell<u64>,
     trace: Cell<u64>,
     steps: Cell<u64>,
@@ -34,18 +48,101 @@ pub(crate) struct SimState {
 
 impl SimState {
     pub(crate) fn new(seed: u64) -> Self {
+        static NEXT_RUN: AtomicU64 = AtomicU64::new(0);
+
         let root = Random::new(seed);
-        SimState {
+        let sim = SimState {
+            // Relaxed: each number is used once, and orders nothing else.
+            run: RunId(NEXT_RUN.fetch_add(1, Ordering::Relaxed)),
             now: Cell::new(BEGIN_NANOS),
             schedule: Random::new(root.next()),
             random: Random::new(root.next()),
+            network: RefCell::new(Network::new(root.next(), BEGIN_NANOS)),
+            hosts: RefCell::new(Vec::new()),
+            has_drift: Cell::new(false),
             next_id: Cell::new(1),
             trace: Cell::new(seed),
             steps: Cell::new(0),
             urgent: RefCell::new(Vec::new()),
             failure: RefCell::new(None),
             clearing: Cell::new(false),
+        };
+        let first = sim.add_host("localhost");
+        assert_eq!(first, DEFAULT_HOST);
+        sim
+    }
+
+    /// Calls `body` if the caller is in a simulation.
+    #[inline]
+    pub(crate) fn with_current<R>(body: impl FnOnce(&Worker, &SimState) -> R) -> Option<R> {
+        Worker::with_current(|worker| Some(body(worker, worker.sim()?)))?
+    }
+
+    pub(crate) fn run(&self) -> RunId {
+        self.run
+    }
+
+    /// Calls `body`, which must not suspend. Then delivers the packets that have no latency.
+    pub(crate) fn with_network<R>(&self, body: impl FnOnce(&mut Network) -> R) -> R {
+        let mut network = self.network.borrow_mut();
+        let result = body(&mut network);
+        network.advance_to(self.now());
+        result
+    }
+
+    pub(crate) fn add_host(&self, name: &str) -> HostId {
+        let id = self.network.borrow_mut().add_host(name);
+        self.hosts.borrow_mut().push(HostState::new(id, name, BEGIN_NANOS));
+        id
+    }
+
+    pub(crate) fn host(&self, id: HostId) -> RefMut<'_, HostState> {
+        RefMut::map(self.hosts.borrow_mut(), |hosts| &mut hosts[id])
+    }
+
+    pub(crate) fn freeze(&self, id: HostId) {
+        if !self.clearing.get() {
+            self.host(id).frozen.get_or_insert_default();
         }
+    }
+
+    pub(crate) fn thaw(&self, worker: &Worker, id: HostId) {
+        let ready = self.host(id).frozen.take();
+        ready.into_iter().flatten().for_each(|fiber| worker.push_started(fiber));
+    }
+
+    /// Changes the rate of a host's clocks, and moves its timers accordingly.
+    pub(crate) fn set_rate(&self, worker: &Worker, id: HostId, rate: u32) {
+        // The timers that remain are in the future, at any rate.
+        worker.fire_timers(self.now());
+        let before = self.host(id).clock;
+        self.host(id).clock = before.with_rate(self.now(), rate);
+        self.has_drift.set(true);
+        worker.for_each_started(0, |fiber| {
+            if fiber.host() == id && fiber.timer.is_armed() {
+                let deadline = before.reading_at(fiber.timer.deadline_nanos());
+                worker.disarm(fiber);
+                let is_armed = worker.arm(fiber, deadline.max(before.reading_at(self.now()) + 1));
+                assert!(is_armed, "the deadline {deadline} of fiber {} has passed", fiber.id);
+            }
+            true
+        });
+    }
+
+    /// Returns the monotonic clock of the running fiber's host; between fibers, virtual time.
+    #[cold]
+    pub(super) fn host_now(&self, worker: &Worker) -> u64 {
+        if self.has_drift.get() {
+            self.host(worker.current_host()).clock.reading_at(self.now())
+        } else {
+            self.now()
+        }
+    }
+
+    /// Returns the virtual time at which the clock of the fiber's host shows `deadline`.
+    #[cold]
+    pub(super) fn virtual_deadline(&self, fiber: &Header, deadline: u64) -> u64 {
+        if self.has_drift.get() { self.host(fiber.host()).clock.time_of(deadline) } else { deadline }
     }
 
     /// Virtual nanoseconds.
@@ -71,8 +168,20 @@ impl SimState {
         self.schedule.next() & 1 == 0
     }
 
-    /// Takes the next fiber to run out of the ready ones.
+    /// Takes the next fiber to run out of the ready ones. Sets those of frozen hosts aside.
     pub(crate) fn choose(&self, ready: &FiberRing) -> Option<NonNull<Header>> {
+        loop {
+            let fiber = self.draw(ready)?;
+            // SAFETY: the ready queue has handed over its reference.
+            let host = unsafe { fiber.as_ref() }.host();
+            match &mut self.hosts.borrow_mut()[host].frozen {
+                Some(aside) => aside.push(fiber),
+                None => return Some(fiber),
+            }
+        }
+    }
+
+    fn draw(&self, ready: &FiberRing) -> Option<NonNull<Header>> {
         let mut urgent = self.urgent.borrow_mut();
         while let Some(&id) = urgent.first() {
             // SAFETY: the ready queue owns a reference to each of its fibers.
@@ -119,11 +228,19 @@ impl SimState {
         self.steps.get()
     }
 
-    /// The clock jumps to the next timer.
-    pub(crate) fn advance_to(&self, nanos: u64) {
-        if nanos > self.now.get() {
-            self.now.set(nanos);
+    /// Returns when the next timer or event of the network is due.
+    fn next_event(&self, worker: &Worker) -> Option<u64> {
+        match (worker.next_deadline(), self.network.borrow().next_event()) {
+            (Some(timer), Some(event)) => Some(timer.min(event)),
+            (timer, event) => timer.or(event),
         }
+    }
+
+    /// The clock jumps forward, and what is due then happens.
+    fn advance_to(&self, worker: &Worker, nanos: u64) {
+        self.now.set(nanos.max(self.now()));
+        self.network.borrow_mut().advance_to(self.now());
+        worker.fire_timers(self.now());
     }
 
     /// A fiber without a handle panicked.
@@ -148,52 +265,58 @@ impl SimState {
         self.failure.borrow_mut().take()
     }
 
-    pub(crate) fn begin_clearing(&self) {
+    pub(crate) fn begin_clearing(&self, worker: &Worker) {
         self.clearing.set(true);
+        let hosts = self.hosts.borrow().len();
+        (0..hosts).for_each(|id| self.thaw(worker, id));
     }
 
-    /// A fiber waits in a destructor while it unwinds: no other fiber may run, so only a timer can
-    /// end the wait.
+    /// A fiber waits in a destructor while it unwinds: no other fiber may run, so only a timer or
+    /// the network can end the wait.
     pub(crate) fn blocked_while_panicking(&self, worker: &Worker, fiber: &Header) {
-        let Some(deadline) = worker.next_deadline().filter(|_| fiber.timer.is_armed()) else {
-            eprintln!(
-                "fiber {} waits ({}) while it unwinds or holds its worker, and in a simulation nothing can wake it",
-                fiber.describe(),
-                fiber.label.get()
-            );
-            std::process::abort();
-        };
-        // The thread would sleep past other fibers' timers as well.
-        let mut next = Some(deadline);
-        while let Some(deadline) = next.filter(|_| !fiber.timed_out.get()) {
-            self.advance_to(deadline);
-            worker.fire_timers(self.now());
-            next = worker.next_deadline();
+        while !fiber.timed_out.get() && !fiber.tokens.get().intersects(fiber.mask.get()) {
+            // The thread would sleep past other fibers' timers as well.
+            let Some(next) = self.next_event(worker) else {
+                eprintln!(
+                    "fiber {} waits ({}) while it unwinds or holds its worker, and in a simulation nothing can wake it",
+                    fiber.describe(),
+                    fiber.label.get()
+                );
+                std::process::abort();
+            };
+            self.advance_to(worker, next);
         }
     }
 }
 
 impl Worker {
+    /// The simulated host of the running fiber.
+    pub(crate) fn current_host(&self) -> HostId {
+        // SAFETY: the current fiber is alive while it is current.
+        unsafe { self.current.get().as_ref() }.map_or(DEFAULT_HOST, Header::host)
+    }
+
     /// Nothing is ready: time passes.
     pub(crate) fn idle_simulated(&self, sim: &SimState) {
         self.read_inbox();
         if !self.ready_is_empty() || sim.has_failed() {
             return;
         }
-        match self.next_deadline() {
-            Some(deadline) => {
-                sim.advance_to(deadline);
-                self.fire_timers(sim.now());
-            }
+        match sim.next_event(self) {
+            Some(next) => sim.advance_to(self, next),
             #[cfg(feature = "hook")]
             None if self.is_woken_from_outside() => {}
             None => {
                 let fibers = self.leftovers();
+                let hosts = sim.hosts.borrow();
+                let frozen = hosts.iter().filter(|host| host.frozen.is_some());
+                let frozen = frozen.map(|host| format!("host {} is frozen", host.process.name));
+                let lines: Vec<String> = frozen.chain(fibers.iter().cloned()).collect();
                 let when = if sim.clearing.get() { " after everything was cancelled" } else { "" };
                 sim.fail(format!(
                     "deadlock{when}: {} fibers wait for each other and no timer is armed\n  {}",
                     fibers.len(),
-                    fibers.join("\n  ")
+                    lines.join("\n  ")
                 ));
             }
         }

@@ -231,7 +231,7 @@ impl Worker {
 
     #[inline]
     pub(crate) fn sim(&self) -> Option<&SimState> {
-        self.sim.as_deref()
+        if cfg!(feature = "sim") { self.sim.as_deref() } else { None }
     }
 
     #[inline]
@@ -244,7 +244,7 @@ impl Worker {
     pub(crate) fn now_nanos(&self) -> u64 {
         match &self.sim {
             None => self.clock.system_nanos(),
-            Some(sim) => sim.now(),
+            Some(sim) => sim.host_now(self),
         }
     }
 
@@ -260,7 +260,7 @@ impl Worker {
     pub(crate) fn now(&self) -> Instant {
         match &self.sim {
             None => Instant::now(),
-            Some(sim) => self.clock.instant(sim.now()),
+            Some(sim) => self.clock.instant(sim.host_now(self)),
         }
     }
 
@@ -319,6 +319,7 @@ impl Worker {
 
     /// Arms a fiber's timer; false when `deadline` is not in the future of the wheel.
     pub(crate) fn arm(&self, fiber: &Header, deadline: u64) -> bool {
+        let deadline = self.sim().map_or(deadline, |sim| sim.virtual_deadline(fiber, deadline));
         let mut timers = self.timers.borrow_mut();
         if timers.is_empty() {
             timers.skip_to(self.last_look.get());

@@ -48,6 +48,11 @@ impl TimerNode {
         }
     }
 
+    /// When it fires, if it is armed.
+    pub(crate) fn deadline_nanos(&self) -> u64 {
+        self.tick.get() << TICK_SHIFT
+    }
+
     /// Whether it is in a wheel.
     #[inline]
     pub(crate) fn is_armed(&self) -> bool {

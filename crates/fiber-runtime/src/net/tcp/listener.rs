@@ -8,10 +8,11 @@ use std::time::Instant;
 
 use socket2::SockAddr;
 
-use super::{TcpStream, inet};
+use super::TcpStream;
 use crate::net::addr::{ToSocketAddrs, first_that_works};
 use crate::net::endpoint::Endpoint;
 use crate::net::macros::{impl_fd, impl_nonblocking};
+use crate::net::options::inet;
 
 /// Connections that the kernel completes before they are accepted; it refuses or delays what is
 /// beyond.
@@ -91,7 +92,7 @@ impl TcpListener {
     /// # Errors
     /// The kernel's, which a living socket does not have.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        inet(&self.endpoint.socket().local_addr()?)
+        self.endpoint.local_addr()
     }
 
     /// Another handle on the same socket.

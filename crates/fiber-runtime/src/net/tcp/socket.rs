@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::Instant;
 
-use socket2::{Domain, SockAddr, Socket, Type};
+use socket2::{Domain, SockAddr};
 
 use super::{TcpListener, TcpStream};
 use crate::net::endpoint::Endpoint;
@@ -49,8 +49,7 @@ impl TcpSocket {
     }
 
     fn new(domain: Domain) -> io::Result<Self> {
-        let socket = Socket::new(domain, Type::STREAM.nonblocking(), None)?;
-        Ok(Self { endpoint: Endpoint::new(socket) })
+        Ok(Self { endpoint: Endpoint::stream(domain)? })
     }
 
     /// Lets the address be bound although connections of its last user linger (`SO_REUSEADDR`).
@@ -58,7 +57,7 @@ impl TcpSocket {
     /// # Errors
     /// The kernel's, which a living socket does not have.
     pub fn set_reuse_address(&self, reuse: bool) -> io::Result<()> {
-        self.endpoint.socket().set_reuse_address(reuse)
+        self.endpoint.set_reuse_address(reuse)
     }
 
     /// Lets several sockets of this user listen on the same port; the kernel spreads connections
@@ -67,7 +66,7 @@ impl TcpSocket {
     /// # Errors
     /// The kernel's, which a living socket does not have.
     pub fn set_reuse_port(&self, reuse: bool) -> io::Result<()> {
-        self.endpoint.socket().set_reuse_port(reuse)
+        self.endpoint.set_reuse_port(reuse)
     }
 
     /// Gives the socket its own address. Port 0 is any free port.
@@ -75,7 +74,7 @@ impl TcpSocket {
     /// # Errors
     /// The address is in use, or not this machine's.
     pub fn bind(&self, address: SocketAddr) -> io::Result<()> {
-        self.endpoint.socket().bind(&SockAddr::from(address))
+        self.endpoint.bind(&SockAddr::from(address))
     }
 
     /// Listens, with room for `backlog` connections that wait to be accepted.
@@ -83,7 +82,7 @@ impl TcpSocket {
     /// # Errors
     /// Another socket listens at the address.
     pub fn listen(self, backlog: u32) -> io::Result<TcpListener> {
-        self.endpoint.socket().listen(backlog.try_into().unwrap_or(libc::c_int::MAX))?;
+        self.endpoint.start_listening(backlog.try_into().unwrap_or(libc::c_int::MAX))?;
         Ok(TcpListener { endpoint: Arc::new(self.endpoint) })
     }
 

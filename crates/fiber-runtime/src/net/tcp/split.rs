@@ -4,7 +4,6 @@ use std::io;
 use std::net::{Shutdown, SocketAddr};
 use std::sync::Arc;
 
-use super::inet;
 use crate::net::endpoint::Endpoint;
 use crate::net::macros::{impl_fd, impl_read, impl_read_limit, impl_write, impl_write_limit};
 
@@ -27,7 +26,7 @@ impl ReadHalf {
     /// # Errors
     /// The connection is gone.
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
-        inet(&self.endpoint.socket().peer_addr()?)
+        self.endpoint.peer_addr()
     }
 
     /// Receives without taking: the next read sees the same bytes.
@@ -55,7 +54,7 @@ impl WriteHalf {
     /// # Errors
     /// The connection is gone.
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
-        inet(&self.endpoint.socket().peer_addr()?)
+        self.endpoint.peer_addr()
     }
 
     /// Ends one direction or both of the whole connection. Fibers that wait in that direction wake.

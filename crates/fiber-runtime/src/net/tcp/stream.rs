@@ -6,9 +6,8 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use socket2::{SockAddr, TcpKeepalive};
+use socket2::SockAddr;
 
-use super::inet;
 use super::split::{ReadHalf, WriteHalf};
 use crate::net::addr::ToSocketAddrs;
 use crate::net::connect::first_to_answer;
@@ -139,7 +138,7 @@ impl TcpStream {
     /// # Errors
     /// The connection is gone.
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
-        inet(&self.endpoint.socket().peer_addr()?)
+        self.endpoint.peer_addr()
     }
 
     /// The address of this side.
@@ -147,7 +146,7 @@ impl TcpStream {
     /// # Errors
     /// The kernel's, which a living socket does not have.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        inet(&self.endpoint.socket().local_addr()?)
+        self.endpoint.local_addr()
     }
 
     /// Ends one direction or both, for all handles. Fibers that wait in that direction wake.
@@ -166,12 +165,19 @@ impl TcpStream {
         self.endpoint.recv(buffer, libc::MSG_PEEK)
     }
 
+    /// Returns whether the peer has closed the connection or ended its writing, also while input is
+    /// unread (`POLLRDHUP`). It is true after a reset, too, and after this side has shut down its
+    /// reading. It never waits or yields.
+    pub fn is_peer_closed(&self) -> bool {
+        self.endpoint.is_peer_closed()
+    }
+
     /// Sends small writes at once (true) or lets the kernel gather them (`TCP_NODELAY`).
     ///
     /// # Errors
     /// The kernel's, which a living socket does not have.
     pub fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
-        self.endpoint.socket().set_tcp_nodelay(nodelay)
+        self.endpoint.set_tcp_nodelay(nodelay)
     }
 
     /// Whether small writes are sent at once.
@@ -179,7 +185,7 @@ impl TcpStream {
     /// # Errors
     /// The kernel's, which a living socket does not have.
     pub fn nodelay(&self) -> io::Result<bool> {
-        self.endpoint.socket().tcp_nodelay()
+        self.endpoint.tcp_nodelay()
     }
 
     /// How many bytes the kernel takes before it has sent them (`TCP_NOTSENT_LOWAT`); a write waits
@@ -190,7 +196,7 @@ impl TcpStream {
     /// # Errors
     /// The kernel's, which a living socket does not have.
     pub fn set_unsent_limit(&self, bytes: u32) -> io::Result<()> {
-        self.endpoint.socket().set_tcp_notsent_lowat(bytes)
+        self.endpoint.set_tcp_notsent_lowat(bytes)
     }
 
     /// Asks a silent peer for a sign of life after `idle`, and again every `interval`; after nine
@@ -200,13 +206,7 @@ impl TcpStream {
     /// # Errors
     /// Less than a second, or more than the kernel takes (32767 seconds).
     pub fn set_keepalive(&self, idle_and_interval: Option<(Duration, Duration)>) -> io::Result<()> {
-        let socket = self.endpoint.socket();
-        match idle_and_interval {
-            None => socket.set_keepalive(false),
-            Some((idle, interval)) => {
-                socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(idle).with_interval(interval))
-            }
-        }
+        self.endpoint.set_keepalive(idle_and_interval)
     }
 
     /// Whether a silent peer is asked for a sign of life.
@@ -214,7 +214,7 @@ impl TcpStream {
     /// # Errors
     /// The kernel's, which a living socket does not have.
     pub fn keepalive(&self) -> io::Result<bool> {
-        self.endpoint.socket().keepalive()
+        self.endpoint.keepalive()
     }
 
     /// Sets how long the end of the stream waits until its bytes are sent (`SO_LINGER`). With
@@ -225,7 +225,7 @@ impl TcpStream {
     /// # Errors
     /// The kernel's, which a living socket does not have.
     pub fn set_linger(&self, linger: Option<Duration>) -> io::Result<()> {
-        self.endpoint.socket().set_linger(linger)
+        self.endpoint.set_linger(linger)
     }
 
     /// Returns how long the end of the stream waits until its bytes are sent.
@@ -233,7 +233,7 @@ impl TcpStream {
     /// # Errors
     /// The kernel's, which a living socket does not have.
     pub fn linger(&self) -> io::Result<Option<Duration>> {
-        self.endpoint.socket().linger()
+        self.endpoint.linger()
     }
 
     impl_socket_options!();

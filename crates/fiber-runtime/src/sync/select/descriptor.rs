@@ -7,16 +7,19 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 
 use super::arm::Caller;
 use super::{Operation, Selectable};
+use crate::engine::fiber;
+use crate::engine::network::socket::Socket;
 use crate::engine::reactor::Interest;
 use crate::engine::reactor::block::{self, Stop};
 use crate::engine::reactor::poller::IoWaiter;
+use crate::engine::scheduler::simulated::SimState;
 use crate::engine::scheduler::worker::Worker;
 
 /// Ready when reading from `socket` would not wait: bytes, a connection, the end of the stream, or
 /// an error to collect. What is read may still come to nothing if another reader is faster, and
 /// then waits.
 ///
-/// In a simulation, which has no descriptors, a descriptor that is not ready at once is an error.
+/// In a simulation this works for TCP. Any other descriptor that is not ready at once is an error.
 pub fn readable(socket: &impl AsFd) -> impl Operation<Outcome = io::Result<()>> {
     Readiness::new(socket.as_fd(), Interest::Read)
 }
@@ -62,6 +65,28 @@ impl<'a> Readiness<'a> {
         self.outcome.take()
     }
 
+    /// Only simulated sockets have negative numbers.
+    fn is_simulated(&self) -> bool {
+        cfg!(feature = "sim") && self.fd.as_raw_fd() < 0
+    }
+
+    /// Calls `body` with the simulated socket, unless that is gone.
+    #[cold]
+    fn with_simulated<T>(&self, body: impl FnOnce(&mut Socket) -> T) -> Option<T> {
+        SimState::with_current(|_, sim| {
+            sim.with_network(|it| it.socket_of_fd(self.fd.as_raw_fd()).map(body))
+        })?
+    }
+
+    fn is_ready(&self) -> Result<bool, Stop> {
+        if self.is_simulated() {
+            return self
+                .with_simulated(|socket| socket.is_ready(self.interest))
+                .ok_or(Stop::Errno(libc::EBADF));
+        }
+        block::is_ready(self.fd.as_raw_fd(), self.events())
+    }
+
     fn fail(&self, error: io::Error) -> bool {
         self.outcome.set(Some(Err(error)));
         true
@@ -70,7 +95,7 @@ impl<'a> Readiness<'a> {
 
 impl super::Arm for Readiness<'_> {
     fn attempt(&self) -> bool {
-        match block::is_ready(self.fd.as_raw_fd(), self.events()) {
+        match self.is_ready() {
             Ok(false) => false,
             Ok(true) => {
                 self.outcome.set(Some(Ok(())));
@@ -87,6 +112,10 @@ impl super::Arm for Readiness<'_> {
         loop {
             if self.attempt() {
                 return true;
+            }
+            if self.is_simulated() {
+                self.with_simulated(|socket| socket.add_waiter(self.interest, fiber::current()));
+                return false;
             }
             let enlisted = Worker::with_current_fiber(|worker, fiber| {
                 let Some(poller) = worker.poller() else {
@@ -116,12 +145,15 @@ impl super::Arm for Readiness<'_> {
     fn is_woken(&self) -> bool {
         match self.waiter.get().filter(|_| self.enlisted.get()) {
             Some(waiter) => waiter.is_woken(),
-            // A plain thread has polled.
+            // A plain thread has polled, or the socket is simulated.
             None => true,
         }
     }
 
     fn leave(&self) {
+        if self.is_simulated() {
+            self.with_simulated(|socket| socket.remove_waiter(&fiber::current()));
+        }
         if !self.enlisted.replace(false) {
             return;
         }

@@ -56,7 +56,7 @@
 //! - **Waiting is in line** with plain waits: first come, first served.
 //! - **Nothing is allocated** and no arm costs anything after the call: arms live on the caller's
 //!   stack. An arm that is ready costs a look at each arm before it.
-//! - It works in fibers, in plain threads and, but for descriptors, in simulations.
+//! - It works in fibers, in plain threads and, but for descriptors other than TCP, in simulations.
 //!
 //! [`first`] waits for a number of arms that is known only when the program runs. `select!` expands
 //! to a call of it.

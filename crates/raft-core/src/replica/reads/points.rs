@@ -13,7 +13,6 @@ use crate::core::{Core, Event, Index, NodeId, Role, Tag, Term};
 use crate::replica::config::ReplicaConfig;
 use crate::replica::error::ReadError;
 use crate::replica::shared::Shared;
-use crate::replica::storage::fresh_id;
 use crate::replica::transport::Transport;
 
 use super::ReadPoint;
@@ -216,7 +215,7 @@ impl Points {
         let Some(leader) = core.leader() else {
             return answer(readers, &Err(ReadError::NotLeader { leader: None }));
         };
-        let serial = self.serial.unwrap_or_else(fresh_id).wrapping_add(1);
+        let serial = self.serial.unwrap_or_else(fiber_runtime::random).wrapping_add(1);
         (self.serial, self.setting) = (Some(serial), Some(setting(core)));
         let (members, agreeing) = (core.membership(), vec![self.id, leader]);
         let needs_others = !question::is_majority(members, &agreeing);

@@ -1,0 +1,218 @@
+//! The system calls of simulated TCP, with the error numbers of Linux. None of them waits.
+
+use std::collections::VecDeque;
+use std::io::IoSlice;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr};
+use std::time::Duration;
+
+use libc::c_int;
+
+use super::packets::{Event, Segment};
+use super::socket::{SocketId, State};
+use super::{Network, covers, ip_of};
+use crate::engine::reactor::Interest;
+
+/// One in so many reads, writes and packets is cut at a random byte.
+const SPLIT_ONE_IN: usize = 8;
+/// A connect without an answer fails after this time, as in Linux.
+const CONNECT_TIMEOUT_NANOS: u64 = 127_000_000_000;
+
+impl Network {
+    pub(crate) fn bind(&mut self, id: SocketId, mut address: SocketAddr) -> Result<(), c_int> {
+        if self.socket(id)?.local.port() != 0 {
+            return Err(libc::EINVAL);
+        }
+        if self.route(id.host, address.ip()) != Some(id.host) {
+            return Err(libc::EADDRNOTAVAIL);
+        }
+        if address.port() == 0 {
+            address.set_port(self.interfaces[id.host].take_free_port().ok_or(libc::EADDRINUSE)?);
+        }
+        for (bound, other) in self.interfaces[id.host].bound.clone() {
+            let may_share = self.socket(id)?.options.reuse_port && self.socket(other)?.options.reuse_port;
+            if !may_share && (covers(bound, address) || covers(address, bound)) {
+                return Err(libc::EADDRINUSE);
+            }
+        }
+        self.interfaces[id.host].bound.push((address, id));
+        self.socket(id)?.local = address;
+        Ok(())
+    }
+
+    pub(crate) fn listen(&mut self, id: SocketId, backlog: usize) -> Result<(), c_int> {
+        let local = self.socket(id)?.local;
+        if local.port() == 0 {
+            self.bind(id, local)?;
+        }
+        self.socket(id)?.state = State::Listening { queue: VecDeque::new(), backlog };
+        Ok(())
+    }
+
+    pub(crate) fn accept(&mut self, id: SocketId) -> Result<(SocketId, SocketAddr), c_int> {
+        let State::Listening { queue, .. } = &mut self.socket(id)?.state else { return Err(libc::EINVAL) };
+        let accepted = queue.pop_front().ok_or(libc::EAGAIN)?;
+        Ok((accepted, self.connection(accepted)?.remote))
+    }
+
+    /// Begins to connect. The socket becomes writable when the attempt has ended.
+    pub(crate) fn connect(&mut self, id: SocketId, mut remote: SocketAddr) -> Result<(), c_int> {
+        let mut local = self.socket(id)?.local;
+        let host = self.route(id.host, remote.ip()).ok_or(libc::EHOSTUNREACH)?;
+        let loopback: IpAddr =
+            if remote.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
+        if remote.ip().is_unspecified() {
+            remote.set_ip(loopback);
+        }
+        if local.ip().is_unspecified() {
+            local.set_ip(if remote.ip().is_loopback() { loopback } else { ip_of(id.host) });
+        }
+        if local.port() == 0 {
+            local.set_port(self.interfaces[id.host].take_free_port().ok_or(libc::EADDRNOTAVAIL)?);
+        }
+        let socket = self.socket(id)?;
+        socket.local = local;
+        socket.state = State::Connecting { remote };
+        self.send_syn(id, host, 0);
+        self.schedule(self.now.saturating_add(CONNECT_TIMEOUT_NANOS), Event::ConnectTimeout(id));
+        Ok(())
+    }
+
+    /// Passes at most `room` bytes of input to `copy`, and returns their number.
+    pub(crate) fn peek(
+        &mut self,
+        id: SocketId,
+        room: usize,
+        copy: &mut dyn FnMut(&[u8]),
+    ) -> Result<usize, c_int> {
+        let connection = self.connection(id)?;
+        if !connection.input.is_empty() {
+            let count = connection.input.len().min(room);
+            copy(&connection.input.make_contiguous()[..count]);
+            return Ok(count);
+        }
+        if connection.has_received_fin {
+            return Ok(0);
+        }
+        if !connection.has_input_ended() {
+            return Err(libc::EAGAIN);
+        }
+        self.socket(id)?.error.take().map_or(Ok(0), Err)
+    }
+
+    /// As [`Network::peek`], and takes the bytes.
+    pub(crate) fn read(
+        &mut self,
+        id: SocketId,
+        room: usize,
+        copy: &mut dyn FnMut(&[u8]),
+    ) -> Result<usize, c_int> {
+        let available = self.connection(id)?.input.len().min(room);
+        let count = self.peek(id, self.split(available), copy)?;
+        let connection = self.connection(id)?;
+        connection.input.drain(..count);
+        // Acknowledgements are not simulated: the writer has its room back at once.
+        let peer = connection.peer;
+        if let Ok(writer) = self.connection(peer) {
+            writer.window += count;
+            self.socket(peer)?.wake(Interest::Write);
+        }
+        Ok(count)
+    }
+
+    pub(crate) fn write(&mut self, id: SocketId, buffers: &[IoSlice<'_>]) -> Result<usize, c_int> {
+        let connection = self.connection(id)?;
+        if connection.has_output_ended() {
+            return Err(self.socket(id)?.error.take().unwrap_or(libc::EPIPE));
+        }
+        let offered: usize = buffers.iter().map(|buffer| buffer.len()).sum();
+        if offered == 0 {
+            return Ok(0);
+        }
+        if connection.window == 0 {
+            return Err(libc::EAGAIN);
+        }
+        let peer = connection.peer;
+        let fitting = offered.min(connection.window);
+        let count = self.split(fitting);
+        self.connection(id)?.window -= count;
+        let mut bytes = Vec::with_capacity(count);
+        for buffer in buffers {
+            bytes.extend_from_slice(&buffer[..buffer.len().min(count - bytes.len())]);
+        }
+        let rest = bytes.split_off(self.split(count));
+        self.send(id, peer, Segment::Data(bytes));
+        if !rest.is_empty() {
+            self.send(id, peer, Segment::Data(rest));
+        }
+        Ok(count)
+    }
+
+    /// Returns `count`, or sometimes a smaller number that is not zero.
+    fn split(&self, count: usize) -> usize {
+        if count > 1 && self.random.below(SPLIT_ONE_IN) == 0 {
+            1 + self.random.below(count - 1)
+        } else {
+            count
+        }
+    }
+
+    pub(crate) fn shutdown(&mut self, id: SocketId, how: Shutdown) -> Result<(), c_int> {
+        let socket = self.socket(id)?;
+        socket.wake_all();
+        match &mut socket.state {
+            State::Listening { queue, .. } => {
+                let queue = std::mem::take(queue);
+                socket.state = State::Idle;
+                self.interfaces[id.host].bound.retain(|(_, bound)| *bound != id);
+                for unaccepted in queue {
+                    self.close_with_reset(unaccepted);
+                }
+            }
+            State::Connected(connection) if !connection.is_closed() => {
+                connection.is_read_shut |= how != Shutdown::Write;
+                if how != Shutdown::Read && !connection.has_sent_fin {
+                    connection.has_sent_fin = true;
+                    let peer = connection.peer;
+                    self.send(id, peer, Segment::Fin);
+                }
+            }
+            _ => return Err(libc::ENOTCONN),
+        }
+        Ok(())
+    }
+
+    pub(crate) fn close(&mut self, id: SocketId) {
+        let Ok(socket) = self.socket(id) else { return };
+        match &socket.state {
+            State::Connected(it) if !it.input.is_empty() || socket.options.linger == Some(Duration::ZERO) => {
+                return self.close_with_reset(id);
+            }
+            State::Connected(_) | State::Listening { .. } => {
+                // It fails if the connection has ended, and then there is nothing to send.
+                let _ = self.shutdown(id, Shutdown::Both);
+            }
+            State::Idle | State::Connecting { .. } => self.held.retain(|packet| !packet.is_handshake_of(id)),
+        }
+        self.remove(id);
+    }
+
+    fn close_with_reset(&mut self, id: SocketId) {
+        let Ok(connection) = self.connection(id) else { return };
+        if !connection.is_closed() {
+            let peer = connection.peer;
+            self.stop_retransmitting(id);
+            self.send(id, peer, Segment::Reset);
+        }
+        self.remove(id);
+    }
+
+    pub(crate) fn peer_addr(&mut self, id: SocketId) -> Result<SocketAddr, c_int> {
+        let connection = self.connection(id)?;
+        if connection.is_closed() { Err(libc::ENOTCONN) } else { Ok(connection.remote) }
+    }
+
+    /// Returns what `POLLRDHUP` says.
+    pub(crate) fn has_input_ended(&mut self, id: SocketId) -> Result<bool, c_int> {
+        Ok(self.connection(id)?.has_input_ended())
+    }
+}

@@ -1,0 +1,132 @@
+//! The network of a simulation: the TCP of all its hosts, and the links between them.
+//!
+//! ```text
+//!   write ──► packet ──► events, by time ──► the peer's input ──► read
+//!                          │        ▲
+//!        link cut, or host down    heal, or boot
+//!                          ▼        │
+//!                            held
+//! ```
+//! Nothing here waits or has a fiber of its own. A call that cannot go on returns `EAGAIN`, as the
+//! kernel's does, and the scheduler calls [`Network::advance_to`] when virtual time passes.
+//!
+//! - [`socket`]: the state of a socket. [`calls`]: what a program does with it.
+//! - [`packets`]: what travels, and what happens when it arrives. [`faults`]: cuts and crashes.
+
+mod calls;
+mod faults;
+mod packets;
+pub(crate) mod socket;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::{Range, RangeInclusive};
+
+use slab::Slab;
+
+use self::packets::{Event, Packet};
+use self::socket::{Socket, SocketId};
+use super::host::HostId;
+use crate::random::Random;
+
+/// The address of the default host. The others follow it.
+const FIRST_IP: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
+/// The ports that stand in for port 0, as in Linux.
+const EPHEMERAL_PORTS: Range<u16> = 32_768..61_000;
+const DEFAULT_LATENCY_NANOS: RangeInclusive<u64> = 50_000..=500_000;
+const DEFAULT_BUFFER_BYTES: usize = 256 * 1024;
+
+/// One direction between two hosts: from, to.
+pub(crate) type Link = (HostId, HostId);
+
+/// See the module's documentation.
+///
+/// # Invariants
+/// `events` is sorted by time. The packets for one socket arrive in the order in which they were
+/// sent. A packet is in `held` only while its link does not carry.
+pub(crate) struct Network {
+    now: u64,
+    /// A sequence of its own, so that traffic does not change what user code draws.
+    random: Random,
+    /// By [`HostId`].
+    interfaces: Vec<Interface>,
+    sockets: Slab<Socket>,
+    next_serial: u64,
+    events: VecDeque<(u64, Event)>,
+    held: Vec<Packet>,
+    cuts: BTreeSet<Link>,
+    pub(crate) latency_nanos: RangeInclusive<u64>,
+    pub(crate) link_latency_nanos: BTreeMap<Link, RangeInclusive<u64>>,
+    /// Bytes that a new connection takes in each direction before a write waits for the reader.
+    pub(crate) buffer_bytes: usize,
+}
+
+/// A host as the network sees it.
+struct Interface {
+    name: String,
+    is_up: bool,
+    /// The sockets that have called `bind`.
+    bound: Vec<(SocketAddr, SocketId)>,
+    next_port: u16,
+}
+
+impl Network {
+    pub(crate) fn new(seed: u64, now: u64) -> Self {
+        Network {
+            now,
+            random: Random::new(seed),
+            interfaces: Vec::new(),
+            sockets: Slab::new(),
+            next_serial: 0,
+            events: VecDeque::new(),
+            held: Vec::new(),
+            cuts: BTreeSet::new(),
+            latency_nanos: DEFAULT_LATENCY_NANOS,
+            link_latency_nanos: BTreeMap::new(),
+            buffer_bytes: DEFAULT_BUFFER_BYTES,
+        }
+    }
+
+    pub(crate) fn add_host(&mut self, name: &str) -> HostId {
+        let next_port = EPHEMERAL_PORTS.start;
+        self.interfaces.push(Interface { name: name.to_owned(), is_up: true, bound: Vec::new(), next_port });
+        self.interfaces.len() - 1
+    }
+
+    /// Returns the address of the newest host with this name.
+    pub(crate) fn look_up(&self, name: &str) -> Option<IpAddr> {
+        if name.eq_ignore_ascii_case("localhost") {
+            return Some(Ipv4Addr::LOCALHOST.into());
+        }
+        self.interfaces.iter().rposition(|host| host.name.eq_ignore_ascii_case(name)).map(ip_of)
+    }
+
+    /// Returns the host that `from` reaches at `ip`.
+    fn route(&self, from: HostId, ip: IpAddr) -> Option<HostId> {
+        if ip.is_loopback() || ip.is_unspecified() {
+            return Some(from);
+        }
+        let IpAddr::V4(ip) = ip else { return None };
+        let host = ip.to_bits().checked_sub(FIRST_IP.to_bits())? as usize;
+        (host < self.interfaces.len()).then_some(host)
+    }
+}
+
+impl Interface {
+    fn take_free_port(&mut self) -> Option<u16> {
+        let mut ports = (self.next_port..EPHEMERAL_PORTS.end).chain(EPHEMERAL_PORTS.start..self.next_port);
+        let port = ports.find(|&port| self.bound.iter().all(|(address, _)| address.port() != port))?;
+        self.next_port = port + 1;
+        Some(port)
+    }
+}
+
+pub(crate) fn ip_of(host: HostId) -> IpAddr {
+    Ipv4Addr::from_bits(FIRST_IP.to_bits() + host as u32).into()
+}
+
+/// Returns whether a socket that is bound to `bound` gets the connections to `address`.
+fn covers(bound: SocketAddr, address: SocketAddr) -> bool {
+    let is_wildcard = bound.ip().is_unspecified() && (bound.is_ipv6() || address.is_ipv4());
+    bound.port() == address.port() && (is_wildcard || bound.ip() == address.ip())
+}

@@ -1,0 +1,85 @@
+//! The links between the [`Host`]s of a simulation: latency, buffers and faults.
+//!
+//! Every function panics outside a simulation, and for a host of another simulation.
+//!
+//! ```
+//! use std::{io::ErrorKind, time::Duration};
+//! use fiber_runtime::net::TcpStream;
+//! use fiber_runtime::sim::{Host, Sim, network};
+//!
+//! Sim::new(1).run(|| {
+//!     let client = Host::new("client");
+//!     let server = Host::new("server");
+//!     let connect = || TcpStream::connect("server:80").unwrap_err().kind();
+//!     network::set_latency(Duration::from_millis(1)..=Duration::from_millis(30));
+//!     assert_eq!(client.spawn(connect).join().unwrap(), ErrorKind::ConnectionRefused);
+//!     network::cut(&client, &server);
+//!     assert_eq!(client.spawn(connect).join().unwrap(), ErrorKind::TimedOut);
+//! });
+//! ```
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use super::Host;
+use crate::engine::clock::saturating_nanos;
+use crate::engine::network::Network;
+use crate::engine::scheduler::simulated::SimState;
+
+/// Sets how long a packet travels one way, also within a host. The seed draws a time for each
+/// packet, and the bytes of a connection stay in order. With zero, the peer sees bytes and the end
+/// of the stream as soon as the call returns. Default: 50 to 500 microseconds.
+///
+/// # Panics
+/// If the range is empty.
+pub fn set_latency(latency: RangeInclusive<Duration>) {
+    with_network(|network| network.latency_nanos = nanos(&latency));
+}
+
+/// Sets the latency of one direction between two hosts. It takes precedence over [`set_latency`].
+///
+/// # Panics
+/// If the range is empty.
+pub fn set_link_latency(from: &Host, to: &Host, latency: RangeInclusive<Duration>) {
+    with_network(|network| network.link_latency_nanos.insert((from.id(), to.id()), nanos(&latency)));
+}
+
+/// Sets how many unread bytes each direction of a new connection holds. Then a write waits.
+/// Default: 256 KiB.
+///
+/// # Panics
+/// If `bytes` is zero.
+pub fn set_buffer_bytes(bytes: usize) {
+    assert!(bytes > 0, "a connection buffers at least one byte");
+    with_network(|network| network.buffer_bytes = bytes);
+}
+
+/// Cuts one direction between two hosts, in silence. Bytes are held, as by retransmission, and
+/// arrive at [`heal`]. Connects time out, whichever of the two hosts begins them.
+pub fn cut(from: &Host, to: &Host) {
+    with_network(|network| network.cut((from.id(), to.id())));
+}
+
+/// Ends the [`cut`] of one direction.
+pub fn heal(from: &Host, to: &Host) {
+    with_network(|network| network.heal((from.id(), to.id())));
+}
+
+/// Ends every [`cut`].
+pub fn heal_all() {
+    with_network(Network::heal_all);
+}
+
+/// Resets all connections between two hosts, at both ends. Bytes in flight are lost.
+pub fn reset(one: &Host, other: &Host) {
+    with_network(|network| network.reset(one.id(), other.id()));
+}
+
+fn with_network<T>(change: impl FnOnce(&mut Network) -> T) {
+    SimState::with_current(|_, sim| sim.with_network(change)).expect("sim::network is used in a simulation");
+}
+
+fn nanos(latency: &RangeInclusive<Duration>) -> RangeInclusive<u64> {
+    assert!(!latency.is_empty(), "the range of latency {latency:?} is empty");
+    saturating_nanos(*latency.start())..=saturating_nanos(*latency.end())
+}
