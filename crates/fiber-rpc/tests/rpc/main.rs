@@ -28,6 +28,7 @@ mod server_fairness;
 mod server_limits;
 mod server_workers;
 mod shutdown;
+mod simulated;
 mod slow_peers;
 mod streams;
 mod targets;

@@ -33,7 +33,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(600);
 ///
 /// Sim::new(7).run(|| {
 ///     let server = Host::new("server");
-///     server.spawn(|| TcpListener::bind("0.0.0.0:80")?.accept()?.0.write_all(b"hello"));
+///     server.spawn(|| TcpListener::bind("0.0.0.0:80")?.accept()?.0.write_all(b"hello")).detach();
 ///     let client = Host::new("client").spawn(|| read_to_string(TcpStream::connect("server:80")?));
 ///     assert_eq!(client.join().unwrap().unwrap(), "hello");
 /// });

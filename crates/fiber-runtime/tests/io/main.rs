@@ -13,6 +13,7 @@ mod deadline;
 mod dns;
 mod files;
 mod pipe;
+mod simulated;
 mod tcp;
 mod udp;
 mod unix;

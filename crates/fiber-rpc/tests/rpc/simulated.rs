@@ -1,0 +1,106 @@
+//! A server, channels and a pool on simulated hosts, with a bad network between them.
+
+use std::process::Command;
+
+use crate::support::*;
+use bytes::Bytes;
+use fiber_rpc::tls::Plaintext;
+use fiber_rpc::{Channel, Pool, PoolConfig, Server, Target};
+use fiber_runtime::sim::{Host, Sim, network};
+use fiber_runtime::{random, time};
+
+const SEEDS: u64 = 8;
+/// With this variable, the test of determinism only prints its traces.
+const PRINT_TRACES: &str = "FIBER_RPC_PRINT_TRACES";
+
+fn start_server(host: &Host) {
+    host.spawn(|| {
+        let builder = Server::builder().service(Any::default()).plaintext(Plaintext::Anywhere);
+        let _server = builder.bind("0.0.0.0:70".parse().unwrap()).unwrap().spawn();
+        time::sleep(std::time::Duration::MAX);
+    })
+    .detach();
+}
+
+/// Calls until 40 calls have succeeded. Returns how many have failed.
+fn call_server() -> usize {
+    let target: Target = "server:70".parse().unwrap();
+    let pool = Pool::new(PoolConfig::default());
+    let own = Channel::to(target.clone(), quick());
+    let deadline = time::now() + millis(600_000);
+    let mut failures = 0;
+    for call in 0..40 {
+        // Large payloads are padded and sent in parts.
+        let payload = Bytes::from(pattern(random() as usize % if call % 3 == 0 { 400_000 } else { 100 }));
+        let reply = loop {
+            assert!(time::now() < deadline, "call {call} never succeeds");
+            time::sleep(millis(random() % 100));
+            let channel = if call % 2 == 0 { own.clone() } else { pool.channel_to(&target) };
+            match channel.call(ANY, "echo", payload.clone(), time::now() + millis(500)) {
+                Ok(reply) => break reply,
+                Err(_) => failures += 1,
+            }
+        };
+        assert!(reply == payload, "call {call} has a wrong reply");
+    }
+    failures
+}
+
+fn calls_under_faults() -> usize {
+    network::set_latency(millis(0)..=millis(random() % 4));
+    network::set_buffer_bytes(20_000 + random() as usize % 100_000);
+    let server = Host::new("server");
+    let client = Host::new("client");
+    server.set_drift(random() as i32 % 10_000);
+    start_server(&server);
+    let callers = [(); 3].map(|()| client.spawn(call_server));
+    let doomed = Host::new("doomed");
+    for _ in 0..10 {
+        doomed.spawn(call_server).detach();
+        time::sleep(millis(random() % 400));
+        let fault = random() % 6;
+        match fault {
+            0 => server.crash(),
+            1 => server.kill(),
+            2 => server.freeze(),
+            3 => network::cut(&client, &server),
+            4 => network::cut(&server, &client),
+            _ => network::reset(&client, &server),
+        }
+        time::sleep(millis(random() % 800));
+        doomed.crash();
+        network::heal_all();
+        server.thaw();
+        if fault <= 1 {
+            start_server(&server);
+        }
+    }
+    callers.into_iter().map(|caller| caller.join().unwrap()).sum()
+}
+
+fn trace(seed: u64) -> u64 {
+    let sim = Sim::new(seed);
+    sim.run(calls_under_faults);
+    sim.trace_hash()
+}
+
+#[test]
+fn calls_succeed_again_after_every_fault() {
+    fiber_runtime::sim::explore(SEEDS, || assert!(calls_under_faults() > 0, "no fault has hit a call"));
+}
+
+#[test]
+fn seed_has_one_trace_in_every_thread_and_process() {
+    if std::env::var_os(PRINT_TRACES).is_some() {
+        return println!("{:?}", (0..SEEDS).map(trace).collect::<Vec<_>>());
+    }
+    let threads: Vec<_> = (0..SEEDS).map(|seed| std::thread::spawn(move || trace(seed))).collect();
+    let traces: Vec<u64> = threads.into_iter().map(|thread| thread.join().unwrap()).collect();
+    let child = Command::new(std::env::current_exe().unwrap())
+        .args(["seed_has_one_trace_in_every_thread_and_process", "--nocapture"])
+        .env(PRINT_TRACES, "1")
+        .output()
+        .unwrap();
+    let printed = String::from_utf8_lossy(&child.stdout);
+    assert!(printed.contains(&format!("{traces:?}")), "{traces:?} is not in {printed}");
+}
