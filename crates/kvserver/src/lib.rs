@@ -56,6 +56,8 @@ mod front;
 
 mod hash;
 
+mod panics;
+
 mod per_thread;
 
 mod runtime;

@@ -53,7 +53,7 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
     (
         "kvserver",
         &[
-            &["command", "durable", "hash", "logging", "per_thread", "runtime", "stop", "tunable"],
+            &["command", "durable", "hash", "logging", "panics", "per_thread", "runtime", "stop", "tunable"],
             &["slots", "value"],
             &["config", "metrics", "rdb"],
             &["stream"],

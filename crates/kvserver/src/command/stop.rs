@@ -22,6 +22,8 @@ pub(crate) enum Stop {
     Replies,
     /// Lua has no room for a further value.
     Values,
+    /// The function of a command has panicked.
+    Panic,
     /// A member could not read its effects.
     Version,
     /// It has a key that this shard does not serve.
@@ -39,6 +41,7 @@ impl Stop {
             Stop::Effects => format!("the {what} changes too much at once"),
             Stop::Replies => format!("the reply of the {what} is too large"),
             Stop::Values => format!("the {what} uses too many values at once"),
+            Stop::Panic => "internal error in a command, see the log of the node".to_owned(),
             Stop::Elsewhere(elsewhere) => elsewhere.to_string(),
             Stop::Version => format!("the {what} needs a newer release on all nodes"),
         };

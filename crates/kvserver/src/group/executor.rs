@@ -7,7 +7,6 @@
 //! chain begins on the applied state.
 
 use std::collections::VecDeque;
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -96,21 +95,8 @@ pub(super) fn run(group: &Group) {
         }
         let mut jobs = Jobs::from_iter(taken.drain(..));
         while let Some(deadline) = jobs.iter().map(|job| job.head().deadline).max() {
-            match catch_unwind(AssertUnwindSafe(|| executor.round(&mut jobs, deadline))) {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => {
-                    jobs.drain(..).for_each(|job| job.finish(Err(Failure::Final(error.clone()))))
-                }
-                // The round has dropped its chain and the jobs that it had taken, and queued only
-                // whole entries. So a fault in one command does not end all writes.
-                Err(panic) if panic.is::<String>() || panic.is::<&str>() => {
-                    tracing::error!("a command has panicked, and has changed nothing");
-                    executor.clients = Default::default();
-                    jobs.drain(..).for_each(|job| {
-                        job.finish(Err(Failure::Final(KvError::refused(Refusal::Overloaded))))
-                    });
-                }
-                Err(cancellation) => resume_unwind(cancellation),
+            if let Err(error) = executor.round(&mut jobs, deadline) {
+                jobs.drain(..).for_each(|job| job.finish(Err(Failure::Final(error.clone()))));
             }
         }
     }

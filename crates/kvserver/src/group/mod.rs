@@ -168,6 +168,7 @@ impl Group {
             round_trip_us: AtomicU64::new(0),
             has_failed: Arc::default(),
         });
+        crate::panics::fail_simulation_on_panic();
         let fibers: [(_, fn(&Group)); 3] = [
             (runtime::beside_executor().name("executor"), executor::run),
             (FiberBuilder::new().name("keep-time"), clock::keep_time),

@@ -12,8 +12,10 @@ use super::operation::{Answer, Chore, Context, Operation};
 use super::requests::NOT_ROUTED;
 use super::{Group, Terms};
 use crate::command::backend::answer_bytes;
+use crate::command::stop::Stop;
 use crate::command::{KvError, Program, Read, ReadOutcome, Refusal, Request, Response};
 use crate::keyspace::Draft;
+use crate::panics::contain;
 use crate::redis::WRONG_TYPE;
 
 impl Group {
@@ -87,7 +89,10 @@ impl Group {
         view.prefetch(reads.iter().copied());
         let (mut answers, mut bytes) = (Vec::with_capacity(reads.len()), 0);
         for read in reads {
-            let outcome = view.read(read);
+            let Some(outcome) = contain(|| view.read(read)) else {
+                answers.push(Request::Read((*read).clone()).stopped(Stop::Panic));
+                continue;
+            };
             if let (
                 Read::Get { key } | Read::Length { key },
                 ReadOutcome::Value(None) | ReadOutcome::Length(0),

@@ -49,7 +49,7 @@ impl LineQueue {
         let (sender, receiver) = channel::bounded(QUEUED_LINES);
         let dropped = Arc::new(AtomicU64::new(0));
         let queue = LineQueue { sender: sender.clone(), dropped: dropped.clone() };
-        thread::Builder::new().name("log".into()).spawn(move || write_lines(&receiver, to, &dropped))?;
+        thread::Builder::new().name("kv-log".into()).spawn(move || write_lines(&receiver, to, &dropped))?;
         Ok((queue, Guard { sender }))
     }
 

@@ -24,6 +24,7 @@ use super::{check_certificates, directory, manager};
 use crate::command::APPLICATION_VERSION;
 use crate::config::{Config, LogFormat, Settings};
 use crate::logging;
+use crate::panics::ExitOnPanic;
 use crate::traces::Traces;
 
 /// Exit status after a second signal, as shells show an interrupted program.
@@ -140,6 +141,9 @@ pub fn warnings(config: &Config) -> Result<Vec<String>, NodeError> {
 /// Runs node `id` of a configuration until a signal says to stop; with `stop_with_stdin`, also
 /// until standard input is closed. Called by the main thread.
 ///
+/// A panic on a fiber or thread of the node exits the process with status 101, unless it is in a
+/// command's function. A panic hook that the program sets later must call the previous one.
+///
 /// # Errors
 /// The node did not start, or could not go on.
 pub fn run(config: Config, id: u64, stop_with_stdin: bool) -> Result<(), NodeError> {
@@ -181,7 +185,10 @@ fn run_node(config: Config, id: u64, options: Options, read: Option<reload::Read
         LogFormat::Text => logging::Format::Text,
         LogFormat::Json => logging::Format::Json,
     };
-    let (_logging, log) = logging::init_with(format, &settings.log_level, settings.log_file.as_deref())?;
+    let (writer, log) = logging::init_with(format, &settings.log_level, settings.log_file.as_deref())?;
+    let writer = Arc::new(writer);
+    let for_panics = Arc::clone(&writer);
+    let exit_on_panic = ExitOnPanic::new(move || for_panics.flush());
     let (stop, stops) = fiber_runtime::sync::channel::bounded(MAX_EVENTS);
     let (hangup, hangups) = fiber_runtime::sync::channel::bounded(1);
     let terminal = Terminal::find().filter(|_| settings.log_file.is_none());
@@ -194,6 +201,7 @@ fn run_node(config: Config, id: u64, options: Options, read: Option<reload::Read
     let running = match running {
         Ok(running) => running,
         Err(error) => {
+            drop(exit_on_panic);
             runtime.stop(Duration::ZERO);
             return Err(error);
         }
@@ -219,6 +227,8 @@ fn run_node(config: Config, id: u64, options: Options, read: Option<reload::Read
         }
         supervise(running, options, &stop, &stops, reload.as_deref())
     });
+    // The node has ended. The remaining fibers are cancelled in any order.
+    drop(exit_on_panic);
     let report = runtime.stop(Duration::from_millis(100));
     // Fibers that wait for ever are cancelled. One that does not end then holds something up.
     if report.leftover.is_empty() {
@@ -252,7 +262,7 @@ fn listen_for_stop(
     let mut signals = Signals::new(wanted).map_err(system("listen for signals"))?;
     let on_signal = stop.clone();
     std::thread::Builder::new()
-        .name("signals".to_owned())
+        .name("kv-signals".to_owned())
         .spawn(move || {
             let mut asked = false;
             for signal in signals.forever() {
@@ -275,7 +285,7 @@ fn listen_for_stop(
         .map_err(system("start the thread for signals"))?;
     if stop_with_stdin {
         std::thread::Builder::new()
-            .name("stdin".to_owned())
+            .name("kv-stdin".to_owned())
             .spawn(move || {
                 // Whatever is written there is not for this program; an error is an end as well.
                 let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
@@ -285,3 +295,6 @@ fn listen_for_stop(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

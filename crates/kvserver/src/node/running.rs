@@ -59,7 +59,7 @@ impl Running {
         .flatten()
         .collect();
         for listener in listeners {
-            // A listener that panicked is closed, too.
+            // A listener that was cancelled is closed, too.
             let _ = listener.join();
         }
         if let Some(replica) = self.node.group.replica.get() {
@@ -83,7 +83,7 @@ impl Running {
 fn shutdown(close: impl FnOnce() + Send + 'static, served: JoinHandle<()>) -> JoinHandle<()> {
     FiberBuilder::new().name("shutdown").spawn(move || {
         close();
-        // A listener that panicked is closed, too.
+        // A listener that was cancelled is closed, too.
         let _ = served.join();
     })
 }

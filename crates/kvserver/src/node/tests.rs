@@ -16,6 +16,8 @@ mod scripts;
 mod starts;
 mod tls;
 mod traces;
+#[path = "../../../../tests/src/turn.rs"]
+pub(super) mod turn;
 mod users;
 mod versions;
 mod watches;
@@ -147,7 +149,7 @@ impl Drop for Cluster {
 
 /// Listens on a port that stays free when the listener is dropped. The kernel gives ports from
 /// 32768 on to the sockets of other tests.
-fn free_listener() -> TcpListener {
+pub(super) fn free_listener() -> TcpListener {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     // Processes that start together have neighbouring ids, and must begin far apart.
     let first = (u64::from(std::process::id()) * 7417 % 12_000) as u16;
@@ -170,6 +172,7 @@ fn wait<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
 }
 
 fn in_runtime(test: impl FnOnce() + Send + 'static) {
+    turn::take_turn();
     let runtime = crate::runtime::start(Runtime::builder().workers(2)).unwrap();
     runtime.block_on(test);
     runtime.stop(Duration::from_secs(5));

@@ -62,8 +62,10 @@ use crate::command::CommandError;
 use crate::command::effect::Effect;
 use crate::command::program::Reply;
 use crate::command::since::EFFECTS_SINCE;
+use crate::command::stop::Stop;
 use crate::keyspace::contents::Item;
 use crate::keyspace::{Draft, is_hidden};
+use crate::panics::contain;
 use crate::value::Value;
 pub(crate) use catalog::{MAX_ROWS, command, commands, find, rows};
 pub(crate) use connection::{Client, Local};
@@ -112,7 +114,7 @@ impl From<String> for Failure {
 
 pub(crate) type Result<T = Reply, E = Failure> = std::result::Result<T, E>;
 
-/// Executes one command. Stops the draft if the command passes a limit.
+/// Executes one command. Stops the draft if the command passes a limit or panics.
 pub(crate) fn execute(draft: &mut Draft<'_>, words: &[Bytes]) -> Reply {
     // An old entry means what it meant to the release that wrote it.
     let is_new = |spec: &Spec| draft.is_old() && spec.since >= EFFECTS_SINCE;
@@ -135,12 +137,12 @@ impl Spec {
             return Reply::Null;
         }
         let effect_bytes = draft.effect_bytes();
-        let result = match self.run {
-            Run::Read(run) => run(draft, Words(words)),
-            Run::Write(run) => run(draft, Words(words)),
-            Run::Plain(run) => run(Words(words)),
-            Run::Watch => transactions::watch(draft, Words(words)),
-            Run::Local(_) | Run::Exec | Run::Nothing => unreachable!("{} has no function", self.name),
+        // An old entry is committed. A node that cannot apply it must not go on without it.
+        let result =
+            if draft.is_old() { Some(self.call(draft, words)) } else { contain(|| self.call(draft, words)) };
+        let Some(result) = result else {
+            draft.stop(Stop::Panic);
+            return Reply::Null;
         };
         if let Some(usage) = draft.usage().filter(|_| !self.has(spec::NO_TOUCH)) {
             self.keys_of(&words)
@@ -155,6 +157,20 @@ impl Spec {
         }
         draft.take_turn(words.len() * crate::keyspace::draft::KEY_WORK);
         result.unwrap_or_else(Reply::from)
+    }
+
+    /// Calls the command's function.
+    fn call(&self, draft: &mut Draft<'_>, words: &[Bytes]) -> Result {
+        let result = match self.run {
+            Run::Read(run) => run(draft, Words(words)),
+            Run::Write(run) => run(draft, Words(words)),
+            Run::Plain(run) => run(Words(words)),
+            Run::Watch => transactions::watch(draft, Words(words)),
+            Run::Local(_) | Run::Exec | Run::Nothing => unreachable!("{} has no function", self.name),
+        };
+        #[cfg(test)]
+        words.iter().for_each(|word| crate::panics::provoke(word));
+        result
     }
 
     /// Whether a shard serves the keys of a request. Stops the draft if not.

@@ -80,6 +80,14 @@ pub struct Output {
     errors: Vec<Box<str>>,
 }
 
+/// A place between two replies of an [`Output`]. It is valid until the next send.
+#[derive(Clone, Copy)]
+pub(super) struct Mark {
+    buffer: usize,
+    large: usize,
+    errors: usize,
+}
+
 impl Output {
     /// An empty output; takes no memory.
     pub fn new() -> Self {
@@ -118,6 +126,19 @@ impl Output {
 
     pub(super) fn error_count(&self) -> usize {
         self.errors.len()
+    }
+
+    pub(super) fn mark(&self) -> Mark {
+        Mark { buffer: self.buffer.len(), large: self.large.len(), errors: self.errors.len() }
+    }
+
+    /// Drops what was appended after `mark`.
+    pub(super) fn truncate(&mut self, mark: Mark) {
+        self.buffer.truncate(mark.buffer);
+        self.errors.truncate(mark.errors);
+        for (_, value) in self.large.drain(mark.large..) {
+            self.large_bytes -= value.len();
+        }
     }
 
     /// `+OK`.

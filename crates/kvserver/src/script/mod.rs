@@ -27,7 +27,6 @@ mod numbers;
 mod tests;
 
 use std::cell::Cell;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -133,8 +132,7 @@ fn with_engine<T>(body: impl FnOnce(&mut Engine) -> Result<T, String>) -> Result
         None => Box::new(Engine::new().map_err(|error| format!("ERR Lua does not start: {error}"))?),
     };
     // The virtual machine panics when it has no room for a further value.
-    let result = std::panic::catch_unwind(AssertUnwindSafe(|| body(&mut engine)));
-    let result = result.unwrap_or_else(|_| {
+    let result = crate::panics::contain(|| body(&mut engine)).unwrap_or_else(|| {
         meter::stop(Stop::Values);
         Err(String::new())
     });

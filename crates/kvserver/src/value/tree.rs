@@ -241,7 +241,7 @@ static FREEING: LazyLock<Option<mpsc::Sender<Vec<Child>>>> = LazyLock::new(|| {
             FREED.fetch_add(1, Ordering::Relaxed);
         }
     };
-    thread::Builder::new().name("free-values".to_owned()).spawn(free).ok().map(|_| sender)
+    thread::Builder::new().name("kv-free-values".to_owned()).spawn(free).ok().map(|_| sender)
 });
 
 /// Subtrees that the thread was given, and those that it has freed.

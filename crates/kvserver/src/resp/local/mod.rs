@@ -252,7 +252,18 @@ impl Context<'_> {
 /// Answers a checked request whose row is local or plain.
 pub(super) fn execute(context: &mut Context<'_>, spec: &'static Spec, words: Arguments<'_>) {
     let (start, errors) = (fiber_runtime::time::now(), context.out.error_count());
-    answer(context, spec, words);
+    let mark = context.out.mark();
+    let answered = crate::panics::contain(|| {
+        answer(context, spec, words);
+        #[cfg(test)]
+        words.tail(1).for_each(crate::panics::provoke);
+    });
+    if answered.is_none() {
+        // Only the end of the connection undoes what the command has changed of its session.
+        client::quit(context);
+        context.out.truncate(mark);
+        context.out.error("ERR internal error in a command, see the log of the node");
+    }
     let took = fiber_runtime::time::now().saturating_duration_since(start);
     context.door.note_call(context.connection, (spec, words), took, context.out.error_count() > errors);
 }

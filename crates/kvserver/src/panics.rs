@@ -1,0 +1,122 @@
+//! What a panic does. A node that has lost a fiber or broken an invariant must not go on.
+//!
+//! | where | result |
+//! |---|---|
+//! | in a command's function, see [`contain`] | The client gets an error. The node goes on. |
+//! | on any other fiber or thread of the node | The process exits with [`EXIT_STATUS`]. |
+//! | anywhere in a simulation | The simulation fails. |
+//!
+//! The panic hook decides, before anything unwinds. So no `join` or `catch_unwind` can hide a
+//! panic, and no destructor works on broken state. A cancellation unwinds without the hook.
+
+use std::any::Any;
+use std::cell::Cell;
+use std::panic::{self, AssertUnwindSafe, PanicHookInfo};
+use std::sync::{Arc, Once};
+use std::time::Duration;
+use std::{process, thread};
+
+use fiber_runtime::sim::is_simulated;
+use fiber_runtime::{FiberBuilder, fiber_local};
+
+/// The status of any Rust program whose main thread panics.
+pub(crate) const EXIT_STATUS: i32 = 101;
+
+/// Time limit for logging a panic. Then the process exits without the line.
+const REPORT_TIME: Duration = Duration::from_secs(5);
+
+fiber_local! {
+    /// Not a thread-local, because a long command lets other fibers run.
+    static IS_IN_COMMAND: Cell<bool> = Cell::new(false);
+}
+
+/// Runs a command's function. Returns `None` if it panics; the caller then undoes its changes.
+#[inline]
+pub(crate) fn contain<T>(function: impl FnOnce() -> T) -> Option<T> {
+    IS_IN_COMMAND.with(|is_in_command| {
+        let outer = is_in_command.replace(true);
+        let result = panic::catch_unwind(AssertUnwindSafe(function));
+        is_in_command.set(outer);
+        match result {
+            Ok(value) => Some(value),
+            Err(payload) if message(&*payload).is_some() && !is_simulated() => None,
+            Err(payload) => panic::resume_unwind(payload),
+        }
+    })
+}
+
+/// While this guard exists, a panic of the node ends the process.
+pub(crate) struct ExitOnPanic {
+    _flush_log: Arc<dyn Fn() + Send + Sync>,
+}
+
+impl ExitOnPanic {
+    pub(crate) fn new(flush_log: impl Fn() + Send + Sync + 'static) -> ExitOnPanic {
+        let flush_log = Arc::new(flush_log);
+        let while_guarded = Arc::downgrade(&flush_log);
+        let print = panic::take_hook();
+        panic::set_hook(Box::new(move |info| {
+            let Some(flush_log) = while_guarded.upgrade() else { return print(info) };
+            if !thread::current().name().is_some_and(is_thread_of_node) {
+                return print(info);
+            }
+            if IS_IN_COMMAND.try_with(Cell::get) == Ok(true) && message(info.payload()).is_some() {
+                tracing::error!(cause = cause(info), "a command panicked");
+                return print(info);
+            }
+            // The log or standard error may block for ever.
+            drop(thread::Builder::new().spawn(|| {
+                thread::sleep(REPORT_TIME);
+                process::exit(EXIT_STATUS);
+            }));
+            tracing::error!(cause = cause(info), "stopping: the node panicked");
+            print(info);
+            flush_log();
+            process::exit(EXIT_STATUS);
+        }));
+        ExitOnPanic { _flush_log: flush_log }
+    }
+}
+
+/// Tells the node's threads from those of a program that embeds it. The name of a new thread begins
+/// with `kv-`. A panic of the thread that called [`run`](crate::node::run) unwinds to the caller.
+pub(crate) fn is_thread_of_node(name: &str) -> bool {
+    let of_runtime = ["moon-monitor", "moon-dump", "moon-report"];
+    name.starts_with("kv-") || name.starts_with("raft-") || of_runtime.contains(&name)
+}
+
+/// In a simulation, makes every later panic fail it, also one that is joined or caught.
+pub(crate) fn fail_simulation_on_panic() {
+    static HOOK: Once = Once::new();
+    if !is_simulated() {
+        return;
+    }
+    HOOK.call_once(|| {
+        let print = panic::take_hook();
+        panic::set_hook(Box::new(move |info| {
+            print(info);
+            if is_simulated() && fiber_runtime::in_fiber() {
+                // A simulation fails with the name of a detached fiber that unwinds.
+                let fail: fn() = || panic::resume_unwind(Box::new(()));
+                FiberBuilder::new().name(cause(info)).spawn(fail).detach();
+            }
+        }));
+    });
+}
+
+/// The text of a panic. A cancellation has none.
+fn message(payload: &(dyn Any + Send)) -> Option<&str> {
+    payload.downcast_ref::<String>().map(String::as_str).or(payload.downcast_ref().copied())
+}
+
+/// The message of a panic, and its place in the source.
+fn cause(info: &PanicHookInfo<'_>) -> String {
+    let text = message(info.payload()).unwrap_or("no message");
+    info.location().map_or_else(|| text.to_owned(), |location| format!("{text}, at {location}"))
+}
+
+/// A fault on purpose: a command with this word panics when its function has done its work.
+#[cfg(test)]
+pub(crate) fn provoke(word: &[u8]) {
+    assert!(word != b"PANIC!", "provoked by a test");
+}
