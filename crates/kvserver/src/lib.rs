@@ -50,6 +50,8 @@ pub mod clerk;
 #[doc(hidden)]
 pub mod ctl;
 
+mod date;
+
 mod durable;
 
 mod front;

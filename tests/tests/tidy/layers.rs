@@ -53,7 +53,18 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
     (
         "kvserver",
         &[
-            &["command", "durable", "hash", "logging", "panics", "per_thread", "runtime", "stop", "tunable"],
+            &[
+                "command",
+                "date",
+                "durable",
+                "hash",
+                "logging",
+                "panics",
+                "per_thread",
+                "runtime",
+                "stop",
+                "tunable",
+            ],
             &["slots", "value"],
             &["config", "metrics", "rdb"],
             &["stream"],

@@ -24,7 +24,6 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
@@ -33,6 +32,7 @@ pub(crate) use user::{Denied, User, hash};
 
 use crate::command::codec::{DecodeError, Reader, put_bytes, put_varint};
 use crate::config::Password;
+use crate::date::unix_time;
 
 /// The user of connections that have not logged in.
 pub(crate) const DEFAULT: &[u8] = b"default";
@@ -137,7 +137,7 @@ impl Directory {
 
     /// The same users at the next change.
     fn next(&self) -> Directory {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+        let now = unix_time().as_millis() as u64;
         Directory { generation: now.max(self.generation.saturating_add(1)), users: self.users.clone() }
     }
 

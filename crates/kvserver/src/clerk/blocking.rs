@@ -26,7 +26,7 @@ impl BlockingClerk {
     /// As [`Clerk::new`], with a runtime of its own.
     ///
     /// # Errors
-    /// The runtime cannot be started, or there is no source of random numbers.
+    /// The runtime cannot be started.
     pub fn new(endpoints: Vec<SocketAddr>, config: ClerkConfig) -> io::Result<BlockingClerk> {
         BlockingClerk::with_tls(endpoints, config, None)
     }
@@ -34,7 +34,7 @@ impl BlockingClerk {
     /// As [`Clerk::with_tls`], with a runtime of its own.
     ///
     /// # Errors
-    /// The runtime cannot be started, or there is no source of random numbers.
+    /// The runtime cannot be started.
     pub fn with_tls(
         endpoints: Vec<SocketAddr>,
         config: ClerkConfig,
@@ -46,7 +46,7 @@ impl BlockingClerk {
     /// As [`Clerk::with_credentials`], with a runtime of its own.
     ///
     /// # Errors
-    /// The runtime cannot be started, or there is no source of random numbers.
+    /// The runtime cannot be started.
     pub fn with_credentials(
         endpoints: Vec<SocketAddr>,
         config: ClerkConfig,

@@ -140,7 +140,7 @@ impl Clerk {
     /// Connects when it is first used. Called in a fiber, on whose runtime the connections run.
     ///
     /// # Errors
-    /// No source of random numbers for the ids of sessions.
+    /// None at present.
     ///
     /// # Panics
     /// Without endpoints.
@@ -152,7 +152,7 @@ impl Clerk {
     /// [`Config::client_tls`](crate::config::Config::client_tls) makes it from a conf file.
     ///
     /// # Errors
-    /// No source of random numbers for the ids of sessions.
+    /// None at present.
     ///
     /// # Panics
     /// Without endpoints.
@@ -168,7 +168,7 @@ impl Clerk {
     /// operation that a node refuses for the login fails with [`ClerkError::Invalid`].
     ///
     /// # Errors
-    /// No source of random numbers for the ids of sessions.
+    /// None at present.
     ///
     /// # Panics
     /// Without endpoints.
@@ -178,7 +178,7 @@ impl Clerk {
         tls: Option<ClientTls>,
         credentials: Credentials,
     ) -> io::Result<Clerk> {
-        let sessions = Sessions::new(config.max_idle_sessions)?;
+        let sessions = Sessions::new(config.max_idle_sessions);
         let shared = Shared { config, endpoints: Endpoints::new(endpoints, tls, credentials), sessions };
         Ok(Clerk { shared: Arc::new(shared), read_mode: ReadMode::Configured })
     }

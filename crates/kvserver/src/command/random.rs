@@ -1,12 +1,8 @@
 //! Random choices of the leader. The log has their results, so no other node repeats them.
 
-use std::hash::{BuildHasher as _, RandomState};
+pub(crate) use fiber_runtime::random as any;
 
 /// Returns a number below `bound`, which is not 0.
 pub(crate) fn below(bound: usize) -> usize {
     ((u128::from(any()) * bound as u128) >> 64) as usize
-}
-
-pub(crate) fn any() -> u64 {
-    RandomState::new().hash_one(())
 }

@@ -111,8 +111,11 @@ impl Settings {
     }
 }
 
-/// Returns 256 bits from the kernel's generator.
+/// Returns 256 bits from the kernel's generator. In a simulation they follow from its seed.
 pub(crate) fn random_bytes() -> [u8; 32] {
+    if fiber_runtime::sim::is_simulated() {
+        return std::array::from_fn(|_| fiber_runtime::random() as u8);
+    }
     ring::rand::generate(&SystemRandom::new()).expect("the kernel has random numbers").expose()
 }
 

@@ -43,7 +43,7 @@ impl Response {
             self.content_type,
             self.body.len()
         );
-        out.push_str(&format!("Date: {}\r\n", httpdate::fmt_http_date(std::time::SystemTime::now())));
+        out.push_str(&format!("Date: {}\r\n", httpdate::fmt_http_date(fiber_runtime::time::date())));
         if let Some(allow) = self.allow {
             out.push_str(&format!("Allow: {allow}\r\n"));
         }

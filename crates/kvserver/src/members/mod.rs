@@ -57,9 +57,5 @@ pub use rules::VOTE_FLAG;
 
 /// Returns a number that no other start, directory or cluster has. Never 0.
 pub(crate) fn random_number() -> u64 {
-    use std::hash::{BuildHasher, Hasher, RandomState};
-
-    let is_simulated = fiber_runtime::sim::is_simulated();
-    if is_simulated { fiber_runtime::sim::random_u64() } else { RandomState::new().build_hasher().finish() }
-        .max(1)
+    fiber_runtime::random().max(1)
 }

@@ -20,7 +20,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use fiber_runtime::sync::Spin;
 use fiber_runtime::{offload, time};
@@ -30,6 +30,7 @@ use super::Node;
 use super::space::needed_bytes;
 use super::volume::Volume;
 use crate::command::{BackupStatus, NodeStatus, Role};
+use crate::date::unix_time;
 use crate::durable::{self, NewFile};
 use crate::keyspace::Totals;
 use crate::keyspace::dump::Parts;
@@ -218,7 +219,7 @@ fn check_room(node: &Node, directory: &Path, bytes: u64) -> io::Result<()> {
 }
 
 fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
+    unix_time().as_millis() as u64
 }
 
 #[cfg(test)]

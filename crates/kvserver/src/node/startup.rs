@@ -352,12 +352,6 @@ pub(super) fn replica_config(
     replica.core.trailing_bytes = settings.trailing_bytes;
     replica.core.max_uncommitted_bytes = settings.max_inflight_bytes;
     // Nodes that start together must not campaign together.
-    replica.core.seed = id.0 ^ u64::from(std::process::id()) << 32 ^ started_nanos();
+    replica.core.seed = fiber_runtime::random();
     replica
-}
-
-/// The low bits of the clock: entropy for election timeouts, nothing else.
-fn started_nanos() -> u64 {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    now.map_or(0, |now| u64::from(now.subsec_nanos()))
 }

@@ -1,7 +1,7 @@
 //! What the node gives its [`Group`](crate::group::Group): settings, dates, and the disk's room.
 
 use std::sync::Arc;
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::Instant;
 
 use fiber_rpc::{CallContext, ChannelState, Status};
 use raft_core::core::{Membership, NodeId};
@@ -11,6 +11,7 @@ use super::process::Options;
 use super::space::Space;
 use super::survey::{Heard, survey};
 use crate::config::{LeaseUse, Settings};
+use crate::date::unix_time;
 use crate::group::{Config, Dates, Group, Host};
 use crate::keyspace::Bounds;
 use crate::wire::proto::{DateRequest, DateResponse, KvClock, KvClockClient};
@@ -43,7 +44,7 @@ pub(super) struct Surroundings {
 
 impl Host for Surroundings {
     fn date(&self) -> u64 {
-        UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+        unix_time().as_millis() as u64
     }
 
     fn dates(&self, members: &Membership, clock_ms: u64, deadline: Instant) -> Dates {

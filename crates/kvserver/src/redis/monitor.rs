@@ -4,12 +4,12 @@
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use fiber_runtime::sync::Spin;
 
 use super::spec::{ADMIN, UNLISTED};
 use super::{AsWords, find};
+use crate::date::unix_time;
 
 /// What stands in the place of a password.
 const REDACTED: &[u8] = b"(redacted)";
@@ -56,7 +56,7 @@ impl Monitors {
 
     /// Adds a line to all feeds.
     pub(crate) fn publish(&self, line: &Line) {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = unix_time();
         let mut text = format!("+{}.{:06} ", now.as_secs(), now.subsec_micros()).into_bytes();
         text.extend_from_slice(&line.0);
         let feeds = self.feeds.lock(|feeds| feeds.clone());

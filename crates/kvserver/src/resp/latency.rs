@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use fiber_runtime::sync::Spin;
 
@@ -14,6 +14,7 @@ use super::decode::Arguments;
 use super::local::Client;
 use super::server::Door;
 use super::settings::Setting;
+use crate::date::unix_time;
 use crate::front::Connection;
 use crate::metrics::{Distribution, Histogram};
 use crate::redis::{self, Spec};
@@ -139,7 +140,7 @@ impl Door {
         }
         let took = took.as_millis() as u64;
         if (1..=took).contains(&(self.settings.get(Setting::LatencyThreshold) as u64)) {
-            let second = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+            let second = unix_time().as_secs();
             self.latencies.spikes.lock(|Spikes { samples, longest }| {
                 *longest = took.max(*longest);
                 let before = samples.pop_back_if(|(last, _)| *last == second).map_or(0, |(_, took)| took);

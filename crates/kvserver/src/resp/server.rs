@@ -123,6 +123,8 @@ pub(super) struct Door {
     pub(super) is_sentinel: AtomicBool,
     /// The memory that the process had taken before it had data or clients.
     pub(super) startup_bytes: u64,
+    /// It differs for each start of a node. Tools notice a restart by it.
+    pub(super) run_id: u64,
     /// The listener for plain clients.
     address: SocketAddr,
     pub(super) leases: Leases,
@@ -369,6 +371,7 @@ impl Server {
             traces: None,
             link: None,
             is_sentinel: AtomicBool::new(false),
+            run_id: fiber_runtime::random(),
             startup_bytes: crate::metrics::process::kernel_bytes("/proc/self/status", "RssAnon:"),
             latencies: Latencies::default(),
             settings: Settings::default(),

@@ -5,12 +5,13 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 
 use super::decode::Arguments;
+use crate::date::unix_time;
 
 /// How many words of each are kept, and how many bytes of a word. The defaults of Redis.
 const WORDS: usize = 32;
@@ -53,7 +54,7 @@ impl SlowLog {
         peer: SocketAddr,
         name: Bytes,
     ) {
-        let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let time = unix_time().as_secs();
         let shown = if words.len() > WORDS { WORDS - 1 } else { words.len() };
         let mut kept: Vec<Bytes> = words.tail(0).take(shown).map(cut).collect();
         kept.iter_mut().skip(secret).for_each(|word| *word = "(redacted)".into());

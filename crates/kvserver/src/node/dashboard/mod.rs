@@ -16,13 +16,13 @@ mod events;
 mod recorder;
 
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 use fiber_rpc::{CallContext, Status};
 use serde_json::{Value, json};
 
 use super::Node;
 use crate::command::MemberHealth;
+use crate::date::unix_time;
 use crate::http::Dashboard;
 use crate::wire::proto::{HistoryRequest, HistoryResponse, KvHistory, KvHistoryServer};
 use events::Event;
@@ -40,7 +40,7 @@ const SAMPLE_BYTES: usize = 4096;
 impl Node {
     /// Milliseconds since 1970 by the clock of the cluster, on which the members agree.
     pub(super) fn cluster_time_ms(&self) -> u64 {
-        let date_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+        let date_ms = unix_time().as_millis() as u64;
         date_ms.saturating_add_signed(self.group.clock_offset_ms())
     }
 

@@ -1,11 +1,10 @@
 //! `ACL`: the users of the cluster, and what this node has refused them.
 
-use std::io::Read as _;
-
 use super::client::describe;
 use super::{Client, Context, lower, moved};
 use crate::acl::{Denied, User};
 use crate::command::KvError;
+use crate::config::secret::random_bytes;
 use crate::front::Connection;
 use crate::redis::spec::{INTERNAL, MISSING};
 use crate::redis::{self, Acl, too_many_arguments};
@@ -140,15 +139,9 @@ fn generate(context: &mut Context<'_>, words: Arguments<'_>) {
         }
         Err(error) => return context.out.error(&error),
     };
-    let mut bytes = vec![0; digits.div_ceil(2)];
-    let random = std::fs::File::open("/dev/urandom").and_then(|mut source| source.read_exact(&mut bytes));
-    match random {
-        Ok(()) => {
-            let text: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            context.out.bulk(&text.as_bytes()[..digits]);
-        }
-        Err(error) => context.out.error(&format!("ERR no random numbers: {error}")),
-    }
+    let bytes = std::iter::repeat_with(random_bytes).flatten().take(digits.div_ceil(2));
+    let text: String = bytes.map(|byte| format!("{byte:02x}")).collect();
+    context.out.bulk(&text.as_bytes()[..digits]);
 }
 
 /// `ACL DRYRUN username command [argument ...]`

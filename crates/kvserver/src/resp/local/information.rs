@@ -1,15 +1,13 @@
 //! Commands about the node: INFO and TIME.
 
 use std::fmt::Write as _;
-use std::hash::{BuildHasher, RandomState};
-use std::sync::LazyLock;
 use std::sync::atomic::Ordering;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::{Context, lower};
 use crate::command::events::Topic;
 use crate::command::since::COMPATIBLE_REDIS;
 use crate::command::{DatabaseCounts, Role};
+use crate::date::unix_time;
 use crate::metrics::process::{self, kernel_bytes};
 use crate::redis;
 use crate::resp::decode::Arguments;
@@ -18,7 +16,7 @@ use crate::script::digest;
 use crate::shards::Port;
 
 pub(super) fn time(context: &mut Context<'_>) {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = unix_time();
     context.out.array(2);
     context.out.bulk(now.as_secs().to_string().as_bytes());
     context.out.bulk(now.subsec_micros().to_string().as_bytes());
@@ -77,9 +75,6 @@ const SECTIONS: &[(&str, Section)] = &[
     ("Keyspace", keyspace_section),
 ];
 
-/// Forty hexadecimal digits that differ for each start of a node. Tools notice a restart by them.
-static RUN_ID: LazyLock<String> = LazyLock::new(|| digest(&RandomState::new().hash_one(0).to_le_bytes()));
-
 fn server_section(source: &Source<'_>, put: Put<'_>) {
     let status = source.door.backend.status();
     let uptime = status.uptime_ms / 1000;
@@ -89,7 +84,7 @@ fn server_section(source: &Source<'_>, put: Put<'_>) {
     put("os", &std::env::consts::OS);
     put("arch_bits", &usize::BITS);
     put("process_id", &process::id());
-    put("run_id", &*RUN_ID);
+    put("run_id", &digest(&source.door.run_id.to_le_bytes()));
     put("tcp_port", &source.port);
     put("uptime_in_seconds", &uptime);
     put("uptime_in_days", &(uptime / 86_400));
@@ -155,7 +150,7 @@ fn persistence_section(source: &Source<'_>, put: Put<'_>) {
     put("rdb_bgsave_in_progress", &0);
     put("rdb_changes_since_last_save", &status.applied_index.saturating_sub(status.snapshot_index));
     // As `LASTSAVE`: every acknowledged write is on disk.
-    put("rdb_last_save_time", &SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
+    put("rdb_last_save_time", &unix_time().as_secs());
     put("rdb_last_bgsave_status", &"ok");
     put("wal_fsyncs", &status.fsyncs);
     put("wal_bytes", &status.wal_bytes);

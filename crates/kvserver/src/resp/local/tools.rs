@@ -1,8 +1,7 @@
 //! `SLOWLOG` and `LASTSAVE`: what tools ask of a server beside its data.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use super::Context;
+use crate::date::unix_time;
 use crate::redis::{Slowlog, too_many_arguments};
 use crate::resp::decode::Arguments;
 
@@ -38,5 +37,5 @@ pub(super) fn slowlog(context: &mut Context<'_>, subcommand: Slowlog, words: Arg
 
 /// `LASTSAVE`: now, because the log has every acknowledged write on disk.
 pub(super) fn lastsave(context: &mut Context<'_>) {
-    context.out.count(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
+    context.out.count(unix_time().as_secs());
 }

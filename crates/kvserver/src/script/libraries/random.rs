@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use mlua::{Lua, Table, Value};
 
@@ -19,7 +18,7 @@ pub(super) struct Generators {
 
 impl Default for Generators {
     fn default() -> Generators {
-        let seed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
+        let seed = fiber_runtime::random();
         Generators { common: Cell::new(Random::new(seed as i32)), seeded: Cell::new(None) }
     }
 }
