@@ -5,6 +5,7 @@
 
 use std::sync::{Arc, Weak};
 
+use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 use fiber_runtime::sync::channel::{Receiver, Sender, bounded};
 use raft_core::core::NodeId;
@@ -15,8 +16,12 @@ use super::startup::start_on;
 use super::supervisor::{Event, MAX_EVENTS, Stop, supervise};
 use super::volume::Volume;
 use super::{Node, NodeError, Options};
+use crate::command::Reply;
 use crate::config::Config;
-use crate::tunable;
+use crate::keyspace::{Bounds, Draft, Pending};
+use crate::machine::KvMachine;
+use crate::resp::encode::{Output, Version};
+use crate::{redis, tunable};
 
 /// Makes the internal limits of the nodes on this thread tiny. `choice` decides which of them, and
 /// 0 changes only the sizes of files.
@@ -79,4 +84,35 @@ pub fn serves(node: &Node, slot: u16) -> (u64, bool) {
 /// Whether a reader keeps a past revision of a node's state in memory.
 pub fn has_old_pin(node: &Node) -> bool {
     node.group.store.view().has_old_pin()
+}
+
+/// One store without Raft, snapshots or shards. A cluster must give the same replies.
+#[derive(Default)]
+pub struct Model(KvMachine);
+
+impl Model {
+    /// Executes commands as one entry with the time `date_ms`, and returns the array of their
+    /// replies in RESP2.
+    pub fn execute(&mut self, date_ms: u64, commands: &[Vec<Bytes>]) -> Vec<u8> {
+        let (pin, summary) = self.0.store().view().pin_with_summary();
+        let index = summary.applied_index + 1;
+        let mut pending = Pending::default();
+        let mut entry = Vec::new();
+        let draft = Draft::for_reads(&pin, &summary.databases, date_ms, Bounds::WIDEST);
+        let mut draft = draft.for_writes(&mut pending, &mut entry, summary.time);
+        draft.begin(index);
+        draft.log_time();
+        let replies = commands.iter().map(|words| redis::execute(&mut draft, words)).collect();
+        draft.seal();
+        drop(draft);
+        if !entry.is_empty() {
+            self.0.apply_command(index, entry.into());
+            self.0.publish(index);
+        }
+        let mut output = Output::new();
+        output.reply(&Reply::Array(replies), Version::Two);
+        let mut bytes = Vec::new();
+        output.send(&mut bytes).expect("a vector takes all bytes");
+        bytes
+    }
 }

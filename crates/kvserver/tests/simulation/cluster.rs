@@ -1,0 +1,233 @@
+//! `Cluster`: the machines of all shards, their links, and what an operator does to them.
+
+use std::fmt::Write as _;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fiber_rpc::{Channel, ChannelConfig};
+use fiber_runtime::sim::network;
+use fiber_runtime::sync::Spin;
+use fiber_runtime::time;
+use kvserver::clerk::{Clerk, ClerkConfig};
+use kvserver::command::Role;
+use kvserver::config::Config;
+use kvserver::node::Options;
+use kvserver::node::sim::slot;
+use kvserver::service::proto::{
+    ChangeMemberRequest, KvShardsClient, MemberChange, MemberEntry, ShardsRequest,
+};
+use serde_json::json;
+
+use crate::draw::pick;
+use crate::machine::{Machine, RESP_PORT, RPC_PORT};
+use crate::simulate::{SETTLE_TIME, within};
+
+/// Time for one call of the operator.
+const CALL_TIME: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug)]
+pub(crate) struct Layout {
+    /// With more than one, shard 0 begins with all slots: see [`Cluster::move_slot`].
+    pub(crate) shards: usize,
+    /// Of each shard.
+    pub(crate) nodes: u64,
+    /// Between two nodes, one way.
+    pub(crate) latency: RangeInclusive<Duration>,
+    /// Whether the configuration files have host names or IP addresses.
+    pub(crate) uses_names: bool,
+    /// Further lines of these files, separated by blanks.
+    pub(crate) settings: String,
+}
+
+impl Default for Layout {
+    fn default() -> Layout {
+        let latency = Duration::from_micros(200)..=Duration::from_millis(1);
+        Layout { shards: 1, nodes: 3, latency, uses_names: false, settings: String::new() }
+    }
+}
+
+pub(crate) struct Cluster {
+    pub(crate) layout: Layout,
+    machines: Spin<Vec<Arc<Machine>>>,
+}
+
+impl Cluster {
+    /// Starts all nodes, joins the shards, and waits until all are healthy.
+    pub(crate) fn start(layout: Layout) -> Cluster {
+        let cluster = Cluster { layout, machines: Spin::default() };
+        for shard in 0..cluster.layout.shards {
+            for _ in 0..cluster.layout.nodes {
+                cluster.new_machine(shard);
+            }
+        }
+        cluster.machines().iter().for_each(|machine| cluster.boot(machine));
+        cluster.await_health();
+        for shard in 1..cluster.layout.shards {
+            let addresses = cluster.peer_ports(shard);
+            within(SETTLE_TIME, || cluster.change_shards(&json!("Enable")));
+            within(SETTLE_TIME, || cluster.change_shards(&json!({ "Add": addresses })));
+        }
+        cluster.await_moves();
+        cluster
+    }
+
+    fn new_machine(&self, shard: usize) -> Arc<Machine> {
+        let id = self.machines().iter().filter(|other| other.shard == shard).count();
+        let machine = Arc::new(Machine::new(shard, id as u64));
+        self.set_latency(&machine, &self.layout.latency);
+        self.machines.lock(|machines| machines.push(Arc::clone(&machine)));
+        machine
+    }
+
+    /// Starts the node of a stopped machine.
+    pub(crate) fn boot(&self, machine: &Machine) {
+        let mut text = format!("data=/simulated\ncluster=shard{}\nrpc_plaintext=anywhere\n", machine.shard);
+        for peer in self.machines().iter().filter(|peer| peer.shard == machine.shard) {
+            let Machine { id, .. } = **peer;
+            let host = self.host_of(peer);
+            writeln!(text, "node{id}ip={host}\nnode{id}port={RPC_PORT}\nnode{id}resp={RESP_PORT}").unwrap();
+        }
+        text += &self.layout.settings.replace(' ', "\n");
+        let (config, _) = Config::parse("simulated.conf".as_ref(), &text, [], []).unwrap();
+        let mut options = Options::default();
+        options.joins = machine.id >= self.layout.nodes;
+        machine.start(config, options);
+    }
+
+    fn host_of(&self, machine: &Machine) -> String {
+        if self.layout.uses_names { machine.to_string() } else { machine.host.ip().to_string() }
+    }
+
+    /// All machines, also stopped and removed ones.
+    pub(crate) fn machines(&self) -> Vec<Arc<Machine>> {
+        self.machines.lock(|machines| machines.clone())
+    }
+
+    pub(crate) fn members(&self, shard: usize) -> Vec<Arc<Machine>> {
+        self.machines().into_iter().filter(|machine| machine.shard == shard && machine.is_member()).collect()
+    }
+
+    fn peer_ports(&self, shard: usize) -> Vec<std::net::SocketAddr> {
+        self.members(shard).iter().map(|machine| machine.rpc_address()).collect()
+    }
+
+    /// The running node that leads in the highest term.
+    pub(crate) fn current_leader(&self, shard: usize) -> Option<Arc<Machine>> {
+        let states = self.members(shard).into_iter().filter_map(|machine| Some((machine.status()?, machine)));
+        let leaders = states.filter(|(status, _)| status.role == Role::Leader);
+        leaders.max_by_key(|(status, _)| status.term).map(|(_, machine)| machine)
+    }
+
+    /// Waits for such a node.
+    #[track_caller]
+    pub(crate) fn leader(&self, shard: usize) -> Arc<Machine> {
+        within(SETTLE_TIME, || self.current_leader(shard).ok_or(format!("shard {shard} has no leader")))
+    }
+
+    /// The other members.
+    #[track_caller]
+    pub(crate) fn followers(&self, shard: usize) -> Vec<Arc<Machine>> {
+        let leader = self.leader(shard);
+        self.members(shard).into_iter().filter(|machine| machine.id != leader.id).collect()
+    }
+
+    /// Waits until all members are ready and vote.
+    #[track_caller]
+    pub(crate) fn await_health(&self) {
+        let check = |machine: &Arc<Machine>| {
+            machine.readiness()?;
+            let note = machine.status().map(|status| status.note).unwrap_or_default();
+            if note.is_empty() { Ok(()) } else { Err(format!("{machine}: {note}")) }
+        };
+        within(SETTLE_TIME, || self.machines().iter().filter(|it| it.is_member()).try_for_each(check));
+    }
+
+    /// Sets the latency between a machine and all others.
+    pub(crate) fn set_latency(&self, machine: &Machine, latency: &RangeInclusive<Duration>) {
+        self.links_of(machine, |from, to| network::set_link_latency(&from.host, &to.host, latency.clone()));
+    }
+
+    /// Cuts a machine off from all other nodes. Clients still reach it.
+    pub(crate) fn isolate(&self, machine: &Machine) {
+        self.links_of(machine, |from, to| network::cut(&from.host, &to.host));
+    }
+
+    /// Heals all links of a machine.
+    pub(crate) fn reconnect(&self, machine: &Machine) {
+        self.links_of(machine, |from, to| network::heal(&from.host, &to.host));
+    }
+
+    /// Visits both directions of each link between a machine and the other nodes.
+    pub(crate) fn links_of(&self, machine: &Machine, mut visit: impl FnMut(&Machine, &Machine)) {
+        for other in self.machines().iter().filter(|other| other.host.ip() != machine.host.ip()) {
+            visit(machine, other);
+            visit(other, machine);
+        }
+    }
+
+    pub(crate) fn clerk(&self, shard: usize) -> Clerk {
+        Clerk::new(self.peer_ports(shard), ClerkConfig::default()).unwrap()
+    }
+
+    /// Starts a node on a new machine, and waits until it votes.
+    pub(crate) fn add_member(&self, shard: usize) -> Arc<Machine> {
+        let machine = self.new_machine(shard);
+        machine.set_member(false);
+        self.boot(&machine);
+        self.change_member(MemberChange::Add, &machine);
+        machine
+    }
+
+    /// Changes a member, and waits until that is complete. A removed node keeps running.
+    pub(crate) fn change_member(&self, change: MemberChange, machine: &Machine) {
+        let host = self.host_of(machine);
+        let member = MemberEntry {
+            id: machine.id,
+            rpc: format!("{host}:{RPC_PORT}"),
+            resp: format!("{host}:{RESP_PORT}"),
+            votes: true,
+            ..MemberEntry::default()
+        };
+        let request =
+            ChangeMemberRequest { change: change.into(), member: Some(member), ..Default::default() };
+        let votes = (change != MemberChange::Remove).then_some(change != MemberChange::Demote);
+        let clerk = self.clerk(machine.shard);
+        within(SETTLE_TIME, || {
+            let result = clerk.change_member(&request);
+            let members = clerk.members().map_err(|error| error.to_string())?;
+            let found = members.iter().find(|it| it.id == machine.id).map(|it| it.votes);
+            (found == votes).then_some(()).ok_or(format!("{change:?} of {machine}: {result:?}"))
+        });
+        machine.set_member(votes.is_some());
+    }
+
+    /// Asks for the slot of `key` to be moved, and does not wait for the move.
+    pub(crate) fn move_slot(&self, key: &str, to: usize) -> Result<(), String> {
+        self.change_shards(&json!({ "Move": [slot(key).to_string(), to] }))
+    }
+
+    /// Waits until no slot is left to move.
+    #[track_caller]
+    pub(crate) fn await_moves(&self) {
+        let check = || {
+            let response = self.shards_client().list(&ShardsRequest::default(), time::now() + CALL_TIME);
+            let json = response.map_err(|error| error.to_string())?.json;
+            let report: serde_json::Value = serde_json::from_slice(&json).unwrap();
+            (report["is_settled"] == true).then_some(()).ok_or(format!("slots still move: {report}"))
+        };
+        if self.layout.shards > 1 {
+            within(SETTLE_TIME, check);
+        }
+    }
+
+    fn change_shards(&self, change: &serde_json::Value) -> Result<(), String> {
+        let request = ShardsRequest { json: change.to_string().into(), dry_run: false };
+        let response = self.shards_client().change(&request, time::now() + CALL_TIME);
+        response.map(drop).map_err(|error| format!("{change}: {error}"))
+    }
+
+    fn shards_client(&self) -> KvShardsClient<Channel> {
+        KvShardsClient::new(Channel::new(pick(&self.peer_ports(0)), ChannelConfig::lan()))
+    }
+}

@@ -1,0 +1,258 @@
+//! The faults of a run. Each one begins, lasts for a while, and is repaired. Up to two overlap, so
+//! a shard can lose its majority. No fault destroys a majority of the disks.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fiber_runtime::sim::network;
+use fiber_runtime::sync::{RwLock, Spin};
+use fiber_runtime::time;
+use kvserver::service::proto::MemberChange;
+use raft_core::sim::Shortage;
+
+use crate::cluster::Cluster;
+use crate::draw::{below, millis, one_in, pause, pick};
+use crate::machine::Machine;
+use crate::run::{Run, TAGS};
+use crate::simulate::concurrently;
+use crate::{invariants, trace};
+
+/// No fault begins later than this after the first.
+const FAULT_TIME: Duration = Duration::from_secs(8);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Begins {
+    AtAnyTime,
+    /// In a healthy cluster, and no other fault begins before its end.
+    Alone,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Fault {
+    pub(crate) name: &'static str,
+    begins: Begins,
+    inject: fn(&Cluster, &Machine),
+}
+
+pub(crate) const FAULTS: [Fault; 20] = [
+    fault("power-loss", |cluster, machine| restart(cluster, machine, Machine::crash)),
+    fault("kill", |cluster, machine| restart(cluster, machine, Machine::kill)),
+    fault("graceful-restart", |cluster, machine| restart(cluster, machine, Machine::stop)),
+    fault("freeze", freeze),
+    fault("isolation", isolate),
+    fault("one-way-partition", cut_one_way),
+    fault("broken-link", break_link),
+    fault("resets", reset_connections),
+    fault("slow-links", slow_links),
+    fault("slow-disk", slow_disk),
+    fault("hanging-disk", hang_disk),
+    fault("full-disk", fill_disk),
+    fault("transfer", |cluster, machine| drop(cluster.clerk(machine.shard).transfer_leadership(machine.id))),
+    fault("drift", |_, machine| machine.host.set_drift(pick(&[-10_000, 10_000]))),
+    alone("date-jump", jump_date),
+    alone("failover", fail_leader),
+    alone("outage", cut_all_power),
+    alone("replaced-disk", replace_disk),
+    alone("learner", demote),
+    alone("removal", replace_member),
+];
+
+const fn fault(name: &'static str, inject: fn(&Cluster, &Machine)) -> Fault {
+    Fault { name, begins: Begins::AtAnyTime, inject }
+}
+
+const fn alone(name: &'static str, inject: fn(&Cluster, &Machine)) -> Fault {
+    Fault { name, begins: Begins::Alone, inject }
+}
+
+/// Injects some kinds of faults, and moves slots meanwhile. Returns when all are repaired.
+pub(crate) fn inject(run: &Run) {
+    let cluster = &run.cluster;
+    let kinds: Vec<Fault> = (0..2 + below(6)).map(|_| pick(&FAULTS)).collect();
+    let end = trace::now() + FAULT_TIME;
+    let turn = RwLock::new(());
+    let victims = Spin::<BTreeSet<IpAddr>>::default();
+    let strike = |fault: Fault| {
+        let shard = below(cluster.layout.shards);
+        let leader = if one_in(3) { cluster.current_leader(shard) } else { None };
+        let machine = leader.unwrap_or_else(|| pick(&cluster.members(shard)));
+        let is_free = victims.lock(|victims| victims.insert(machine.host.ip()));
+        if is_free {
+            tracing::info!(%machine, "fault {}", fault.name);
+            (fault.inject)(cluster, &machine);
+            tracing::info!(%machine, fault = fault.name, "repaired");
+            victims.lock(|victims| victims.remove(&machine.host.ip()));
+        }
+    };
+    let moves_slots = cluster.layout.shards > 1 && !one_in(4);
+    concurrently(2 + below(2), |part| {
+        while trace::now() < end {
+            pause(50..1500);
+            let fault = pick(&kinds);
+            match (part, fault.begins) {
+                // A refusal is as good as a move.
+                (0, _) if moves_slots => drop(cluster.move_slot(pick(&TAGS), below(cluster.layout.shards))),
+                (0, _) => return,
+                (_, Begins::AtAnyTime) => {
+                    let _shared = turn.read();
+                    strike(fault);
+                }
+                (_, Begins::Alone) => {
+                    let _exclusive = turn.write();
+                    cluster.await_health();
+                    strike(fault);
+                }
+            }
+        }
+    });
+}
+
+/// Lets a fault last: less than an election, less than a lease, or longer than all timeouts.
+fn last() {
+    pause(pick(&[1..300, 300..1500, 300..1500, 1500..5000, 5000..14_000]));
+}
+
+fn restart(cluster: &Cluster, machine: &Machine, end: fn(&Machine)) {
+    end(machine);
+    last();
+    cluster.boot(machine);
+}
+
+fn freeze(cluster: &Cluster, machine: &Machine) {
+    machine.freeze();
+    last();
+    if one_in(3) {
+        machine.kill();
+        cluster.boot(machine);
+    } else {
+        machine.thaw();
+    }
+}
+
+fn isolate(cluster: &Cluster, machine: &Machine) {
+    cluster.isolate(machine);
+    last();
+    cluster.reconnect(machine);
+}
+
+fn cut_one_way(cluster: &Cluster, machine: &Machine) {
+    let is_mute = one_in(2);
+    cluster.links_of(machine, |from, to| {
+        if (from.host.ip() == machine.host.ip()) == is_mute {
+            network::cut(&from.host, &to.host);
+        }
+    });
+    last();
+    cluster.reconnect(machine);
+}
+
+/// Cuts the link to a leader. Both ends still reach all other nodes.
+fn break_link(cluster: &Cluster, machine: &Machine) {
+    let other = peer_of(cluster, machine);
+    network::cut(&machine.host, &other.host);
+    network::cut(&other.host, &machine.host);
+    last();
+    cluster.reconnect(machine);
+}
+
+fn reset_connections(cluster: &Cluster, machine: &Machine) {
+    for _ in 0..=below(20) {
+        network::reset(&machine.host, &peer_of(cluster, machine).host);
+        pause(1..200);
+    }
+}
+
+/// The leader of some shard, or any other machine.
+fn peer_of(cluster: &Cluster, machine: &Machine) -> Arc<Machine> {
+    let is_other = |other: &Arc<Machine>| other.host.ip() != machine.host.ip();
+    let leader = cluster.current_leader(below(cluster.layout.shards)).filter(is_other);
+    leader.unwrap_or_else(|| pick(&cluster.machines().into_iter().filter(is_other).collect::<Vec<_>>()))
+}
+
+fn slow_links(cluster: &Cluster, machine: &Machine) {
+    cluster.set_latency(machine, &(millis(10..30)..=millis(30..100)));
+    last();
+    cluster.set_latency(machine, &cluster.layout.latency);
+}
+
+fn slow_disk(_: &Cluster, machine: &Machine) {
+    machine.disk().set_sync_latency(millis(10..50), millis(50..800));
+    last();
+    machine.repair_disk();
+}
+
+fn hang_disk(_: &Cluster, machine: &Machine) {
+    machine.disk().set_hanging(true);
+    last();
+    machine.repair_disk();
+}
+
+fn fill_disk(_: &Cluster, machine: &Machine) {
+    // A node may refuse to start on a full disk.
+    if machine.readiness().is_err() {
+        return;
+    }
+    let disk = machine.disk();
+    match below(3) {
+        0 => disk.set_capacity(Some(disk.used_bytes())),
+        1 => disk.set_shortage(Some(Shortage::Quota), 0),
+        _ => disk.set_shortage(Some(Shortage::CopyOnWrite), 0),
+    }
+    last();
+    machine.repair_disk();
+}
+
+fn jump_date(_: &Cluster, machine: &Machine) {
+    let jump = Duration::from_secs(pick(&[5, 86_400]));
+    machine.host.set_date(if one_in(2) { time::date() + jump } else { time::date() - jump });
+    last();
+    machine.host.set_date(time::date());
+}
+
+/// Takes the leader out, and checks that the other nodes soon serve again.
+fn fail_leader(cluster: &Cluster, machine: &Machine) {
+    let leader = cluster.leader(machine.shard);
+    let witness = pick(&cluster.followers(machine.shard));
+    match below(4) {
+        0 => leader.crash(),
+        1 => leader.freeze(),
+        2 => leader.disk().set_hanging(true),
+        _ => cluster.isolate(&leader),
+    }
+    invariants::check_failover(&witness);
+    leader.crash();
+    cluster.reconnect(&leader);
+    cluster.boot(&leader);
+}
+
+fn cut_all_power(cluster: &Cluster, machine: &Machine) {
+    let members = cluster.members(machine.shard);
+    members.iter().for_each(|member| member.crash());
+    for member in members {
+        pause(1..700);
+        cluster.boot(&member);
+    }
+}
+
+fn replace_disk(cluster: &Cluster, machine: &Machine) {
+    machine.crash();
+    machine.replace_disk();
+    last();
+    cluster.boot(machine);
+    cluster.await_health();
+}
+
+fn demote(cluster: &Cluster, machine: &Machine) {
+    cluster.change_member(MemberChange::Demote, machine);
+    last();
+    cluster.change_member(MemberChange::Promote, machine);
+}
+
+/// The removed node runs until the end, and clients keep using it.
+fn replace_member(cluster: &Cluster, machine: &Machine) {
+    cluster.add_member(machine.shard);
+    cluster.change_member(MemberChange::Remove, machine);
+    last();
+}

@@ -1,0 +1,16 @@
+//! Scenarios: one fault at a chosen moment, on virtual time. So they may assert durations.
+
+mod scripts;
+
+use raft_core::sim::seeds::for_each_seed;
+
+use crate::cluster::{Cluster, Layout};
+use crate::simulate::simulate;
+
+/// Runs `body` on a healthy cluster. `MOON_SEEDS` tries more orders of the fibers than one.
+fn scenario(layout: Layout, body: impl Fn(&Cluster) + Sync) {
+    for_each_seed(1, |seed| {
+        simulate(seed, || body(&Cluster::start(layout.clone())));
+        Ok(())
+    });
+}

@@ -1,0 +1,121 @@
+//! The search through seeds, on all CPUs.
+//!
+//! | variable | seeds |
+//! |---|---|
+//! | `MOON_SEED=n` | only this one |
+//! | `MOON_SEEDS=n` | so many |
+//! | `MOON_SECONDS=n` | as many as begin within this time |
+//! | `MOON_FIRST=n` | from this one on |
+
+use std::collections::BTreeMap;
+use std::num::NonZero;
+use std::panic::catch_unwind;
+use std::process::Command;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use crate::faults::FAULTS;
+use crate::run::run;
+use crate::workloads::WORKLOADS;
+
+/// Without a variable. An unoptimised build takes seconds for each.
+const USUAL_SEEDS: u64 = 6;
+
+/// The search ends after so many failures.
+const MAX_FAILURES: usize = 20;
+
+/// A search of so many seeds from 0 on must reach all faults, workloads and [`RARE_PATHS`].
+const COVERING_SEEDS: usize = 150;
+
+/// The beginnings of log messages.
+const RARE_PATHS: &[&str] = &[
+    "installed a snapshot",
+    "cut a torn batch off the log",
+    "the disk is full",
+    "moving slots",
+    "slots cannot be moved now",
+    "client disconnected",
+    "a client gets UNKNOWN",
+    "a client gets TRYAGAIN",
+    "a client gets CLUSTERDOWN",
+    "a client gets LOADING",
+    "a client times out",
+    "a write with an unknown outcome was executed",
+    "ONCE is retried",
+    "a consumer leaves",
+    "a subscriber is disconnected",
+    "a cache is disconnected",
+    "a watch falls behind",
+    "a key is evicted",
+];
+
+#[derive(Default)]
+struct Search {
+    passed: usize,
+    failed: Vec<u64>,
+    /// For each path, the runs that have reached it.
+    reached: BTreeMap<String, u64>,
+}
+
+fn variable(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok()?;
+    Some(text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
+}
+
+#[test]
+fn no_seed_violates_an_invariant() {
+    let seconds = variable("MOON_SECONDS");
+    let first = variable("MOON_SEED").or(variable("MOON_FIRST")).unwrap_or(0);
+    let count = variable("MOON_SEED").map(|_| 1).or(variable("MOON_SEEDS")).or(seconds.map(|_| u64::MAX));
+    let seeds = Mutex::new(first..first.saturating_add(count.unwrap_or(USUAL_SEEDS)));
+    let began = Instant::now();
+    let search = Mutex::new(Search::default());
+    let next = || {
+        let is_late = seconds.is_some_and(|seconds| began.elapsed() >= Duration::from_secs(seconds));
+        let has_enough = search.lock().unwrap().failed.len() >= MAX_FAILURES;
+        if is_late || has_enough { None } else { seeds.lock().unwrap().next() }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..std::thread::available_parallelism().map_or(1, NonZero::get) {
+            scope.spawn(|| std::iter::from_fn(next).for_each(|seed| try_seed(seed, &search)));
+        }
+    });
+    let Search { passed, mut failed, reached } = search.into_inner().unwrap();
+    reached.iter().for_each(|(path, runs)| println!("{runs:7} runs: {path}"));
+    println!("{passed} seeds passed and {} failed in {:.0?}, from {first} on", failed.len(), began.elapsed());
+    failed.sort_unstable();
+    assert!(failed.is_empty(), "seeds {failed:?} failed; MOON_SEED=n MOON_LOG=debug repeats one");
+    let missed: Vec<_> = reached.iter().filter(|(_, runs)| **runs == 0).map(|(path, _)| path).collect();
+    assert!(first > 0 || passed < COVERING_SEEDS || missed.is_empty(), "no seed has reached {missed:?}");
+}
+
+fn try_seed(seed: u64, search: &Mutex<Search>) {
+    let outcome = catch_unwind(|| run(seed));
+    let mut search = search.lock().unwrap();
+    let Ok(trace) = outcome else {
+        println!("seed {seed} failed");
+        return search.failed.push(seed);
+    };
+    search.passed += 1;
+    if search.passed == 1 || search.passed.is_multiple_of(500) {
+        println!("{} passed; seed {seed} has the trace {:016x}", search.passed, trace.hash);
+    }
+    let faults = FAULTS.iter().map(|fault| format!("fault {}", fault.name));
+    let workloads = WORKLOADS.iter().map(|(name, _)| format!("workload {name}"));
+    for path in faults.chain(workloads).chain(RARE_PATHS.iter().map(|path| (*path).to_owned())) {
+        let is_reached = trace.count(&path) > 0;
+        *search.reached.entry(path).or_default() += u64::from(is_reached);
+    }
+}
+
+#[test]
+fn a_seed_gives_the_same_trace_in_another_process() {
+    let first = variable("MOON_FIRST").unwrap_or(USUAL_SEEDS);
+    for seed in first..first + variable("MOON_SEEDS").unwrap_or(2) {
+        let expected = format!("seed {seed} has the trace {:016x}", run(seed).hash);
+        let mut other = Command::new(std::env::current_exe().unwrap());
+        other.args(["no_seed_violates_an_invariant", "--nocapture"]).env("MOON_SEED", seed.to_string());
+        let output = String::from_utf8(other.output().unwrap().stdout).unwrap();
+        assert!(output.contains(&expected), "{expected}, but in another process:\n{output}");
+    }
+}

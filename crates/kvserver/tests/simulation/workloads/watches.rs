@@ -1,0 +1,59 @@
+//! A watch of the Rust client reports each value of a counter once and in order, or ends with an
+//! error.
+
+use std::ops::ControlFlow;
+
+use fiber_runtime::sync::Spin;
+use kvserver::clerk::{Watch, WatchError};
+use kvserver::command::{Change, Event};
+
+use super::PUSH_TIME;
+use super::session::{Outcome, Session};
+use crate::draw::{below, pause, pick};
+use crate::run::{Run, TAGS};
+use crate::simulate::concurrently;
+use crate::trace;
+
+pub(super) fn run(run: &Run) {
+    let key = format!("{}watched", pick(&TAGS));
+    let acknowledged = Spin::new(0);
+    concurrently(2, |client| {
+        let mut session = Session::new(run);
+        while run.is_on() {
+            if client == 0 {
+                watch(run, &key, &acknowledged);
+            } else if let Outcome::Done(value) = session.ask(&format!("INCR {key}")) {
+                acknowledged.lock(|highest| *highest = value.number());
+            }
+            pause(1..400);
+        }
+    });
+}
+
+fn watch(run: &Run, key: &str, acknowledged: &Spin<usize>) {
+    let mut last = None;
+    let mut deadline = None;
+    let see = |changes: &[Change], _| {
+        for change in changes {
+            let Event::Set { value, .. } = &change.event else { panic!("a watch reports {change:?}") };
+            let value: usize = std::str::from_utf8(value).unwrap().parse().unwrap();
+            assert!(last.is_none_or(|last| value == last + 1), "a watch reports {value} after {last:?}");
+            last = Some(value);
+        }
+        if run.is_on() {
+            return ControlFlow::Continue(());
+        }
+        if last.is_none_or(|last| last >= acknowledged.lock(|highest| *highest)) {
+            return ControlFlow::Break(());
+        }
+        let deadline = *deadline.get_or_insert(trace::now() + 2 * PUSH_TIME);
+        assert!(trace::now() < deadline, "a watch of {key} reports nothing after {last:?}");
+        ControlFlow::Continue(())
+    };
+    let clerk = run.cluster.clerk(below(run.cluster.layout.shards));
+    match clerk.watch(Watch::key(key.to_owned()), see) {
+        Ok(()) | Err(WatchError::Lost { .. }) => {}
+        Err(WatchError::Compacted { .. }) => tracing::debug!("a watch falls behind"),
+        Err(error) => panic!("a watch ends: {error}"),
+    }
+}
