@@ -20,7 +20,7 @@ use crate::keyspace::{Draft, RESERVED_DATABASE, USERS};
 use crate::redis;
 use crate::redis::monitor::Monitors;
 use crate::redis::session::{FindPermit, Listener, Session, Surroundings};
-use crate::script::Patience;
+use crate::script::{self, Patience};
 
 /// Batches whose scripts only read, at a time. Others wait.
 const MAX_READERS: usize = 4;
@@ -90,7 +90,7 @@ impl Scripts {
         context.has_missed |= notes.has_missed;
         // It has waited for most of its time, so it may be retried.
         if notes.stop == Some(Stop::Late)
-            && time::now() - began < began.saturating_duration_since(context.arrived)
+            && script::now() - began < began.saturating_duration_since(context.arrived)
         {
             draft.take_stop();
             draft.undo();

@@ -49,7 +49,7 @@ pub(crate) fn begin_program() {
 
 /// The time for a script. A simulated clock stands still while code runs, so there a script pays
 /// for its work, and an endless one times out.
-pub(super) fn now() -> Instant {
+pub(crate) fn now() -> Instant {
     if cfg!(feature = "sim") && sim::is_simulated() {
         SIMULATED.set(SIMULATED.get() + SIMULATED_STEP);
         return time::now() + SIMULATED.get();

@@ -37,7 +37,7 @@ use sha1::{Digest as _, Sha1};
 use crate::command::Reply;
 use crate::command::stop::Stop;
 use engine::Engine;
-pub(crate) use meter::{begin_program, stopped};
+pub(crate) use meter::{begin_program, now, stopped};
 
 /// What a script asks of the store. `words` begin with the name of a command.
 pub(crate) trait Commands {
