@@ -91,6 +91,11 @@ impl Stream {
         matches!(self.socket, Socket::Tls(_))
     }
 
+    /// Whether the other side has closed the connection, or its sending half. Input may be left.
+    pub(crate) fn is_peer_closed(&self) -> bool {
+        self.tcp().is_peer_closed()
+    }
+
     fn received(&self, result: io::Result<usize>) -> io::Result<usize> {
         result.inspect(|bytes| self.traffic.iter().for_each(|it| it.received.add(*bytes as u64)))
     }

@@ -47,6 +47,9 @@ pub(crate) enum Effect {
     Message(Message),
     /// Gives a blocked client its encoded reply. An empty one has it ask again.
     Served { ticket: u64, reply: Bytes },
+    /// The same for a reply that has taken something, since version 8. A
+    /// [reserved key](crate::keyspace::reserved::reply_key) holds it until the deadline.
+    Kept { ticket: u64, reply: Bytes, deadline: u64 },
     /// Tells the node that has forwarded a batch the encoded answers since its last receipt. Only
     /// an author follows it.
     Receipt { ticket: u64, answers: Bytes },
@@ -171,6 +174,12 @@ impl Effect {
                 put_varint(out, *ticket);
                 put_bytes(out, answers);
             }
+            Effect::Kept { ticket, reply, deadline } => {
+                out.push(14);
+                put_varint(out, *ticket);
+                put_varint(out, *deadline);
+                put_bytes(out, reply);
+            }
             Effect::Author(author) => {
                 out.push(13);
                 put_varint(out, *author);
@@ -230,6 +239,11 @@ impl Effect {
             11 => Effect::Served { ticket: reader.varint()?, reply: reader.bytes("reply", usize::MAX)? },
             12 => Effect::Receipt { ticket: reader.varint()?, answers: reader.bytes("answers", usize::MAX)? },
             13 => Effect::Author(reader.varint()?),
+            14 => Effect::Kept {
+                ticket: reader.varint()?,
+                deadline: reader.varint()?,
+                reply: reader.bytes("reply", MAX_VALUE_BYTES)?,
+            },
             tag => return Err(DecodeError::Tag { what: "effect", tag }),
         })
     }
@@ -253,6 +267,7 @@ mod tests {
             Effect::Message(Message { is_sharded: true, channel: key.clone(), payload: key.clone() }),
             Effect::Served { ticket: 1 << 60, reply: key.clone() },
             Effect::Receipt { ticket: 1 << 61, answers: key.clone() },
+            Effect::Kept { ticket: 1 << 58, reply: key.clone(), deadline: 1 << 41 },
             Effect::Author(1 << 59),
             Effect::Remove { database: 5, key },
             Effect::Flush { database: 6 },

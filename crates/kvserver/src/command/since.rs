@@ -15,7 +15,7 @@
 use super::{Program, Read, Request, Write};
 
 /// The version of this program.
-pub const APPLICATION_VERSION: u16 = 7;
+pub const APPLICATION_VERSION: u16 = 8;
 
 /// The version of programs that do not tell theirs.
 pub const FIRST_APPLICATION_VERSION: u16 = 1;
@@ -51,6 +51,12 @@ pub(crate) const SHARDS_SINCE: u16 = 7;
 
 /// The first version that reads an entry which sets the time of the log back.
 pub(crate) const SET_BACK_SINCE: u16 = 7;
+
+/// The first version whose leader gives followers read points with its clock.
+pub(crate) const FOLLOWER_READS_SINCE: u16 = 7;
+
+/// The first version that reads [`Effect::Kept`](super::effect::Effect::Kept).
+pub(crate) const KEPT_REPLIES_SINCE: u16 = 8;
 
 /// The version of the application that all members understand.
 pub(crate) fn lowest_version(members: &raft_core::core::Membership) -> u16 {

@@ -7,6 +7,7 @@ use crate::command::effect::Effect;
 use crate::command::position::POSITION_BITS;
 use crate::command::random;
 use crate::keyspace::Draft;
+use crate::keyspace::reserved::RESERVED_DATABASE;
 
 /// The name of the policy among the settings that the store keeps. Its value is a place in
 /// [`POLICIES`].
@@ -57,7 +58,12 @@ impl Policy {
     pub(super) fn evict(self, draft: &mut Draft<'_>, bytes: u64) -> usize {
         let (mut freed, mut keys, mut misses) = (0, 0, 0);
         while freed < bytes && keys < MAX_KEYS && misses < MAX_MISSES {
-            let Some(database) = self.database(draft) else { break };
+            // The reserved keys may be most of all, and none of them is evicted.
+            let skips_reserved = misses % 2 == 1;
+            let Some(database) = self.database(draft, skips_reserved).or_else(|| self.database(draft, false))
+            else {
+                break;
+            };
             draft.within(database, |draft| {
                 let Some((key, bytes)) = self.choose(draft) else { return misses += 1 };
                 draft.apply(Effect::Remove { database, key: key.clone() });
@@ -69,9 +75,12 @@ impl Policy {
     }
 
     /// Chooses a database by its share of the keys.
-    fn database(self, draft: &Draft<'_>) -> Option<u8> {
-        let counts =
+    fn database(self, draft: &Draft<'_>, skips_reserved: bool) -> Option<u8> {
+        let mut counts =
             draft.stored_counts().map(|it| if self.needs_ttl { it.ending } else { it.keys } as usize);
+        if skips_reserved {
+            counts[usize::from(RESERVED_DATABASE)] = 0;
+        }
         let mut chosen = random::below(counts.iter().sum::<usize>().max(1));
         (0..).zip(counts).find_map(|(database, count)| match chosen.checked_sub(count) {
             Some(rest) => {

@@ -20,13 +20,13 @@ use raft_core::replica::Appender;
 use super::eviction::Policy;
 use super::job::{Executed, Failure, Head, Task, answer_rounds};
 use super::operation::{Answer, Context, Operation};
-use super::presence::{self, Presence};
+use super::presence::Presence;
 use super::{Group, MAX_WAITING, from_read};
 use crate::command::effect::Effect;
 use crate::command::events::{EVENTS_SETTING, Events};
-use crate::command::since::{EFFECTS_SINCE, TYPES_SINCE};
+use crate::command::since::{EFFECTS_SINCE, KEPT_REPLIES_SINCE, TYPES_SINCE};
 use crate::command::stop::Stop;
-use crate::command::{DatabaseCounts, KvError, Origin, Program, Refusal, Reply};
+use crate::command::{DatabaseCounts, KvError, Origin, Program, Refusal};
 use crate::keyspace::draft::MAX_WORK;
 use crate::keyspace::{Audience, Bounds, Draft, Pending, Usage};
 use crate::machine::KvMachine;
@@ -51,6 +51,9 @@ const IDLE: Duration = Duration::from_millis(200);
 /// Entries that evict keys for one operation, at most.
 const EVICTIONS: usize = 16;
 
+/// The next blocked client is served if the log has room for so many bytes.
+const SERVING_BYTES: usize = 1 << 20;
+
 type Jobs = VecDeque<Box<dyn Task>>;
 
 /// Rounds that build on each other, in one term.
@@ -71,8 +74,9 @@ struct Executor<'a> {
     chains: u64,
     /// Memory for the entry that is being made.
     entry: Vec<u8>,
-    /// The blocked clients and the subscribers of all nodes, and the term in which they hold.
-    clients: (Presence, Audience, Option<Term>),
+    /// The blocked clients and the subscribers of all nodes, and the term and the version of the
+    /// application for which they hold.
+    clients: (Presence, Audience, Option<(Term, u16)>),
 }
 
 /// Executes jobs until the queue is closed.
@@ -129,9 +133,11 @@ impl Executor<'_> {
             // Another entry has taken the next place.
             return Ok(());
         }
-        let term = Some(chain.appender.next().term);
-        if group.has_failed.swap(false, Ordering::Relaxed) || self.clients.2 != term {
-            self.clients = (Presence::default(), Audience::default(), term);
+        let epoch = Some((chain.appender.next().term, version));
+        let has_failed = group.has_failed.swap(false, Ordering::Relaxed);
+        if has_failed || self.clients.2 != epoch {
+            let presence = Presence::new(group.store.receipts.base(), version >= KEPT_REPLIES_SINCE);
+            self.clients = (presence, Audience::default(), epoch);
         }
         let result = now.map(|now| {
             let (presence, audience, _) = &mut self.clients;
@@ -152,8 +158,7 @@ impl Executor<'_> {
                     &mut self.entry,
                     *time,
                 );
-                let mut draft = draft.with_audience(audience).with_usage(group.usage.get());
-                presence.check_leases(&mut draft, time::now(), |node| group.host.has_lost(node));
+                let draft = draft.with_audience(audience).with_usage(group.usage.get());
                 let output = Output {
                     appender,
                     rounds: &self.rounds,
@@ -180,6 +185,7 @@ impl Executor<'_> {
             };
             if needs_lua { offload(execute) } else { execute() }
         });
+        group.presence.lock(|counts| *counts = self.clients.0.counts());
         self.entry.clear();
         self.entry.shrink_to(ROUND_BYTES);
         self.chain = Some(chain);
@@ -196,7 +202,9 @@ impl Executor<'_> {
                 Some(chain) => {
                     chain.is_guess =
                         chain.is_guess && store.summary().applied_index + 1 < chain.appender.next().index;
-                    let has_room = chain.appender.has_room(head.operations, head.payload_bytes);
+                    let serving_bytes = if self.clients.0.has_ready() { SERVING_BYTES } else { 0 };
+                    let has_room =
+                        chain.appender.has_room(head.operations, head.payload_bytes + serving_bytes);
                     if has_room && (!chain.is_guess || builds_on_guess(head.is_opaque, version)) {
                         return Ok(self.chain.take().expect("it is there"));
                     }
@@ -274,6 +282,8 @@ impl Round<'_> {
                 if head.needs_lua || trace.is_some() {
                     self.output.flush();
                 }
+                // The log may have had no room for some.
+                self.serve_clients(0);
                 job.run(&mut self);
                 self.output.jobs.push(job);
                 if let Some(trace) = trace {
@@ -291,9 +301,9 @@ impl Round<'_> {
         self.output.flush();
     }
 
-    /// Whether an operation may see the pending changes.
+    /// Whether an operation may see the pending changes, and overtakes no blocked client.
     pub(super) fn takes(&self, is_opaque: bool) -> bool {
-        !*self.is_guess || builds_on_guess(is_opaque, self.version)
+        (!*self.is_guess || builds_on_guess(is_opaque, self.version)) && !self.presence.has_ready()
     }
 
     /// Prefetches the keys of `operations` if the last operation has read the store: a pipeline
@@ -334,7 +344,9 @@ impl Round<'_> {
                 Err(bytes) => needed += bytes,
             }
         };
-        self.serve_clients();
+        if self.presence.has_ready() {
+            self.serve_clients(head.origin.ticket);
+        }
         result
     }
 
@@ -353,39 +365,31 @@ impl Round<'_> {
         let has_evicted = keys > 0 && draft.take_stop().is_none();
         if has_evicted {
             self.group.evicted.fetch_add(keys as u64, Ordering::Relaxed);
-            self.append(None);
+            self.append(None, || false);
         }
         has_evicted
     }
 
     /// Serves the blocked clients whose keys have changed, as far as the log has room.
-    fn serve_clients(&mut self) {
-        while self.presence.has_ready() && self.output.has_room_for(1, self.entry_bytes.min(1 << 20)) {
-            let draft = &mut self.draft;
-            draft.begin(self.output.next_index());
-            let Some(ticket) = self.presence.serve_next(draft) else {
-                draft.pass_key();
-                continue;
-            };
-            let is_too_long = draft.entry().is_some_and(|entry| entry.len() > self.entry_bytes);
-            let error = match (draft.take_stop().or(is_too_long.then_some(Stop::Effects)), self.full_disk) {
-                (Some(stop), _) => Some(stop.error("command")),
-                (None, message) => {
-                    message.filter(|_| draft.adds_data()).map(|message| format!("ERR {message}"))
-                }
-            };
-            if let Some(error) = error {
-                draft.undo();
-                presence::serve(draft, ticket, Some(&Reply::Error(error.into())));
+    fn serve_clients(&mut self, forwarded: u64) {
+        while self.presence.has_ready() && self.output.has_room_for(1, SERVING_BYTES) {
+            self.draft.begin(self.output.next_index());
+            self.presence.serve_some(&mut self.draft, forwarded, |draft| {
+                let is_too_long = draft.entry().is_some_and(|entry| entry.len() > self.entry_bytes);
+                !is_too_long && (self.full_disk.is_none() || !draft.adds_data())
+            });
+            if self.draft.entry().is_some() {
+                self.append(None, || true);
             }
-            self.append(None);
         }
     }
 
     /// Ends the draft's entry, and queues it or `old_entry`. Returns its place.
-    fn append(&mut self, old_entry: Option<&[u8]>) -> usize {
+    fn append(&mut self, old_entry: Option<&[u8]>, only_consumes: impl FnOnce() -> bool) -> usize {
         let place = self.output.push(old_entry.or(self.draft.entry()).expect("it has effects"));
-        self.presence.note_changes(&self.draft);
+        if self.presence.has_waiters() {
+            self.presence.note_changes(&self.draft, only_consumes());
+        }
         self.draft.last_slot().into_iter().for_each(|slot| self.group.load.note(slot));
         self.draft.seal();
         *self.time = self.draft.time();
@@ -466,7 +470,7 @@ impl Round<'_> {
         if draft.entry().is_none() {
             return Ok((answer, Appended::Nothing));
         }
-        let place = self.append(old_entry.as_deref());
+        let place = self.append(old_entry.as_deref(), || operation.only_consumes());
         if old_entry.is_some() && is_executed && operation.is_opaque() {
             *self.is_guess = true;
             return Ok((answer, Appended::Opaque(place)));

@@ -51,7 +51,7 @@ use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use fiber_runtime::sync::channel;
+use fiber_runtime::sync::{Spin, channel};
 use fiber_runtime::{FiberBuilder, time};
 use raft_core::core::{Membership, NodeId, Role, Term};
 use raft_core::replica::{ProposeError, ReadError, Replica};
@@ -143,6 +143,8 @@ pub(crate) struct Group {
     round_trip_us: AtomicU64,
     /// A round has failed, so the clients that it has served are not served.
     has_failed: Arc<AtomicBool>,
+    /// As of the last round.
+    presence: Spin<presence::Counts>,
 }
 
 impl Group {
@@ -167,12 +169,14 @@ impl Group {
             load: Load::new(),
             round_trip_us: AtomicU64::new(0),
             has_failed: Arc::default(),
+            presence: Spin::default(),
         });
         crate::panics::fail_simulation_on_panic();
-        let fibers: [(_, fn(&Group)); 3] = [
+        let fibers: [(_, fn(&Group)); 4] = [
             (runtime::beside_executor().name("executor"), executor::run),
             (FiberBuilder::new().name("keep-time"), clock::keep_time),
             (FiberBuilder::new().name("expiry"), expiry::remove_keys),
+            (FiberBuilder::new().name("lease-ticks"), presence::count_ticks),
         ];
         for (builder, run) in fibers {
             let group = Arc::clone(&group);
@@ -198,6 +202,11 @@ impl Group {
     /// Whether this node leads.
     pub(crate) fn leads(&self) -> bool {
         self.leading_term().is_ok()
+    }
+
+    /// The leases and the blocked clients that this node holds as the leader.
+    pub(crate) fn presence(&self) -> presence::Counts {
+        if self.leads() { self.presence.lock(|counts| *counts) } else { presence::Counts::default() }
     }
 
     fn leading_term(&self) -> Result<Term, KvError> {
@@ -272,13 +281,7 @@ impl Group {
     /// # Errors
     /// Never [`KvError::OutcomeUnknown`]: it may be repeated.
     fn log_time(&self, entries: usize, deadline: Instant) -> Result<(), KvError> {
-        let terms = Terms {
-            deadline,
-            reply_bytes: usize::MAX,
-            read_mode: ReadMode::Configured,
-            origin: Origin::default(),
-        };
-        match self.write(&vec![Chore::Time; entries], false, terms) {
+        match self.write(&vec![Chore::Time; entries], false, Chore::terms(deadline)) {
             Err(KvError::OutcomeUnknown { .. }) => Err(KvError::refused(Refusal::DeadlineExceeded)),
             result => result.map(drop),
         }

@@ -1,15 +1,16 @@
 //! What the executor executes: programs, the requests of clerks (`requests.rs`), and chores.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use raft_core::core::NodeId;
 
 use super::presence::{self, Presence};
 use super::{Group, Scripts, Terms};
 use crate::command::program::encode_answers;
 use crate::command::reply::Types;
 use crate::command::stop::{OUT_OF_MEMORY, Stop};
-use crate::command::{Call, Command, KvError, Outcome, Program, Refusal, Reply};
+use crate::command::{Call, Command, KvError, Origin, Outcome, Program, ReadMode, Refusal, Reply};
 use crate::keyspace::Draft;
 use crate::redis::{self, Needs, Route};
 use crate::tunable::Tunable;
@@ -42,6 +43,11 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
             return Err(elsewhere.error());
         }
         Err(KvError::Invalid { message: stop.error("command").trim_start_matches("ERR ").to_owned() })
+    }
+
+    /// See [`only_consumes`](redis::blocking::only_consumes).
+    fn only_consumes(&self) -> bool {
+        false
     }
 
     /// Where a sharded cluster executes it.
@@ -143,6 +149,10 @@ impl Operation for Program {
         }
     }
 
+    fn only_consumes(&self) -> bool {
+        self.calls().iter().all(|call| redis::blocking::only_consumes(&call.words))
+    }
+
     fn route(&self) -> Route {
         Route::of(self, true)
     }
@@ -235,6 +245,19 @@ pub(super) enum Chore {
     Time,
     /// Keeps the texts of scripts that have only read.
     Keep(Vec<(String, Bytes)>),
+    /// See [`Presence::tick`]. The connections to the `lost` members are broken.
+    Tick { round_trip: Duration, lost: Vec<NodeId> },
+}
+
+impl Chore {
+    pub(super) fn terms(deadline: Instant) -> Terms {
+        Terms {
+            deadline,
+            reply_bytes: usize::MAX,
+            read_mode: ReadMode::Configured,
+            origin: Origin::default(),
+        }
+    }
 }
 
 impl Operation for Chore {
@@ -259,6 +282,9 @@ impl Operation for Chore {
             }
             Chore::Time => draft.log_time(),
             Chore::Keep(texts) => context.texts.clone_from(texts),
+            Chore::Tick { round_trip, lost } => {
+                context.presence.as_mut().expect("a chore writes").tick(draft, *round_trip, lost);
+            }
         }
         Ok(())
     }

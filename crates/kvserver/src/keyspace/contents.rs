@@ -423,6 +423,11 @@ impl View {
         self.count_hidden(|key| is_one(reserved::SCRIPT, key) || is_one(reserved::EVALUATED, key))
     }
 
+    /// How many replies to blocked clients it keeps.
+    pub(crate) fn kept_replies(&self) -> u64 {
+        self.count_hidden(|key| reserved::name(reserved::REPLY, key).is_some())
+    }
+
     fn count_hidden(&self, counts: impl Fn(&[u8]) -> bool) -> u64 {
         let mut count = 0;
         if self.summary().databases[usize::from(RESERVED_DATABASE)].keys > 0 {

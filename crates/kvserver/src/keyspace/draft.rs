@@ -24,7 +24,7 @@ use super::contents::{Contents, Item, Pin, Value};
 use super::notices::Notice;
 use super::page::own;
 use super::pending::{Growth, Pending};
-use super::reserved::{MAP, OWNERSHIP, is_hidden};
+use super::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, is_hidden, reply_key};
 use super::sessions::SessionRecord;
 use super::{Audience, Usage};
 use crate::command::effect::{self, Effect, Remembered};
@@ -508,6 +508,14 @@ impl<'a> Draft<'a> {
             Effect::Receipt { .. } | Effect::Author(_) => {}
             Effect::Message(message) => self.changes.notices.push(Notice::Message(message)),
             Effect::Served { ticket, reply } => self.changes.notices.push(Notice::Served { ticket, reply }),
+            Effect::Kept { ticket, reply, deadline } => {
+                let key = reply_key(ticket);
+                let value = Value::String(own(&key, reply.clone()));
+                self.put(RESERVED_DATABASE, key, Some(Item { value, deadline }));
+                if self.writer.is_none() {
+                    self.changes.notices.push(Notice::Served { ticket, reply });
+                }
+            }
             Effect::Remember(remembered) => {
                 let Remembered { session, mut outcome, value_of } = *remembered;
                 if let Some(value) = outcome.value_mut() {

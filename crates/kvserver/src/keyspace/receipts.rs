@@ -60,6 +60,18 @@ impl Default for Receipts {
 }
 
 impl Receipts {
+    /// The first ticket of this process.
+    pub(crate) fn base(&self) -> u64 {
+        self.base
+    }
+
+    /// Whether a ticket is of the process with that base.
+    pub(crate) fn has_issued(base: u64, ticket: u64) -> bool {
+        /// A process issues fewer tickets, and the bases of two differ by far more.
+        const TICKETS: u64 = 1 << 40;
+        (ticket & !REMOTE).wrapping_sub(base) < TICKETS
+    }
+
     pub(crate) fn ticket(&self) -> Ticket<'_> {
         let number = self.base + self.issued.fetch_add(1, Ordering::Relaxed);
         self.open.lock(|open| open.insert(number, Some(Vec::new())));

@@ -10,6 +10,7 @@
 //!   evaluated   digest     generation, and the text of EVAL; without a name, the counts of all
 //!   setting     name       the number of CONFIG SET
 //!   shard       own, map   see `slots`
+//!   reply       ticket     what a blocked client has taken, until its node has it
 //! ```
 
 use bytes::Bytes;
@@ -36,10 +37,16 @@ pub(crate) const FUNCTION: &str = "function";
 pub(crate) const SCRIPT: &str = "script";
 pub(crate) const EVALUATED: &str = "evaluated";
 pub(crate) const SETTING: &str = "setting";
+pub(crate) const REPLY: &str = "reply";
 
 /// The key of a kind and a name.
 pub(crate) fn key(kind: &str, name: &[u8]) -> Bytes {
     Bytes::from([RESERVED, kind.as_bytes(), b"\xff", name].concat())
+}
+
+/// The key that holds the reply to a blocked client.
+pub(crate) fn reply_key(ticket: u64) -> Bytes {
+    key(REPLY, &ticket.to_be_bytes())
 }
 
 /// The name in `key`, if it is of this kind.
@@ -55,10 +62,13 @@ pub(crate) fn is_hidden(database: u8, key: &[u8]) -> bool {
 /// Whether a key is data, which a backup has. The others belong to this cluster and its
 /// connections.
 pub(crate) fn is_data(database: u8, key: &[u8]) -> bool {
-    !is_hidden(database, key) || [EVALUATED, SETTING, SHARD].iter().all(|kind| name(kind, key).is_none())
+    !is_hidden(database, key)
+        || [EVALUATED, SETTING, SHARD, REPLY].iter().all(|kind| name(kind, key).is_none())
 }
 
 /// Whether a key of the last database is one that all shards copy from shard 0.
 pub(crate) fn is_shared(key: &[u8]) -> bool {
-    key.starts_with(RESERVED) && key != OWNERSHIP && name(EVALUATED, key).is_none()
+    key.starts_with(RESERVED)
+        && key != OWNERSHIP
+        && [EVALUATED, REPLY].iter().all(|kind| name(kind, key).is_none())
 }

@@ -75,6 +75,7 @@ fn call(effect: Effect) -> Result<Call, Stop> {
         | Effect::Swap { .. }
         | Effect::Message(_)
         | Effect::Served { .. }
+        | Effect::Kept { .. }
         | Effect::Receipt { .. }
         | Effect::Author(_) => {
             return Err(Stop::Version);

@@ -371,7 +371,7 @@ impl KvMachine {
     /// Tells the clients of this node about such a key. Returns what is left of it.
     fn note_expiry(&mut self, index: u64, database: u8, key: &[u8], item: &Item) -> Option<Item> {
         let (rest, has_fields) = (item.clone().at(self.time), !item.has_ended(self.time));
-        if self.wants_expiry(key) {
+        if self.wants_expiry(key) && !is_hidden(database, key) {
             let key = Bytes::copy_from_slice(key);
             self.notices
                 .push((index, Notice::Expired { database, key, has_fields, is_gone: rest.is_none() }));

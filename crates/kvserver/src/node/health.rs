@@ -7,6 +7,7 @@
 //! ```
 //!
 //! The limit is the election timeout, at least [`SHORTEST_LIMIT`], and six round trips.
+//! A voter is also down while its log is not [current](super::lag): it helps to commit nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -19,6 +20,7 @@ use raft_core::core::{NodeId, PeerStatus, Role};
 use raft_core::replica::Replica;
 
 use super::Node;
+use super::lag::Lag;
 use crate::command::{Health, MemberHealth, NodeStatus};
 use crate::metrics::Text;
 use crate::metrics::text::labels;
@@ -39,6 +41,9 @@ struct Observed {
     peers: BTreeMap<u64, Peer>,
     /// When this node last led, heard a leader, or got a report.
     last_contact: Instant,
+    own_lag: Lag,
+    /// On the leader: those of the other voters.
+    lags: BTreeMap<u64, Lag>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -53,11 +58,15 @@ struct Peer {
 
 impl Observations {
     pub(super) fn new() -> Observations {
-        Observations(Spin::new(Observed { peers: BTreeMap::new(), last_contact: time::now() }))
+        Observations(Spin::new(Observed::new(time::now())))
     }
 }
 
 impl Observed {
+    fn new(now: Instant) -> Observed {
+        Observed { peers: BTreeMap::new(), last_contact: now, own_lag: Lag::new(now), lags: BTreeMap::new() }
+    }
+
     /// Takes a look of the leader. A member that was down under the former leader stays down until
     /// it answers.
     fn note_progress(&mut self, peers: &[PeerStatus], now: Instant, limit: Duration) {
@@ -89,17 +98,48 @@ impl Observed {
 }
 
 impl Node {
+    /// Whether the log of this node is [current](super::lag).
+    pub(super) fn has_current_log(&self) -> bool {
+        !self.observations.0.lock(|observed| observed.own_lag).exceeds(self.max_lag(), time::now())
+    }
+
+    /// Compares the logs with that of the leader. `report` is its answer to a question at `asked`.
+    fn measure_lags(&self, report: Option<&[MemberHealth]>, asked: Instant) {
+        let Some(raft) = self.group.replica.get().map(Replica::status) else { return };
+        let leaders_index = match raft.role {
+            Role::Leader => Some(raft.last_log_index),
+            // A node that hears no leader gets no entries, whoever has answered.
+            _ => raft.leader.and(report).and_then(|members| members.iter().map(|it| it.match_index).max()),
+        };
+        let members = self.member_entries();
+        let votes = |peer: &&PeerStatus| {
+            raft.role == Role::Leader && members.iter().any(|it| it.id == peer.id.0 && it.votes)
+        };
+        self.observations.0.lock(|observed| {
+            if let Some(index) = leaders_index {
+                observed.own_lag.note(raft.applied_index.min(raft.persisted_index), index, asked);
+            }
+            let measure = |peer: &PeerStatus| {
+                let mut lag = observed.lags.get(&peer.id.0).copied().unwrap_or(Lag::new(asked));
+                lag.note(peer.match_index, raft.last_log_index, asked);
+                (peer.id.0, lag)
+            };
+            observed.lags = raft.peers.iter().filter(votes).map(measure).collect();
+        });
+    }
+
     /// Returns which members are up, without waiting for anything.
     pub(crate) fn health_now(&self) -> Health {
         let (now, limit) = (time::now(), self.silence_limit());
         let raft = self.group.replica.get().map(Replica::status);
         let leader = raft.as_ref().and_then(|raft| raft.leader);
-        let (peers, last_contact) = self.observations.0.lock(|observed| {
+        let (peers, last_contact, mut lags) = self.observations.0.lock(|observed| {
             if let Some(raft) = raft.as_ref().filter(|raft| raft.role == Role::Leader) {
                 observed.note_progress(&raft.peers, now, limit);
             }
-            (observed.peers.clone(), observed.last_contact)
+            (observed.peers.clone(), observed.last_contact, observed.lags.clone())
         });
+        lags.retain(|_, lag| lag.exceeds(self.max_lag(), now));
         let is_cut_off = leader.is_none() && now >= last_contact + limit;
         let newest = peers.values().map(|peer| peer.match_index).max().unwrap_or(0);
         let member = |&MemberEntry { id, votes, .. }: &MemberEntry| {
@@ -113,7 +153,8 @@ impl Node {
                 None => (newest, peers.get(&id).map_or(0, |peer| peer.round_trip_us)),
             };
             let lag = last.saturating_sub(match_index);
-            MemberHealth { id, votes, is_up: is_up && !is_cut_off, match_index, lag, round_trip_us }
+            let is_up = is_up && !is_cut_off && (lag == 0 || !lags.contains_key(&id));
+            MemberHealth { id, votes, is_up, match_index, lag, round_trip_us }
         };
         let mut members: Vec<MemberHealth> = self.member_entries().iter().map(member).collect();
         if members.is_empty() {
@@ -228,6 +269,7 @@ pub(super) fn observe_members(node: &Node) {
         node.group.set_round_trip(node.round_trips().into_iter().map(|(_, it)| it).max().unwrap_or_default());
         let raft = node.group.replica.get().map(Replica::status);
         let leader = raft.as_ref().and_then(|raft| raft.leader);
+        let asked = time::now();
         let (pause, report) = match raft.filter(|raft| raft.role == Role::Leader) {
             Some(raft) => (node.observe_peers(&raft.peers, &mut gone), None),
             None => {
@@ -246,6 +288,7 @@ pub(super) fn observe_members(node: &Node) {
                 observed.last_contact = time::now() + pause;
             }
         });
+        node.measure_lags(report.as_deref(), asked);
         node.group.stop.tick(pause);
     }
 }
@@ -259,7 +302,7 @@ mod tests {
     #[test]
     fn a_member_is_down_after_the_limit_and_up_with_its_next_answer() {
         let start = Instant::now();
-        let mut observed = Observed { peers: BTreeMap::new(), last_contact: start };
+        let mut observed = Observed::new(start);
         let look = |observed: &mut Observed, milliseconds, recent_active| {
             let (id, state) = (NodeId(1), ReplicationState::Replicate);
             let peer = PeerStatus { id, match_index: 0, next_index: 1, state, inflight: 0, recent_active };

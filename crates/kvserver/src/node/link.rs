@@ -10,7 +10,7 @@ use crate::command::since::TYPES_SINCE;
 use crate::command::{KvError, Origin, Program, ReadMode};
 use crate::keyspace::notices::{Notice, Notices};
 use crate::resp::{Link, LocalReads};
-use crate::service::ExecuteOptions;
+use crate::service::{ExecuteOptions, Forwarding};
 use crate::shards::{Host as _, Port, Shards, terms_until};
 use crate::slots::{Routes, ShardId};
 use crate::wire::programs::ProgramAnswer;
@@ -28,6 +28,18 @@ impl Link for Node {
 
     fn reaches_leader(&self) -> bool {
         Link::leader(self).is_some() || self.detour().is_some()
+    }
+
+    fn has_current_log(&self) -> bool {
+        Node::has_current_log(self)
+    }
+
+    fn max_lag(&self) -> Duration {
+        Node::max_lag(self)
+    }
+
+    fn ticket_base(&self) -> u64 {
+        self.group.store.receipts.base()
     }
 
     fn cluster_name(&self) -> &str {
@@ -95,7 +107,8 @@ impl Link for Node {
     }
 
     fn run_in(&self, shard: Option<ShardId>, program: Program, deadline: Instant) -> ProgramAnswer {
-        let (member, batch, terms) = (Member(self, self.forwarding()), [program], terms_until(deadline));
+        let (member, batch, terms) =
+            (Member(self, Forwarding::ThroughOthers), [program], terms_until(deadline));
         match shard {
             None => member.run_here(&batch, terms).remove(0),
             Some(shard) => Shards(&member).run_in(shard, &batch, terms).remove(0),

@@ -26,6 +26,8 @@ mod execute;
 
 mod health;
 
+mod lag;
+
 mod host;
 
 mod introduction;
@@ -394,6 +396,7 @@ impl Backend for Node {
         let mut databases = self.group.store.summary().databases.to_vec();
         let last = &mut databases[usize::from(RESERVED_DATABASE)];
         last.keys = last.keys.saturating_sub(self.group.store.view().hidden_keys());
+        last.ending = last.ending.saturating_sub(self.group.store.view().kept_replies());
         for (counts, foreign) in databases.iter_mut().zip(self.foreign_keys()) {
             counts.keys = counts.keys.saturating_sub(foreign);
         }

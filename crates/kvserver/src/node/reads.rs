@@ -17,7 +17,8 @@ use raft_core::replica::{ReadPoint, Replica};
 
 use super::Node;
 use super::routes::Routed;
-use crate::command::{APPLICATION_VERSION, Program};
+use crate::command::Program;
+use crate::command::since::FOLLOWER_READS_SINCE;
 use crate::group::{Answer, Operation, Terms};
 use crate::machine::KvMachine;
 use crate::redis::Route;
@@ -103,7 +104,7 @@ impl Node {
     /// The replica, if clients may see its state.
     fn readable(&self) -> Option<&Replica<KvMachine>> {
         let is_sound = !self.is_stopping() && !self.findings.differs();
-        self.group.replica.get().filter(|_| is_sound && self.group.understands(APPLICATION_VERSION))
+        self.group.replica.get().filter(|_| is_sound && self.group.understands(FOLLOWER_READS_SINCE))
     }
 
     /// Leaves time to ask the leader for the values before `deadline`.

@@ -18,6 +18,7 @@ use crate::command::{
     Choice, CommandError, KvError, Limits, NodeStatus, Origin, Program, Refusal, Request, Write,
 };
 use crate::group::{Answer, Operation};
+use crate::redis::blocking::{GIVE_BACK, PRESENCE};
 use crate::redis::{self, Needs};
 use crate::service::ExecuteOptions;
 use crate::wire::Tagged;
@@ -133,9 +134,7 @@ impl Routed for Program {
             check_choice(choice)?;
         }
         match Program::check(self, limits) {
-            Err(_) if matches!(self, Program::Single(call) if redis::is_between_shards(&call.words)) => {
-                Ok(())
-            }
+            Err(_) if matches!(self, Program::Single(call) if is_between_nodes(&call.words)) => Ok(()),
             checked => checked.map_err(invalid),
         }
     }
@@ -152,6 +151,11 @@ impl Routed for Program {
     ) -> Result<(Vec<Answer<Program>>, u64), Failure> {
         programs::forward(caller, batch, options, origin)
     }
+}
+
+/// Whether nodes make this command, so that the limits for clients do not apply.
+fn is_between_nodes(words: &[Bytes]) -> bool {
+    redis::is_between_shards(words) || words.first().is_some_and(|name| name == PRESENCE || name == GIVE_BACK)
 }
 
 fn invalid(error: CommandError) -> KvError {

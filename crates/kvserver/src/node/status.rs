@@ -78,8 +78,8 @@ impl Node {
         }
     }
 
-    /// Whether clients can be served: the node has caught up once since its start, and it leads or
-    /// follows a live leader.
+    /// Whether clients can be served: the node has caught up once since its start, it leads or
+    /// follows a live leader, and its log is current.
     pub(super) fn readiness(&self) -> Result<(), String> {
         self.serves().map_err(|reason| self.findings.add_note(reason))
     }
@@ -99,6 +99,9 @@ impl Node {
             return Err(outside);
         }
         if replica.caught_up() {
+            if !self.has_current_log() {
+                return Err("the log of this node is not current".to_owned());
+            }
             let replacing = self.roster.is_replacing();
             let waits = || "node has its data back and waits for its vote".to_owned();
             return if replacing { Err(waits()) } else { Ok(()) };
@@ -137,6 +140,24 @@ impl Node {
         text.gauge("kv_raft_is_leader", "1 if this node leads.", is_leader);
         let has_leader = u64::from(status.leader_id.is_some());
         text.gauge("kv_raft_has_leader", "1 if this node knows a leader.", has_leader);
+        text.gauge(
+            "kv_raft_log_current",
+            "1 if the log of this node is current.",
+            u64::from(self.has_current_log()),
+        );
+        let presence = self.group.presence();
+        text.gauge(
+            "kv_leader_leases",
+            "As a leader: nodes with blocked clients, subscribers or caches.",
+            presence.leases,
+        );
+        text.gauge("kv_leader_waiters", "As a leader: blocked clients of all nodes.", presence.waiters);
+        let kept = self.group.store.view().kept_replies();
+        text.gauge(
+            "kv_kept_replies",
+            "Replies to blocked clients that their nodes have not confirmed.",
+            kept,
+        );
         text.gauge("kv_raft_term", "Current term.", status.term);
         text.gauge("kv_raft_commit_index", "Highest index known to be committed.", status.commit_index);
         text.gauge("kv_raft_applied_index", "Highest applied index.", status.applied_index);

@@ -2,28 +2,35 @@
 //!
 //! The function of such a command returns null if it finds nothing, and that is its reply in a
 //! transaction or a script. Otherwise the leader keeps the command, and executes it again when one
-//! of its keys changes: see `group/presence.rs`.
+//! of its keys changes: see `group/presence/`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::number::parse_double;
 use super::spec::*;
-use super::{Draft, Result, Words, find, streams};
+use super::{Draft, Result, Words, streams};
+use crate::command::program::{decode_replies_with, encode_replies_with};
+use crate::command::reply::Types;
 use crate::command::since::TYPES_SINCE;
+use crate::command::{Call, Reply};
 use crate::keyspace::contents::Item;
-use crate::value::{Kind, Value};
+use crate::value::stream::{Id, Stream};
+use crate::value::{Collection, Kind, Value};
 
 /// The commands with which nodes register their clients at the leader.
 pub(crate) const AWAIT: &str = "await";
 pub(crate) const PRESENCE: &str = "presence";
+pub(crate) const GIVE_BACK: &str = "giveback";
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     let own = |line| row(line, Run::Write(|_, _| Err("ERR only nodes send this command".into()))).flags(INTERNAL | NOSCRIPT);
     family("server", "", TYPES_SINCE, [
         own("await lease ticket since command [arg...]").executes(4),
+        own("giveback lease ticket reply command [arg...]").flags(ADMIN).executes(4),
         own("presence subcommand number number [arg...]"),
     ])
 }
@@ -31,31 +38,63 @@ pub(super) fn rows() -> Vec<Spec> {
 /// Longest timeout. A longer one is the same as none.
 const MAX_TIMEOUT: Duration = Duration::from_secs(10 * 366 * 24 * 3600);
 
-/// What a blocked client needs of a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+/// What a blocked client needs of a key. The variants for streams are last.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Wanted {
     Element,
     Member,
     /// `XREAD`
     Entries,
     /// `XREADGROUP`, which also ends when its group is gone.
-    Group,
+    Group(Bytes),
+}
+
+/// The keys that a request waits for, each with the ID after which `XREAD` reads.
+pub(crate) type Needed = BTreeMap<(Bytes, Wanted), Id>;
+
+/// What a key has for its blocked clients.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Supply {
+    /// Each goes to one client.
+    Elements(usize),
+    /// A reply that changes nothing.
+    Reply,
 }
 
 impl Wanted {
-    pub(crate) const ALL: [Wanted; 4] = [Wanted::Element, Wanted::Member, Wanted::Entries, Wanted::Group];
-
-    /// Whether the client is to try again if its key holds this.
-    pub(crate) fn wakes(self, item: Option<&Item>) -> bool {
-        let has =
-            |kind| matches!(item, Some(Item { value: Value::Collection(own), .. }) if own.kind() == kind);
+    pub(crate) fn supply(&self, item: Option<&Item>, after: Id) -> Supply {
+        let of_kind = |kind| match item {
+            Some(Item { value: Value::Collection(own), .. }) if own.kind() == kind => Some(own),
+            _ => None,
+        };
+        let stream = of_kind(Kind::Stream).map(Stream);
+        let entries =
+            |after: Id| stream.zip(after.next()).map_or(0, |(it, first)| it.ranks(first, Id::MAX).len());
         match self {
-            Wanted::Element => has(Kind::List),
-            Wanted::Member => has(Kind::SortedSet),
-            Wanted::Entries => has(Kind::Stream),
-            Wanted::Group => true,
+            Wanted::Element => Supply::Elements(of_kind(Kind::List).map_or(0, Collection::len)),
+            Wanted::Member => Supply::Elements(of_kind(Kind::SortedSet).map_or(0, Collection::len)),
+            Wanted::Entries if entries(after) == 0 => Supply::Elements(0),
+            Wanted::Entries => Supply::Reply,
+            Wanted::Group(name) => match stream.and_then(|stream| stream.group(name)) {
+                Some(group) => Supply::Elements(entries(group.last_delivered)),
+                None => Supply::Reply,
+            },
         }
     }
+}
+
+/// Returns a subcommand of `PRESENCE`.
+pub(crate) fn presence(name: &'static str, arguments: impl IntoIterator<Item = Bytes>) -> Call {
+    Call { database: 0, words: [PRESENCE.into(), name.into()].into_iter().chain(arguments).collect() }
+}
+
+/// The form that the reply to a blocked client has in the log.
+pub(crate) fn encode_reply(reply: &Reply) -> Bytes {
+    encode_replies_with(std::slice::from_ref(reply), Types::All)
+}
+
+pub(crate) fn decode_reply(bytes: Bytes) -> Option<Reply> {
+    decode_replies_with(bytes, Types::All).ok()?.pop()
 }
 
 /// Reads a timeout in seconds. Zero is for ever.
@@ -82,25 +121,32 @@ pub(crate) fn patience(spec: &Spec, words: &[Bytes]) -> Option<Duration> {
     Some(if time > MAX_TIMEOUT { Duration::ZERO } else { time })
 }
 
-/// Returns the places of the keys that a request waits for. `None` if its command never waits.
-pub(crate) fn keys(words: &[Bytes]) -> Option<Vec<(usize, Wanted)>> {
-    let spec = find(&words).filter(|spec| spec.has(BLOCKING))?;
+/// Returns the row of a blocking command with the right number of words.
+pub(super) fn find(words: &[Bytes]) -> Option<&'static Spec> {
+    super::find(&words).filter(|spec| spec.has(BLOCKING) && spec.check(&words).is_ok())
+}
+
+/// Returns what a [`pinned`] request waits for. `None` if its command never waits.
+pub(crate) fn needs(words: &[Bytes]) -> Option<Needed> {
+    let spec = find(words)?;
     let wanted = match spec.group {
+        "stream" => return Some(streams::Request::parse(Words(words)).ok()?.needs().unwrap_or_default()),
         "list" => Wanted::Element,
-        "stream" if spec.writes() => Wanted::Group,
-        "stream" => Wanted::Entries,
         _ => Wanted::Member,
     };
-    Some(
-        spec.keys_of(&words)
-            .filter(|(_, uses)| uses & ACCESS != 0)
-            .map(|(place, _)| (place, wanted))
-            .collect(),
-    )
+    let keys = spec.keys_of(&words).filter(|(_, uses)| uses & ACCESS != 0);
+    Some(keys.map(|(place, _)| ((words[place].clone(), wanted.clone()), Id::ZERO)).collect())
+}
+
+/// Whether a command is one with which consumers do their work. It gives no reader of a stream
+/// anything new, however many groups wait there.
+pub(crate) fn only_consumes(words: &[Bytes]) -> bool {
+    let is = |name: &str| words.first().is_some_and(|own| own.eq_ignore_ascii_case(name.as_bytes()));
+    [AWAIT, "xreadgroup", "xack", "xclaim", "xautoclaim"].into_iter().any(is)
 }
 
 /// Returns words that mean later what `words` mean now.
 pub(crate) fn pinned(draft: &Draft<'_>, words: &[Bytes]) -> Vec<Bytes> {
-    let is_read = words[0].eq_ignore_ascii_case(b"xread");
+    let is_read = words.first().is_some_and(|name| name.eq_ignore_ascii_case(b"xread"));
     is_read.then(|| streams::pinned(draft, Words(words)).ok()).flatten().unwrap_or_else(|| words.to_vec())
 }

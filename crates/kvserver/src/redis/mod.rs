@@ -15,6 +15,7 @@ pub(crate) mod spec;
 pub(crate) mod blocking;
 mod catalog;
 mod collections;
+pub(crate) mod give_back;
 mod key_specs;
 #[cfg(test)]
 mod manual;

@@ -27,6 +27,7 @@ use bytes::BytesMut;
 use fiber_runtime::sync::Notify;
 use fiber_runtime::{FiberBuilder, JoinHandle, time, yield_now};
 
+use super::blocked::Wait;
 use super::encode::Output;
 use super::server::Door;
 use crate::stream::Stream;
@@ -83,6 +84,8 @@ struct State {
     replies: VecDeque<Output>,
     /// Those that are being sent included.
     reply_bytes: usize,
+    /// The blocking command whose reply is the first.
+    wait: Option<Wait>,
     end: Option<End>,
     /// No replies follow: the writer ends when it has sent those that wait.
     is_complete: bool,
@@ -106,6 +109,12 @@ impl Backlog {
         };
         let (reader, writer) = (spawn("client-reader", read_on), spawn("client-writer", write_on));
         Backlog { shared, reader: Some(reader), writer: Some(writer) }
+    }
+
+    /// Holds the blocking command with whose reply it has started, until all of that is sent.
+    pub(super) fn hold(&self, wait: Wait) {
+        let mut state = self.shared.state.borrow_mut();
+        if state.reply_bytes == 0 && state.end.is_none() { wait.note_sent() } else { state.wait = Some(wait) }
     }
 
     /// Adds replies behind those that wait.
@@ -342,6 +351,8 @@ fn write_on(shared: &Shared, stream: &Stream) {
             shared.uncount(bytes);
             if sent.is_err() {
                 state.end = Some(End::Gone);
+            } else if let Some(wait) = state.wait.take() {
+                wait.note_sent();
             }
         }
         shared.changed.notify_one();

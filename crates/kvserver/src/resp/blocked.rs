@@ -1,62 +1,62 @@
-//! Clients that wait in a blocking command. Each has a ticket, under which the log has its reply.
+//! `Blocked`: the clients of this node that wait in a blocking command, and what they leave behind.
+//!
+//! A connection may end at any moment. Its [`Wait`] then becomes an orphan: a fiber cancels the
+//! [`Ticket`] at the leader, and gives back what the ticket has taken.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_runtime::sync::{Notify, Spin};
-use fiber_runtime::time;
+use fiber_runtime::{FiberBuilder, time};
 
-use super::lease::{Lease, number, unexpected};
 use super::reply::Answer;
 use super::server::Door;
-use crate::command::program::decode_replies_with;
-use crate::command::reply::Types;
-use crate::command::{Call, KvError, Refusal, Reply, random};
-use crate::hash::HashMap;
-use crate::redis::blocking::AWAIT;
+use super::ticket::{Client, Ticket};
+use crate::command::{Call, Reply, random};
 use crate::shards::Port;
-use crate::slots::{Elsewhere, Routes, ShardId};
 
-/// Pause after a request that has found no leader.
-const PAUSE: Duration = Duration::from_millis(20);
-
-/// Pause while the slot of its keys is frozen.
-pub(super) const FROZEN_PAUSE: Duration = Duration::from_millis(4);
-
-/// Why a client stops waiting without a reply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Why a client stops waiting without a reply. A later variant replaces an earlier one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum End {
     Timeout,
     /// `CLIENT UNBLOCK ... ERROR`
     Error,
-    /// The client has left, or the server stops.
+    /// The server stops.
+    Stopping,
+    /// The client has left.
     Gone,
 }
 
 pub(super) struct Blocked {
-    tickets: Spin<HashMap<u64, Arc<Mailbox>>>,
+    mailboxes: Spin<BTreeMap<u64, Arc<Mailbox>>>,
     /// It begins at random, so the tickets of all nodes and all their starts differ.
     next: AtomicU64,
     /// Clients that the leader has confirmed as blocked, and those that `CLIENT PAUSE` holds.
     pub(super) count: AtomicUsize,
+    /// Orphans that have no fiber yet. A connection whose fiber is cancelled starts none.
+    orphans: Spin<Vec<Ticket>>,
+    pub(super) has_orphans: Notify,
 }
 
 /// What happens to one client while it waits.
 #[derive(Default)]
 pub(super) struct Mailbox {
-    connection: u64,
-    mail: Spin<Mail>,
-    news: Notify,
+    pub(super) mail: Spin<Mail>,
+    pub(super) news: Notify,
 }
 
 #[derive(Default)]
-struct Mail {
-    reply: Option<Bytes>,
-    end: Option<End>,
+pub(super) struct Mail {
+    /// Set while the connection waits.
+    pub(super) connection: Option<u64>,
+    /// The newest notice, with the index of its entry: a reply, or empty for "ask again".
+    pub(super) notice: Option<(u64, Bytes)>,
+    pub(super) end: Option<End>,
     /// The reply may have been among notices that this node has missed.
-    has_gap: bool,
+    pub(super) has_gap: bool,
 }
 
 impl Mailbox {
@@ -66,28 +66,53 @@ impl Mailbox {
     }
 
     pub(super) fn end(&self, end: End) {
-        self.put(|mail| mail.end = mail.end.or(Some(end)));
+        self.put(|mail| mail.end = mail.end.max(Some(end)));
     }
 }
 
 impl Default for Blocked {
     fn default() -> Blocked {
         Blocked {
-            tickets: Spin::default(),
+            mailboxes: Spin::default(),
             next: AtomicU64::new(random::any() >> 2),
             count: AtomicUsize::new(0),
+            orphans: Spin::default(),
+            has_orphans: Notify::new(),
         }
     }
 }
 
 impl Blocked {
-    fn all(&self) -> Vec<Arc<Mailbox>> {
-        self.tickets.lock(|tickets| tickets.values().cloned().collect())
+    /// Returns a new ticket, whose notices go to `mailbox`.
+    pub(super) fn register(&self, mailbox: &Arc<Mailbox>) -> u64 {
+        let ticket = self.next.fetch_add(1, Ordering::Relaxed);
+        self.mailboxes.lock(|all| all.insert(ticket, Arc::clone(mailbox)));
+        ticket
     }
 
-    pub(super) fn deliver(&self, ticket: u64, reply: Bytes) {
-        if let Some(mailbox) = self.tickets.lock(|tickets| tickets.get(&ticket).cloned()) {
-            mailbox.put(|mail| mail.reply = Some(reply));
+    pub(super) fn unregister(&self, ticket: u64) {
+        let removed = self.mailboxes.lock(|all| all.remove(&ticket));
+        assert!(removed.is_some(), "ticket {ticket} is not registered");
+    }
+
+    /// The tickets of clients and of orphans.
+    pub(super) fn tickets(&self) -> usize {
+        self.mailboxes.lock(|all| all.len())
+    }
+
+    fn all(&self) -> Vec<Arc<Mailbox>> {
+        self.mailboxes.lock(|all| all.values().cloned().collect())
+    }
+
+    pub(super) fn deliver(&self, ticket: u64, index: u64, reply: Bytes) {
+        // Under the lock, so that no notice reaches a mailbox which has another ticket by now.
+        let mailbox = self.mailboxes.lock(|all| {
+            let mailbox = all.get(&ticket)?;
+            mailbox.mail.lock(|mail| mail.notice = mail.notice.take().max(Some((index, reply))));
+            Some(Arc::clone(mailbox))
+        });
+        if let Some(mailbox) = mailbox {
+            mailbox.news.notify_one();
         }
     }
 
@@ -101,235 +126,97 @@ impl Blocked {
 
     /// Ends the wait of a connection, or of all. Returns whether one has waited.
     pub(super) fn unblock(&self, connection: Option<u64>, end: End) -> bool {
-        let meant = self.all().into_iter().filter(|it| connection.is_none_or(|id| id == it.connection));
-        meant.map(|mailbox| mailbox.end(end)).count() > 0
+        let is_meant = |own: u64| connection.is_none_or(|id| id == own);
+        let mut meant = self.all();
+        meant.retain(|mailbox| mailbox.mail.lock(|mail| mail.connection).is_some_and(is_meant));
+        meant.iter().for_each(|mailbox| mailbox.end(end));
+        !meant.is_empty()
     }
 }
 
-/// One blocking command of a client.
-pub(super) struct Wait<'a> {
-    door: &'a Arc<Door>,
-    port: Port,
-    slot: Option<u16>,
-    /// That in the shard of its keys.
-    lease: Arc<Lease>,
-    ticket: u64,
+/// One blocking command of a client, until the socket has its reply.
+pub(super) struct Wait {
+    door: Arc<Door>,
+    /// `None` only while it is dropped.
+    ticket: Option<Ticket>,
     pub(super) mailbox: Arc<Mailbox>,
-    call: Call,
-    until: Option<Instant>,
-    /// The number of the lease under which the leader may have the ticket, or may have served it.
-    held: Option<u64>,
-    /// Its place in the order of all clients, from the first answer on.
-    since: u64,
-    /// The command is to be executed once more, even if the time is over.
-    must_ask: bool,
-    /// The leader has served it, so the reply is on its way.
-    is_served: bool,
 }
 
-impl<'a> Wait<'a> {
-    /// A `timeout` of zero is for ever. Without a slot, the node's own shard is asked first.
+impl Wait {
+    /// Without a slot, the node's own shard is asked first.
     pub(super) fn new(
-        door: &'a Arc<Door>,
+        door: &Arc<Door>,
         (connection, port): (u64, Port),
         slot: Option<u16>,
         call: Call,
-        timeout: Duration,
-    ) -> Wait<'a> {
-        let (ticket, mailbox) = (
-            door.blocked.next.fetch_add(1, Ordering::Relaxed),
-            Arc::new(Mailbox { connection, ..Mailbox::default() }),
-        );
-        door.blocked.tickets.lock(|tickets| tickets.insert(ticket, Arc::clone(&mailbox)));
+    ) -> Wait {
+        let mailbox = Arc::<Mailbox>::default();
+        mailbox.mail.lock(|mail| mail.connection = Some(connection));
+        let ticket = Ticket::new(door, Arc::clone(&mailbox), port, slot, call);
         if door.front.is_stopping() {
             mailbox.end(End::Gone);
         }
-        let until = (!timeout.is_zero()).then(|| time::now() + timeout);
-        let lease = door.lease_in(slot.and_then(|slot| door.routes()?.owner(slot)));
-        lease.waiters.fetch_add(1, Ordering::Relaxed);
-        Wait {
-            door,
-            port,
-            slot,
-            lease,
-            ticket,
-            mailbox,
-            call,
-            until,
-            held: None,
-            since: 0,
-            must_ask: true,
-            is_served: false,
-        }
+        Wait { door: Arc::clone(door), ticket: Some(ticket), mailbox }
     }
 
-    /// Waits for the reply, through any number of failovers. `idle` is called before it sleeps.
+    fn ticket(&mut self) -> &mut Ticket {
+        self.ticket.as_mut().expect("it is there until the wait is dropped")
+    }
+
+    /// Waits for the reply, through any number of failovers. A `timeout` of zero is for ever.
     ///
     /// # Errors
-    /// It has ended without a reply, and has taken nothing.
-    pub(super) fn run(&mut self, mut idle: impl FnMut()) -> Result<Answer, End> {
-        let (door, mut give_up) = (self.door, None);
-        let mut trouble = KvError::refused(Refusal::NoLeader);
-        loop {
-            let (reply, end) = self.mailbox.mail.lock(|mail| (mail.reply.take(), mail.end));
-            if let Some(reply) = reply {
-                (self.held, self.must_ask) = (None, true);
-                if let Some(reply) = decode_replies_with(reply, Types::All).ok().and_then(|mut one| one.pop())
-                {
-                    return Ok(Ok(reply));
-                }
-            }
-            let end = end.or(self.until.filter(|until| time::now() >= *until).map(|_| End::Timeout));
-            if let Some(end) = end.filter(|end| self.held.is_none() && (!self.must_ask || *end == End::Gone))
-            {
-                return Err(end);
-            }
-            let patience = time::now() + door.request_timeout();
-            let deadline = if end.is_some() { *give_up.get_or_insert(patience) } else { patience };
-            if time::now() >= deadline {
-                return Ok(Err(if self.held.is_some() {
-                    unknown("no leader has confirmed the timeout")
-                } else {
-                    trouble
-                }));
-            }
-            match door
-                .open(&self.lease, deadline)
-                .and_then(|lease| self.step(lease, end, deadline, &mut idle))
-            {
-                Ok(None) => {}
-                Ok(Some(answer)) => match Elsewhere::of(&answer).map(|elsewhere| elsewhere.owner) {
-                    Some(None) => {
-                        idle();
-                        time::sleep(FROZEN_PAUSE);
-                    }
-                    Some(owner) if self.port == Port::Plain => self.turn_to(owner),
-                    _ => return Ok(answer),
-                },
-                Err(error @ KvError::Invalid { .. }) if self.held.is_none() => return Ok(Err(error)),
-                // Another node has the leader's address for the client.
-                Err(error @ KvError::NotAppended { reason: Refusal::NotLeader, .. })
-                    if !door.backend.forwards() && self.since == 0 =>
-                {
-                    return Ok(Err(error));
-                }
-                Err(error) => {
-                    let has_left = |routes: &Arc<Routes>| {
-                        self.lease.shard.is_some_and(|it| !routes.map.shards.contains_key(&it))
-                    };
-                    match door.routes().filter(has_left) {
-                        Some(_) if self.held.is_some() => {
-                            return Ok(Err(unknown("its shard has left the cluster")));
-                        }
-                        Some(routes) => self.turn_to(self.slot.and_then(|slot| routes.owner(slot))),
-                        None => {}
-                    }
-                    trouble = error;
-                    idle();
-                    time::sleep(PAUSE);
-                }
-            }
-        }
+    /// It has ended without a reply.
+    pub(super) fn run(&mut self, timeout: Duration, client: &mut dyn Client) -> Result<Answer, End> {
+        let until = (!timeout.is_zero()).then(|| time::now() + timeout);
+        let outcome = self.ticket().run(until, client);
+        self.mailbox.mail.lock(|mail| mail.connection = None);
+        outcome
     }
 
-    /// Asks another shard from now on.
-    fn turn_to(&mut self, shard: Option<ShardId>) {
-        let former = std::mem::replace(&mut self.lease, self.door.lease_in(shard));
-        self.lease.waiters.fetch_add(1, Ordering::Relaxed);
-        former.waiters.fetch_sub(1, Ordering::Relaxed);
+    /// Whether something is given back unless [`Wait::note_sent`] is called.
+    pub(super) fn has_taken(&mut self) -> bool {
+        self.ticket().taken.is_some()
     }
 
-    fn step(
-        &mut self,
-        lease: u64,
-        end: Option<End>,
-        deadline: Instant,
-        idle: &mut impl FnMut(),
-    ) -> Result<Option<Answer>, KvError> {
-        let door = self.door;
-        match self.held {
-            None => return self.ask(lease, deadline),
-            Some(former) if former != lease => {
-                match self.mailbox.mail.lock(|mail| (mail.reply.is_some(), mail.has_gap)) {
-                    (true, _) => {}
-                    (false, has_gap) => {
-                        self.held = None;
-                        return Ok(has_gap.then(|| Err(unknown("this node has fallen behind the log"))));
-                    }
-                }
-            }
-            Some(_) if end.is_some() && !self.is_served => {
-                match door.tell(&self.lease, "cancel", [lease, self.ticket], Vec::new(), deadline) {
-                    Ok(Reply::Integer(1)) => self.held = None,
-                    Ok(Reply::Integer(_)) => self.is_served = true,
-                    _ => door.end_lease(&self.lease, Some(lease)),
-                }
-            }
-            Some(_) => {
-                idle();
-                match if end.is_some() { Some(deadline) } else { self.until } {
-                    Some(until) => drop(self.mailbox.news.wait_until(until)),
-                    None => self.mailbox.news.wait(),
-                }
-            }
-        }
-        Ok(None)
-    }
-
-    /// Has the leader execute the command, and keep it if it finds nothing.
-    fn ask(&mut self, lease: u64, deadline: Instant) -> Result<Option<Answer>, KvError> {
-        let door = self.door;
-        self.mailbox.mail.lock(|mail| mail.has_gap = false);
-        (self.held, self.is_served) = (Some(lease), false);
-        let start = [AWAIT.into(), number(lease), number(self.ticket), number(self.since)];
-        let words = start.into_iter().chain(self.call.words.iter().cloned()).collect();
-        let answer = match door.ask(&self.lease, Call { database: self.call.database, words }, deadline) {
-            Ok(Reply::Array(mut parts)) => match (parts.pop(), parts.pop()) {
-                (Some(Reply::Array(words)), Some(Reply::Integer(since))) => {
-                    door.blocked.count.fetch_add(usize::from(self.since == 0), Ordering::Relaxed);
-                    self.lease.need();
-                    (self.since, self.must_ask) = (since.max(1) as u64, false);
-                    self.call.words = words
-                        .into_iter()
-                        .filter_map(|word| if let Reply::Bulk(word) = word { Some(word) } else { None })
-                        .collect();
-                    return Ok(None);
-                }
-                (reply, _) => reply.ok_or_else(|| unexpected(&Reply::Null)),
-            },
-            // The ticket may be registered or served all the same.
-            failed
-            @ (Ok(Reply::Null) | Err(KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. })) => {
-                door.end_lease(&self.lease, Some(lease));
-                return match failed {
-                    Err(error @ KvError::NotAppended { .. }) => Err(error),
-                    _ => Ok(None),
-                };
-            }
-            elsewhere if Elsewhere::of(&elsewhere).is_some() => elsewhere,
-            // The entry of a command may be refused after its ticket was registered.
-            refused => {
-                if door.tell(&self.lease, "cancel", [lease, self.ticket], Vec::new(), deadline).is_err() {
-                    door.end_lease(&self.lease, Some(lease));
-                }
-                refused
-            }
-        };
-        self.held = None;
-        Ok(Some(answer))
+    /// Notes that the client may have the reply.
+    pub(super) fn note_sent(mut self) {
+        self.ticket().taken = None;
     }
 }
 
-impl Drop for Wait<'_> {
+impl Drop for Wait {
     fn drop(&mut self) {
-        self.held.into_iter().for_each(|number| self.door.end_lease(&self.lease, Some(number)));
-        self.lease.waiters.fetch_sub(1, Ordering::Relaxed);
-        let blocked = &self.door.blocked;
-        blocked.count.fetch_sub(usize::from(self.since > 0), Ordering::Relaxed);
-        drop(blocked.tickets.lock(|tickets| tickets.remove(&self.ticket)));
+        let Some(ticket) = self.ticket.take().filter(|ticket| !ticket.is_settled()) else { return };
+        self.mailbox.mail.lock(|mail| mail.connection = None);
+        self.door.blocked.orphans.lock(|orphans| orphans.push(ticket));
+        self.door.blocked.has_orphans.notify_one();
     }
 }
 
-fn unknown(reason: &str) -> KvError {
-    KvError::OutcomeUnknown { reason: reason.to_owned() }
+impl Door {
+    /// Gives each orphan a fiber, until the server has stopped. A ticket needs an open lease to
+    /// become one, so a node without a leader has about as many as it had clients.
+    pub(super) fn settle_orphans(self: &Arc<Self>) {
+        while !self.leases.stop.has_begun() {
+            self.blocked.has_orphans.wait();
+            for ticket in self.blocked.orphans.lock(std::mem::take) {
+                let door = Arc::clone(self);
+                FiberBuilder::new().name("orphan").spawn(move || door.settle(ticket)).detach();
+            }
+        }
+    }
+
+    fn settle(&self, mut ticket: Ticket) {
+        ticket.abandon();
+        let Some(reply) = ticket.taken.take() else { return };
+        self.metrics.undelivered.increment();
+        let problem = match ticket.give_back(&reply) {
+            Ok(Reply::Error(error)) => error.into_owned(),
+            Err(error) => error.to_string(),
+            Ok(_) => return tracing::debug!("an undelivered reply was given back"),
+        };
+        self.metrics.not_given_back.increment();
+        tracing::warn!(key = ticket.first_key(), problem, "an undelivered reply was not given back");
+    }
 }

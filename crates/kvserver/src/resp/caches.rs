@@ -160,6 +160,15 @@ impl Door {
         clients.into_keys().for_each(|connection| self.send_invalidation(connection, None));
     }
 
+    /// Ends the connections of all clients that cache.
+    pub(super) fn disconnect_caches(&self, reason: &str) {
+        let clients = self.caches.0.lock(|table| table.clients.clone());
+        clients
+            .into_keys()
+            .filter_map(|connection| self.feed(connection))
+            .for_each(|feed| feed.cut_off(reason));
+    }
+
     fn send_invalidation(&self, connection: u64, keys: Option<&[&Bytes]>) {
         let Some(tracking) = self.caches.0.lock(|table| table.clients.get(&connection).cloned()) else {
             return;

@@ -76,6 +76,7 @@ pub(super) fn serve(door: &Arc<Door>, stream: &Stream, connection: &Connection<C
         user_changes: None,
         backlog: None,
         feeding: None,
+        barrier: None,
         is_monitoring: false,
     };
     if let Err(refusal) = door.admit(connection.peer.ip()) {
@@ -109,6 +110,8 @@ struct Serving<'a> {
     backlog: Option<Backlog>,
     /// There since the client has first asked for more than replies.
     feeding: Option<Feeding>,
+    /// There within a series of requests that subscribe and unsubscribe.
+    barrier: Option<subscribe::Barrier>,
     /// Whether its feed gets the commands of others.
     is_monitoring: bool,
 }

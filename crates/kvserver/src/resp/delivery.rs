@@ -1,4 +1,6 @@
 //! The fiber that gives the notices of applied entries to the clients of this node, in their order.
+//!
+//! Subscribers and caches depend on the log. While that is not current, they are sent away.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,23 +15,50 @@ use crate::keyspace::notices::Notice;
 /// Other fibers of the worker get their turn after so many notices.
 const TURN_NOTICES: usize = 64;
 
-/// Pause between two looks whether the last connection has ended.
-const STOP_PAUSE: Duration = Duration::from_millis(1);
+/// Pause between two looks whether the log is current.
+const LAG_PERIOD: Duration = Duration::from_millis(500);
+
+/// How long a client waits for the log to become current, and the pause between two looks then.
+/// After a stall or an election, the node needs that time to measure its lag again.
+const LAG_WAIT: (Duration, Duration) = (Duration::from_millis(1500), Duration::from_millis(20));
+
+const NOT_CURRENT: &str = "the log of this node is not current";
 
 impl Door {
     /// Returns when the server stops.
     pub(super) fn deliver_notices(&self) {
         let Some(link) = &self.link else { return };
         // Blocked clients need their replies until they have ended.
-        while !self.front.is_stopping() || self.front.len() > 0 {
+        while !self.leases.stop.has_begun() {
             link.notices().deliver(|notices| {
                 notices.last().into_iter().for_each(|(index, _)| link.announce(*index));
                 self.deliver(&self.leases.own, notices);
             });
-            if self.front.is_stopping() {
-                time::sleep(STOP_PAUSE);
-                link.notices().wake();
+        }
+    }
+
+    /// # Errors
+    /// The log is not current. The text is for a client that wants to subscribe or to cache.
+    pub(super) fn await_current_log(&self) -> Result<(), String> {
+        let deadline = time::now() + LAG_WAIT.0;
+        while self.link.as_ref().is_some_and(|link| !link.has_current_log()) {
+            if time::now() >= deadline || self.front.is_stopping() {
+                return Err(format!("TRYAGAIN {NOT_CURRENT}"));
             }
+            time::sleep(LAG_WAIT.1);
+        }
+        Ok(())
+    }
+
+    /// Disconnects subscribers and caches while the log is not current, until the server stops.
+    pub(super) fn watch_lag(&self) {
+        while !self.leases.stop.has_begun() {
+            let has_clients = !self.subscriptions.is_empty() || self.caches.clients() > 0;
+            if has_clients && self.await_current_log().is_err() {
+                self.subscriptions.disconnect(NOT_CURRENT);
+                self.disconnect_caches(NOT_CURRENT);
+            }
+            self.leases.stop.tick(LAG_PERIOD);
         }
     }
 
@@ -42,7 +71,7 @@ impl Door {
             }
             match notice {
                 Notice::Message(message) => self.subscriptions.deliver((lease.shard, index), &message),
-                Notice::Served { ticket, reply } => self.blocked.deliver(ticket, reply),
+                Notice::Served { ticket, reply } => self.blocked.deliver(ticket, index, reply),
                 Notice::Expired { database, key, has_fields, is_gone } => {
                     let events = *events.get_or_insert_with(|| {
                         Events(self.backend.setting(EVENTS_SETTING).unwrap_or(0) as u16)

@@ -10,7 +10,7 @@
 //! Nobody waits for such a client. If it reads too slowly, its feed grows to a limit, and its
 //! connection ends.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::Write as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::sync::{Notify, Spin};
 use fiber_runtime::{Fiber, FiberBuilder, JoinHandle, time};
 
+use super::blocked::Wait;
 use super::encode::{Output, Version};
 use super::server::Door;
 use crate::redis::monitor::Monitor;
@@ -54,6 +55,10 @@ struct Waiting {
     bytes: usize,
     /// Since when they are more than [`LASTING_BYTES`].
     full_since: Option<Instant>,
+    /// Nothing is sent while the leader has yet to count new subscriptions.
+    is_corked: bool,
+    /// The blocking commands whose replies are in `blocks`, each with the place of its block.
+    waits: BTreeMap<usize, Wait>,
     state: State,
     is_monitor: bool,
     is_subscribed: bool,
@@ -83,7 +88,7 @@ enum Kind {
 
 impl Monitor for Feed {
     fn show(&self, line: &[u8]) {
-        self.add(line, Kind::Line, || true);
+        self.add(line, Kind::Line, None, || true);
     }
 
     fn end(&self) {
@@ -109,11 +114,11 @@ impl Feed {
 
     /// Adds a message or an invalidation, if it `is_wanted` at that moment.
     pub(super) fn push(&self, bytes: &[u8], is_wanted: impl FnOnce() -> bool) {
-        self.add(bytes, Kind::Push, is_wanted);
+        self.add(bytes, Kind::Push, None, is_wanted);
     }
 
     /// Ends the connection if too much waits.
-    fn add(&self, part: &[u8], kind: Kind, is_wanted: impl FnOnce() -> bool) {
+    fn add(&self, part: &[u8], kind: Kind, mut wait: Option<Wait>, is_wanted: impl FnOnce() -> bool) {
         let (config, now) = (&self.door.config, time::now());
         let all = usize::try_from(self.door.metrics.backlog_bytes.get()).unwrap_or(0);
         // Copied here and not under the lock.
@@ -132,10 +137,18 @@ impl Feed {
             {
                 return Some(true);
             }
+            // A block ends with the reply of a blocking command, so that it shows whether that is sent.
+            let may_extend =
+                waiting.waits.last_key_value().is_none_or(|(last, _)| last + 1 < waiting.blocks.len());
             let blocks = waiting.held.as_mut().filter(|_| kind == Kind::Push).unwrap_or(&mut waiting.blocks);
             match blocks.back_mut() {
-                Some(last) if last.len() + part.len() <= BLOCK_BYTES => last.extend_from_slice(part),
+                Some(last) if may_extend && last.len() + part.len() <= BLOCK_BYTES => {
+                    last.extend_from_slice(part)
+                }
                 _ => blocks.push_back(long.take().unwrap_or_else(|| part.to_vec())),
+            }
+            if let Some(wait) = wait.take() {
+                waiting.waits.insert(waiting.blocks.len() - 1, wait);
             }
             waiting.bytes = together;
             Some(false)
@@ -162,8 +175,10 @@ impl Feed {
     /// Sends what is added until nothing follows, or until the client is too slow.
     fn send(&self, mut stream: &Stream) {
         loop {
-            let (blocks, state) =
-                self.waiting.lock(|waiting| (std::mem::take(&mut waiting.blocks), waiting.state));
+            let (blocks, mut waits, state) = self.waiting.lock(|waiting| match waiting.state {
+                State::Open if waiting.is_corked => Default::default(),
+                state => (std::mem::take(&mut waiting.blocks), std::mem::take(&mut waiting.waits), state),
+            });
             if blocks.is_empty() {
                 if matches!(state, State::Complete | State::Broken) {
                     return;
@@ -171,13 +186,16 @@ impl Feed {
                 self.changed.wait();
                 continue;
             }
-            for block in blocks {
+            for (place, block) in blocks.into_iter().enumerate() {
                 let bytes = block.len();
                 let patience = self.door.config.time_to_send(bytes);
                 stream.set_write_deadline(Some(time::now() + patience));
                 if stream.write_all(&block).and_then(|()| stream.flush()).is_err() {
                     self.give_up();
                     return self.fiber.cancel();
+                }
+                if let Some(wait) = waits.remove(&place) {
+                    wait.note_sent();
                 }
                 if self.note_sent(bytes) == State::Broken {
                     return;
@@ -198,12 +216,13 @@ impl Feed {
 
     /// Drops what waits. Nothing more is added. False if this was done before.
     fn give_up(&self) -> bool {
-        let (blocks, bytes, state) = self.waiting.lock(|waiting| {
+        let (unsent, bytes, state) = self.waiting.lock(|waiting| {
             let state = std::mem::replace(&mut waiting.state, State::Broken);
-            (std::mem::take(&mut waiting.blocks), std::mem::take(&mut waiting.bytes), state)
+            let unsent = (std::mem::take(&mut waiting.blocks), std::mem::take(&mut waiting.waits));
+            (unsent, std::mem::take(&mut waiting.bytes), state)
         });
         self.door.metrics.backlog_bytes.add(-(bytes as i64));
-        drop(blocks);
+        drop(unsent);
         state != State::Broken
     }
 }
@@ -243,8 +262,19 @@ impl Feeding {
     /// Adds replies after what was pushed so far.
     pub(super) fn push(&self, replies: &mut Output) {
         if !replies.is_empty() {
-            self.feed.add(&replies.take(), Kind::Replies, || true);
+            self.feed.add(&replies.take(), Kind::Replies, None, || true);
         }
+    }
+
+    /// The same for the reply of a blocking command, which it holds until that is sent.
+    pub(super) fn push_taken(&self, reply: &mut Output, wait: Wait) {
+        self.feed.add(&reply.take(), Kind::Replies, Some(wait), || true);
+    }
+
+    /// Makes all output wait, or ends that.
+    pub(super) fn cork(&self, is_corked: bool) {
+        self.feed.waiting.lock(|waiting| waiting.is_corked = is_corked);
+        self.feed.changed.notify_one();
     }
 
     /// Notes the state of the client. With `holds`, pushes wait until a call without it.

@@ -1,7 +1,7 @@
-//! `Lease`: the node's side of its presence at the leader, see `group/presence.rs`. Blocked clients
+//! `Lease`: the node's side of its presence at the leader, see `group/presence/`. Blocked clients
 //! and the counts of subscribers are registered under it. A fiber renews it while there are any.
 //!
-//! With shards, the node has a lease in each. It gets the notices of the others from their leaders.
+//! With shards, the node has a lease in each. `relay` gets the notices of the others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,34 +11,39 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fiber_runtime::sync::{Mutex, Notify, Semaphore, Spin};
 use fiber_runtime::{FiberBuilder, time};
+use raft_core::core::NodeId;
 
 use super::Link;
 use super::server::Door;
 use crate::command::{Call, KvError, Program, Refusal, Reply};
-use crate::keyspace::notices::Notice;
-use crate::redis::blocking::PRESENCE;
+use crate::redis::blocking::presence;
 use crate::shards::at_once;
 use crate::slots::ShardId;
-use crate::wire::proto::NoticesRequest;
+use crate::stop::Stop;
 
 /// Pause between two renewals. A failover is noticed by the next one.
-const PERIOD: Duration = Duration::from_millis(200);
+pub(super) const PERIOD: Duration = Duration::from_millis(200);
 
 /// Pause between two looks at the applied entries.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// How long a subscriber waits for another shard. It gets that shard's messages when it is back.
-const REMOTE_TIME: Duration = Duration::from_secs(1);
+/// If the log has not brought a notice so long after the leader has reported it, its client asks.
+const LOG_TIME: Duration = Duration::from_millis(100);
+
+/// Most replies that one request confirms.
+const CONFIRMATIONS: usize = 1024;
 
 /// The lease in the node's own shard, and those in the others.
 pub(super) struct Leases {
     pub(super) own: Arc<Lease>,
     others: Spin<BTreeMap<ShardId, Arc<Lease>>>,
+    /// Begins when the server has stopped, and its clients need no leader any more.
+    pub(super) stop: Stop,
 }
 
 impl Default for Leases {
     fn default() -> Leases {
-        Leases { own: Lease::new(None), others: Spin::default() }
+        Leases { own: Lease::new(None), others: Spin::default(), stop: Stop::default() }
     }
 }
 
@@ -55,16 +60,63 @@ pub(super) struct Lease {
     /// Blocked clients whose keys are in its shard. Relaxed: each of them calls `need`.
     pub(super) waiters: AtomicUsize,
     /// In another shard: the last entry whose notices are delivered, from the first lease on.
-    delivered: Mutex<Option<u64>>,
-    /// The lease that holds, and one that has ended here and maybe not at the leader. 0 is none.
-    numbers: Spin<(u64, u64)>,
+    pub(super) delivered: Mutex<Option<u64>>,
+    state: Spin<State>,
+    /// Tickets whose replies this node has, and the shard still keeps.
+    received: Spin<Vec<u64>>,
     /// One fiber at a time opens a lease or reports subscribers.
     turn: Semaphore,
     /// For the fiber that renews: a client needs the lease, and the lease has ended.
     needed: Notify,
     ended: Notify,
     /// For the fiber that fetches the notices of another shard.
-    opened: Notify,
+    pub(super) opened: Notify,
+}
+
+/// A lease as the leader has opened it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Grant {
+    pub(super) id: u64,
+    /// No later entry serves a ticket under an earlier grant.
+    pub(super) index: u64,
+    /// False beside a member of 0.3.0.
+    pub(super) keeps_replies: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Closed,
+    Open(Grant),
+    /// It has ended here, and maybe not at the leader.
+    InDoubt(Grant),
+}
+
+impl State {
+    fn open(&mut self, grant: Grant) {
+        assert!(!matches!(self, State::Open(_)), "{grant:?} is opened over {self:?}");
+        *self = State::Open(grant);
+    }
+
+    /// Returns whether it has ended one.
+    fn end(&mut self, only: Option<Grant>) -> bool {
+        let State::Open(grant) = *self else { return false };
+        if only.is_some_and(|only| only != grant) {
+            return false;
+        }
+        *self = State::InDoubt(grant);
+        true
+    }
+}
+
+/// Ends a grant unless that is taken out, also if the fiber is cancelled.
+struct Doubt<'a>(&'a Door, &'a Lease, Option<Grant>);
+
+impl Drop for Doubt<'_> {
+    fn drop(&mut self) {
+        if self.2.is_some() {
+            self.0.end_lease(self.1, self.2);
+        }
+    }
 }
 
 impl Lease {
@@ -73,12 +125,31 @@ impl Lease {
             shard,
             waiters: AtomicUsize::new(0),
             delivered: Mutex::new(None),
-            numbers: Spin::default(),
+            state: Spin::new(State::Closed),
+            received: Spin::default(),
             turn: Semaphore::new(1),
             needed: Notify::new(),
             ended: Notify::new(),
             opened: Notify::new(),
         })
+    }
+
+    fn state(&self) -> State {
+        self.state.lock(|state| *state)
+    }
+
+    pub(super) fn grant(&self) -> Option<Grant> {
+        if let State::Open(grant) = self.state() { Some(grant) } else { None }
+    }
+
+    /// Has the next renewal remove the reply that the shard keeps for a ticket.
+    pub(super) fn confirm(&self, ticket: u64) {
+        self.received.lock(|received| received.push(ticket));
+        self.need();
+    }
+
+    fn unconfirmed(&self) -> usize {
+        self.received.lock(|received| received.len())
     }
 
     /// Has it renewed from now on, as long as a client needs it.
@@ -106,6 +177,22 @@ impl Door {
         self.link.as_deref().ok_or_else(|| KvError::Invalid { message: message.to_owned() })
     }
 
+    /// # Errors
+    /// With `forward=off`: another node leads, and a new request belongs there.
+    pub(super) fn check_forwarding(&self) -> Result<(), KvError> {
+        let link = self.link()?;
+        if self.backend.forwards() {
+            return Ok(());
+        }
+        match link.leader() {
+            Some(leader) if leader == link.node() => Ok(()),
+            Some(leader) => {
+                Err(KvError::NotAppended { reason: Refusal::NotLeader, leader: Some(NodeId(leader)) })
+            }
+            None => Err(KvError::refused(Refusal::NoLeader)),
+        }
+    }
+
     /// The lease in a shard. The fibers of another shard's lease begin here.
     pub(super) fn lease_in(self: &Arc<Self>, shard: Option<ShardId>) -> Arc<Lease> {
         let own = || Some(self.routes()?.own.shard);
@@ -113,6 +200,10 @@ impl Door {
             return Arc::clone(&self.leases.own);
         };
         let new = Lease::new(Some(shard));
+        if !self.subscriptions.is_empty() {
+            // The shard is newer than they are, so they need all its messages.
+            *new.delivered.lock() = Some(0);
+        }
         let lease =
             self.leases.others.lock(|all| Arc::clone(all.entry(shard).or_insert_with(|| Arc::clone(&new))));
         if Arc::ptr_eq(&lease, &new) {
@@ -140,11 +231,11 @@ impl Door {
     }
 
     /// Whether the fibers of a lease go on.
-    fn keeps(&self, lease: &Lease) -> bool {
+    pub(super) fn keeps(&self, lease: &Lease) -> bool {
         let is_listed = |shard| {
             self.leases.others.lock(|all| all.get(&shard).is_some_and(|it| std::ptr::eq(&**it, lease)))
         };
-        !self.front.is_stopping() && lease.shard.is_none_or(is_listed)
+        !self.leases.stop.has_begun() && lease.shard.is_none_or(is_listed)
     }
 
     /// Calls `work` for all leases at the same time. The first result is that of the own one.
@@ -154,65 +245,74 @@ impl Door {
         work: impl Fn(&Lease, Instant) -> T,
     ) -> Vec<(Option<ShardId>, T)> {
         self.follow_map();
-        let short =
-            deadline.min(time::now() + REMOTE_TIME + self.request_timeout() - self.config.request_timeout);
+        let short = deadline.min(time::now() + self.remote_timeout());
         at_once(self.leases.all(), |it| {
             (it.shard, work(&it, if it.shard.is_some() { short } else { deadline }))
         })
     }
 
     /// Has the leader of a lease's shard execute one command.
-    pub(super) fn ask(&self, lease: &Lease, call: Call, deadline: Instant) -> Result<Reply, KvError> {
+    fn ask(&self, lease: &Lease, call: Call, deadline: Instant) -> Result<Reply, KvError> {
         self.link()?.run_in(lease.shard, Program::Single(call), deadline)
     }
 
-    /// The same for a subcommand of `PRESENCE`. None of them has an effect that a client could see.
-    pub(super) fn tell(
+    /// The same for a request about a ticket. If it may still be executed, the grant ends, so that
+    /// the next one refuses it.
+    pub(super) fn ask_under(
         &self,
         lease: &Lease,
-        name: &'static str,
-        numbers: [u64; 2],
-        rest: Vec<Bytes>,
+        grant: Grant,
+        call: Call,
         deadline: Instant,
     ) -> Result<Reply, KvError> {
-        let words = [PRESENCE.into(), name.into()].into_iter().chain(numbers.map(number)).chain(rest);
-        self.ask(lease, Call { database: 0, words: words.collect() }, deadline).map_err(|error| match error {
+        let mut doubt = Doubt(self, lease, Some(grant));
+        let answer = self.ask(lease, call, deadline);
+        let holds = match &answer {
+            Err(KvError::NotAppended { reason: Refusal::Overloaded | Refusal::DeadlineExceeded, .. }) => {
+                grant.keeps_replies
+            }
+            Ok(Reply::Null) | Err(KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. }) => false,
+            Ok(_) | Err(KvError::Invalid { .. }) => true,
+        };
+        if holds {
+            doubt.2 = None;
+        }
+        answer
+    }
+
+    /// The same for a request about the lease, which is always safe to retry.
+    fn tell(&self, lease: &Lease, call: Call, deadline: Instant) -> Result<Reply, KvError> {
+        self.ask(lease, call, deadline).map_err(|error| match error {
             KvError::OutcomeUnknown { .. } => KvError::refused(Refusal::LeaderUnreachable),
             error => error,
         })
     }
 
-    /// Returns the number of a lease, and opens one if there is none. This node has then delivered
-    /// every reply that the log has for tickets of earlier numbers.
-    pub(super) fn open(&self, lease: &Lease, deadline: Instant) -> Result<u64, KvError> {
-        if let (current @ 1.., _) = lease.numbers.lock(|numbers| *numbers) {
-            return Ok(current);
+    /// Returns the grant of a lease, and gets one if there is none.
+    pub(super) fn open(&self, lease: &Lease, deadline: Instant) -> Result<Grant, KvError> {
+        if let Some(grant) = lease.grant() {
+            return Ok(grant);
         }
         let link = self.link()?;
         link.notices().want();
         let _turn = lease.turn.acquire_until(deadline).ok_or_else(late)?;
-        let former = match lease.numbers.lock(|numbers| *numbers) {
-            (0, former) => former,
-            (current, _) => return Ok(current),
+        let former = match lease.state() {
+            State::Open(grant) => return Ok(grant),
+            State::InDoubt(former) => former.id,
+            State::Closed => 0,
         };
         // No member of another shard has that id.
         let node = if lease.shard.is_some() { u64::MAX } else { link.node() };
-        let reply = self.tell(lease, "open", [node, former], Vec::new(), deadline)?;
-        let Reply::Array(parts) = &reply else { return Err(unexpected(&reply)) };
-        let [Reply::Integer(opened), Reply::Integer(index)] = parts[..] else {
-            return Err(unexpected(&reply));
-        };
-        let is_first = lease.delivered.lock().is_none();
-        if is_first && lease.shard.is_some() {
-            *lease.delivered.lock() = Some(index as u64);
-            // The changes of that shard are reported only from now on.
-            self.invalidate_all();
+        let reply =
+            self.tell(lease, presence("open", [node, former, link.ticket_base()].map(number)), deadline)?;
+        let [id, index, ref rest @ ..] = numbers(&reply)[..] else { return Err(unexpected(&reply)) };
+        let grant = Grant { id, index, keeps_replies: !rest.is_empty() };
+        if lease.shard.is_some() {
+            self.begin_relay(lease, index);
         }
-        self.await_delivery(lease, index as u64, deadline)?;
         self.subscriptions.report_all(lease.shard);
-        lease.numbers.lock(|numbers| *numbers = (opened as u64, 0));
-        lease.opened.notify_one();
-        Ok(opened as u64)
+        lease.state.lock(|state| state.open(grant));
+        Ok(grant)
     }
 
     /// Waits until the clients of this node were told of all entries of a shard up to `index`.
@@ -232,50 +332,34 @@ impl Door {
         Ok(())
     }
 
-    /// Delivers the next notices of another shard, and returns the last entry that is delivered.
-    fn fetch(&self, lease: &Lease, wait: Duration, deadline: Instant) -> Result<u64, KvError> {
-        let Some((shard, after)) = lease.shard.zip(*lease.delivered.lock()) else { return Ok(0) };
-        let request = NoticesRequest {
-            after,
-            wants_changes: self.caches.clients() > 0,
-            wait_ms: wait.as_millis() as u64,
-        };
-        let (mut notices, until) = self.link()?.relayed(shard, &request, deadline)?;
-        // Another fiber may have fetched some of them meanwhile.
-        let mut delivered = lease.delivered.lock();
-        notices.retain(|(index, _)| Some(*index) > *delivered);
-        if !request.wants_changes && until > after && self.caches.clients() > 0 {
-            // A client has begun to cache meanwhile.
-            notices.push((until, Notice::Flushed));
-        }
-        self.deliver(lease, notices);
-        *delivered = delivered.max(Some(until));
-        Ok(delivered.unwrap_or(until))
-    }
-
-    /// Delivers the notices of another shard, from its first lease on.
-    fn follow_relay(&self, lease: &Lease) {
-        while self.keeps(lease) {
-            if lease.delivered.lock().is_none() {
-                lease.opened.wait_until(time::now() + REMOTE_TIME);
-            } else if self.fetch(lease, PERIOD, time::now() + self.request_timeout()).is_err() {
-                self.front.pause(PERIOD);
-            }
-        }
-    }
-
-    /// Gives a number up, because the leader has ended it or its state there is in doubt. `None`
+    /// Gives a grant up, because the leader has ended it or its state there is in doubt. `None`
     /// stands for any.
-    pub(super) fn end_lease(&self, lease: &Lease, number: Option<u64>) {
-        let is_meant = |current: u64| current > 0 && number.is_none_or(|number| number == current);
-        if lease.numbers.lock(|numbers| is_meant(numbers.0).then(|| *numbers = (0, numbers.0))).is_some() {
+    pub(super) fn end_lease(&self, lease: &Lease, grant: Option<Grant>) {
+        let has_ended = lease.state.lock(|state| state.end(grant));
+        if has_ended {
+            tracing::debug!("the lease of this node has ended");
             self.blocked.wake_all();
             lease.wake();
         }
     }
 
+    /// Has all leases renewed at once.
     pub(super) fn wake_leases(&self) {
         self.leases.all().iter().for_each(|lease| lease.wake());
+    }
+
+    /// Ends the fibers of all leases, once the leaders need nothing more or at `deadline`.
+    pub(super) fn stop_leases(&self, deadline: Instant) {
+        let leases = self.leases.all();
+        self.wake_leases();
+        let is_busy = || self.blocked.tickets() > 0 || leases.iter().any(|lease| lease.unconfirmed() > 0);
+        while is_busy() && time::now() < deadline {
+            time::sleep(PAUSE);
+        }
+        self.leases.stop.begin();
+        self.wake_leases();
+        self.blocked.wake_all();
+        self.blocked.has_orphans.notify_one();
     }
 
     /// See [`Lease::need`].
@@ -287,10 +371,10 @@ impl Door {
     /// acknowledged before the call.
     pub(super) fn renew(&self, lease: &Lease, deadline: Instant) -> Result<u64, KvError> {
         loop {
-            let number = self.open(lease, deadline)?;
-            match self.tell(lease, "renew", [number, 0], Vec::new(), deadline)? {
+            let grant = self.open(lease, deadline)?;
+            match self.tell(lease, presence("renew", [grant.id, 0].map(number)), deadline)? {
                 Reply::Integer(index) => return Ok(index as u64),
-                Reply::Null if time::now() < deadline => self.end_lease(lease, Some(number)),
+                Reply::Null if time::now() < deadline => self.end_lease(lease, Some(grant)),
                 _ => return Err(late()),
             }
         }
@@ -298,64 +382,91 @@ impl Door {
 
     /// Tells a leader the numbers of subscribers that have changed.
     pub(super) fn report_subscribers(&self, lease: &Lease, deadline: Instant) -> Result<(), KvError> {
-        /// Also ends the number if this fiber is cancelled before the answer.
-        struct Doubt<'a>(&'a Door, &'a Lease, Option<u64>);
-        impl Drop for Doubt<'_> {
-            fn drop(&mut self) {
-                self.2.into_iter().for_each(|number| self.0.end_lease(self.1, Some(number)));
-            }
-        }
         loop {
-            let number = self.open(lease, deadline)?;
+            let grant = self.open(lease, deadline)?;
             let _turn = lease.turn.acquire_until(deadline).ok_or_else(late)?;
-            if lease.numbers.lock(|numbers| numbers.0 != number) {
+            if lease.grant() != Some(grant) {
                 continue;
             }
-            let mut doubt = Doubt(self, lease, Some(number));
             let changes = self.subscriptions.take_changes(lease.shard);
-            let is_done = changes.is_empty();
-            if is_done
-                || matches!(self.tell(lease, "renew", [number, 0], changes, deadline)?, Reply::Integer(_))
-            {
-                doubt.2 = None;
-            }
-            if is_done {
+            if changes.is_empty() {
                 return Ok(());
+            }
+            let mut doubt = Doubt(self, lease, Some(grant));
+            let report = presence("renew", [grant.id, 0].map(number).into_iter().chain(changes));
+            if let Reply::Integer(_) = self.tell(lease, report, deadline)? {
+                doubt.2 = None;
             }
         }
     }
 
+    /// Renews a lease, confirms replies, and wakes the clients whose notices the log does not bring.
+    /// They have those up to the entry `known`. Returns the next such index.
+    fn poll(&self, lease: &Lease, known: u64, deadline: Instant) -> Result<u64, KvError> {
+        let grant = self.open(lease, deadline)?;
+        if !grant.keeps_replies {
+            return self.renew(lease, deadline);
+        }
+        let delivered = lease.delivered.lock().unwrap_or(self.link()?.notices().published());
+        let tickets = lease.received.lock(|all| all[..all.len().min(CONFIRMATIONS)].to_vec());
+        let arguments = [grant.id, known.max(delivered)].into_iter().chain(tickets.iter().copied());
+        let reply = self.tell(lease, presence("poll", arguments.map(number)), deadline)?;
+        let [index, ref news @ ..] = numbers(&reply)[..] else {
+            self.end_lease(lease, Some(grant));
+            return Ok(known);
+        };
+        lease.received.lock(|all| drop(all.drain(..tickets.len())));
+        let (news, _) = news.as_chunks();
+        if let Some([last, _]) = news.last()
+            && self.await_delivery(lease, *last, time::now() + LOG_TIME).is_err()
+        {
+            tracing::debug!("blocked clients are woken without the log");
+            for [index, ticket] in news {
+                self.blocked.deliver(*ticket, *index, Bytes::new());
+            }
+        }
+        Ok(index)
+    }
+
+    fn needs(&self, lease: &Lease) -> bool {
+        matches!(lease.state(), State::InDoubt(_))
+            || lease.waiters.load(Ordering::Relaxed) > 0
+            || lease.unconfirmed() > 0
+            || !self.subscriptions.is_idle(lease.shard)
+            || self.caches.clients() > 0
+    }
+
     /// Renews a lease while clients need it, until the server stops or the shard is removed.
     pub(super) fn keep_lease(&self, lease: &Lease) {
-        let mut answered = Some(time::now());
+        let mut known = 0;
         while self.keeps(lease) {
-            let is_in_doubt = lease.numbers.lock(|numbers| numbers.1 > 0);
-            if !is_in_doubt
-                && lease.waiters.load(Ordering::Relaxed) == 0
-                && self.subscriptions.is_idle(lease.shard)
-                && self.caches.clients() == 0
-            {
+            if !self.needs(lease) {
                 lease.needed.wait();
-                answered = Some(time::now());
                 continue;
             }
-            // The messages of a new shard are needed at once.
-            if lease.shard.is_none() || lease.delivered.lock().is_some() {
+            if lease.grant().is_some() && lease.unconfirmed() < CONFIRMATIONS {
                 lease.ended.wait_until(time::now() + PERIOD);
             }
             let deadline = time::now() + self.request_timeout();
-            if self.renew(lease, deadline).and_then(|_| self.report_subscribers(lease, deadline)).is_ok() {
-                answered = Some(time::now());
-                continue;
+            let result = self.poll(lease, known, deadline).and_then(|index| {
+                known = index;
+                self.report_subscribers(lease, deadline)
+            });
+            if result.is_err() {
+                self.leases.stop.sleep(PERIOD);
             }
-            if answered.take_if(|answered| time::now() > *answered + self.request_timeout()).is_some() {
-                // Others may write without this node learning of it.
-                self.invalidate_all();
-            }
-            self.front.pause(PAUSE);
         }
         self.subscriptions.forget(lease.shard);
     }
+}
+
+/// The numbers in an array.
+fn numbers(reply: &Reply) -> Vec<u64> {
+    let Reply::Array(parts) = reply else { return Vec::new() };
+    parts
+        .iter()
+        .map_while(|part| if let Reply::Integer(it) = part { Some(it.cast_unsigned()) } else { None })
+        .collect()
 }
 
 pub(super) fn unexpected(reply: &Reply) -> KvError {

@@ -21,6 +21,14 @@ pub(crate) trait Link: Send + Sync {
     /// Whether it knows a leader, or a node that forwards to one.
     fn reaches_leader(&self) -> bool;
 
+    /// Whether its log has all that the leader had [`Link::max_lag`] ago.
+    fn has_current_log(&self) -> bool;
+
+    fn max_lag(&self) -> Duration;
+
+    /// See [`Receipts::base`](crate::keyspace::receipts::Receipts::base).
+    fn ticket_base(&self) -> u64;
+
     /// What `SENTINEL` calls the master.
     fn cluster_name(&self) -> &str;
 
@@ -66,6 +74,7 @@ pub(crate) trait Link: Send + Sync {
     fn describe(&self, shard: ShardId, age: Duration) -> Option<Arc<Description>>;
 
     /// Has one shard execute a program, whatever its keys are. `None` is the node's own.
+    /// It forwards also with `forward=off`: a client that waits here needs the next leader.
     fn run_in(&self, shard: Option<ShardId>, program: Program, deadline: Instant) -> Answer;
 
     /// Returns notices of another shard, and the last entry that they cover.

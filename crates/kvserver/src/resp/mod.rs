@@ -13,7 +13,7 @@
 //!
 //! What a client has not just asked for comes from this node's own log: `delivery` gives it to
 //! `blocked` clients, `subscriptions` and `caches`, and a `feed` sends it. `lease` registers such
-//! clients at the leader.
+//! clients at the leader, and a `ticket` follows one blocking command there.
 //!
 //! `docs/redis-commands.md` lists the commands. Every node takes every command. `-MOVED` is sent
 //! only by a follower that does not forward (`forward=off`).
@@ -42,9 +42,13 @@ mod link;
 
 mod lease;
 
+mod relay;
+
 mod delivery;
 
 mod blocked;
+
+mod ticket;
 
 mod subscriptions;
 

@@ -243,6 +243,9 @@ pub(super) struct Metrics {
     /// Wrong passwords.
     pub(super) wrong_passwords: Arc<Counter>,
     pub(super) error_replies: Arc<Counter>,
+    /// Replies that have taken something for a client that has left.
+    pub(super) undelivered: Arc<Counter>,
+    pub(super) not_given_back: Arc<Counter>,
     not_appended: Arc<Counter>,
     outcome_unknown: Arc<Counter>,
     invalid: Arc<Counter>,
@@ -306,6 +309,16 @@ impl Metrics {
                 &[],
             ),
             error_replies: registry.counter("kv_error_replies_total", "Error replies to Redis clients.", &[]),
+            undelivered: registry.counter(
+                "kv_undelivered_replies_total",
+                "Replies of blocking commands that have taken something for a client that has left.",
+                &[],
+            ),
+            not_given_back: registry.counter(
+                "kv_give_back_failures_total",
+                "Undelivered replies whose elements were not given back.",
+                &[],
+            ),
             not_appended: errors("not_appended"),
             outcome_unknown: errors("outcome_unknown"),
             invalid: errors("invalid"),
@@ -444,12 +457,14 @@ impl Server {
     /// Serves until [`ServerHandle::shutdown`]. Called in a fiber.
     pub fn serve(self) {
         type Body = fn(&Arc<Door>);
-        let fibers: [(_, Body); 5] = [
+        let fibers: [(_, Body); 7] = [
             ("sentinel", |door| door.act_as_sentinel()),
             ("follow-users", |door| door.follow_users()),
             ("keep-lease", |door| door.keep_lease(&door.leases.own)),
             ("deliver-notices", |door| door.deliver_notices()),
             ("follow-shards", Door::follow_shards),
+            ("watch-lag", |door| door.watch_lag()),
+            ("orphans", Door::settle_orphans),
         ];
         for (name, run) in fibers {
             let door = self.door.clone();
@@ -479,9 +494,10 @@ impl ServerHandle {
         let door = &self.door;
         door.front.begin_stop();
         door.pause.end();
-        door.blocked.unblock(None, End::Gone);
-        door.front.stop(time::now() + grace);
-        door.wake_leases();
+        door.blocked.unblock(None, End::Stopping);
+        let deadline = time::now() + grace;
+        door.front.stop(deadline);
+        door.stop_leases(deadline.min(time::now() + door.remote_timeout()));
         for notices in door.link.iter().map(|link| link.notices()) {
             notices.wake();
             notices.shards.notify_one();

@@ -78,6 +78,10 @@ impl Subscriptions {
         self.0.lock(|table| table.names[topic as usize].len())
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.lock(|table| table.names.iter().all(BTreeMap::is_empty))
+    }
+
     /// Whether the leader of a shard needs to know nothing.
     pub(super) fn is_idle(&self, shard: Option<ShardId>) -> bool {
         self.0.lock(|Table { names, changed }| {

@@ -13,7 +13,7 @@ use crate::command::since::TYPES_SINCE;
 use crate::value::record::Records;
 use crate::value::stream::{Facts, Id, Stream, StreamEditor};
 use crate::value::{Collection, Kind};
-pub(super) use reads::{Request, pinned};
+pub(super) use reads::{Request, pinned, unread};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {

@@ -6,10 +6,11 @@ use bytes::Bytes;
 
 use super::groups::meet;
 use super::{edit, entry, id, stream, text};
+use crate::redis::blocking::{Needed, Wanted};
 use crate::redis::collections::{open, replies, within};
 use crate::redis::{AsWords, Draft, Options, Reply, Result, SYNTAX, Words, parse_integer};
 use crate::value::Kind;
-use crate::value::stream::{Id, Pending, Stream};
+use crate::value::stream::{Group, Id, Pending, Stream};
 
 /// The words of either command.
 pub(in crate::redis) struct Request<'a> {
@@ -69,6 +70,21 @@ impl<'a> Request<'a> {
             return Err("ERR Missing GROUP option for XREADGROUP".into());
         }
         Ok(own)
+    }
+
+    /// What it waits for, once it is [`pinned`]. `None` if it has a reply in any state.
+    pub(in crate::redis) fn needs(&self) -> Option<Needed> {
+        let mut needed = Needed::new();
+        for (key, word) in self.keys.iter().zip(self.ids) {
+            let (wanted, after) = match self.group {
+                None => (Wanted::Entries, id(word, 0).ok()?),
+                Some((group, _)) if word == ">" => (Wanted::Group(group.clone()), Id::ZERO),
+                Some(_) => return None,
+            };
+            let first = needed.entry((key.clone(), wanted)).or_insert(after);
+            *first = after.min(*first);
+        }
+        Some(needed)
     }
 }
 
@@ -197,4 +213,50 @@ pub(super) fn read_group(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
         }
     }
     Ok(table(found))
+}
+
+/// Makes the entries that `XREADGROUP` has `found` new again for its group.
+///
+/// # Errors
+/// The group has read further, or another consumer has claimed or acknowledged one of them.
+pub(in crate::redis) fn unread(draft: &mut Draft<'_>, words: Words<'_>, found: &[(Reply, Reply)]) -> Result {
+    const TOO_LATE: &str = "ERR the consumer group has changed since";
+    let request = Request::parse(words)?;
+    let (group, consumer) = request.group.ok_or(SYNTAX)?;
+    for pair in found {
+        let (Reply::Bulk(key), Reply::Array(entries)) = pair else { return Err(SYNTAX) };
+        if !request.keys.iter().zip(request.ids).any(|(own, word)| own == key && word == ">") {
+            continue;
+        }
+        let ids = entries.iter().map(id_of).collect::<Option<Vec<Id>>>().ok_or(SYNTAX)?;
+        let mut opened = open(draft, key, Kind::Stream)?;
+        let mut editor = edit(&mut opened);
+        let state = editor.read().group(group).ok_or(TOO_LATE)?;
+        let is_own = |id: &Id| {
+            editor
+                .read()
+                .pending(group, *id)
+                .is_some_and(|it| it.consumer == consumer[..] && it.deliveries == 1)
+        };
+        if ids.last() != Some(&state.last_delivered) || (request.needs_ack && !ids.iter().all(is_own)) {
+            return Err(TOO_LATE.into());
+        }
+        for id in &ids {
+            editor.release(group, *id);
+        }
+        let before = Id(ids[0].0.saturating_sub(1));
+        let last_delivered =
+            editor.read().entries(Id::ZERO, before, true).next().map_or(Id::ZERO, |(id, _)| id);
+        let read = state.read.and_then(|read| read.checked_sub(ids.len() as u64));
+        editor.set_group(group, Group { last_delivered, read });
+        opened.save(draft, &[])?;
+    }
+    Ok(Reply::OK)
+}
+
+/// The ID of an entry in a reply.
+fn id_of(entry: &Reply) -> Option<Id> {
+    let Reply::Array(parts) = entry else { return None };
+    let Reply::Bulk(word) = parts.first()? else { return None };
+    id(word, 0).ok()
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::time;
 
 use super::permit::find;
+use super::subscribe::shares_barrier;
 use super::{Gone, Serving};
 use crate::command::events::Topic;
 use crate::command::{KvError, Program, ReadMode, Reply};
@@ -112,6 +113,9 @@ impl Serving<'_> {
         }
         self.hold_pushes(self.session.tracking.is_some());
         while request < batch.len() && !self.session.quit {
+            if self.barrier.is_some() && !shares_barrier(batch.request(request)) {
+                self.end_subscribing();
+            }
             let read_mode = self.session.read_mode;
             if self.door.pause.may_be_on()
                 && let Some(writes) = self.is_paused(batch.request(request))
@@ -158,6 +162,7 @@ impl Serving<'_> {
             }
             request += 1;
         }
+        self.end_subscribing();
         self.execute_planned(batch, planned, self.session.read_mode)?;
         self.send()?;
         self.hold_pushes(false);

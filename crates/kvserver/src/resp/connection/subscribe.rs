@@ -1,5 +1,8 @@
 //! `SUBSCRIBE` and its relatives. A subscription gets exactly the messages that are published after
 //! it, and the leader counts it before its client sees the confirmation.
+//!
+//! A series of such requests in one batch asks the leaders twice: for a [`Barrier`] before the first
+//! request, and with the new counts after the last one. The client's output waits until then.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,35 +13,85 @@ use fiber_runtime::time;
 use super::{Gone, Serving};
 use crate::command::events::Topic;
 use crate::command::write::MAX_KEY_BYTES;
-use crate::redis::Spec;
+use crate::redis::{self, Local, Run, Spec};
 use crate::resp::decode::Arguments;
 use crate::resp::reply;
+use crate::resp::subscriptions::Entry;
+
+/// The last entry of each shard before a series, or the error for its subscriptions.
+pub(super) type Barrier = Result<Arc<[Entry]>, String>;
+
+/// Whether a request continues a series.
+pub(super) fn shares_barrier(words: Arguments<'_>) -> bool {
+    redis::find(&words).is_some_and(|spec| {
+        spec.name == "ping" || matches!(spec.run, Run::Local(Local::Subscribe(_) | Local::Unsubscribe(_)))
+    })
+}
 
 impl Serving<'_> {
+    /// Returns the barrier of the series, which may begin with this request.
+    fn barrier(&mut self, words: Arguments<'_>) -> Barrier {
+        let barrier = self.barrier.take().unwrap_or_else(|| self.await_earlier_messages(words));
+        self.barrier.insert(barrier).clone()
+    }
+
+    fn await_earlier_messages(&self, words: Arguments<'_>) -> Barrier {
+        let door = self.door;
+        let text = |error: &_| self.moved(words, error).unwrap_or_else(|| reply::error_text(error));
+        door.check_forwarding().map_err(|error| text(&error))?;
+        door.await_current_log()?;
+        let deadline = time::now() + door.request_timeout();
+        loop {
+            let indices = door.in_all_shards(deadline, |lease, deadline| {
+                let index = door.renew(lease, deadline)?;
+                door.await_delivery(lease, index, deadline).map(|()| index)
+            });
+            indices[0].1.as_ref().map_err(text)?;
+            // The log may have brought further shards.
+            door.follow_map();
+            if door.leases.all().len() <= indices.len() {
+                return Ok(indices
+                    .into_iter()
+                    .filter_map(|(shard, index)| Some((shard, index.ok()?)))
+                    .collect());
+            }
+        }
+    }
+
+    /// Ends a series, if there is one: reports the counts, and lets the confirmations go.
+    pub(super) fn end_subscribing(&mut self) {
+        let Some(barrier) = self.barrier.take() else { return };
+        let door = self.door;
+        door.need_leases();
+        if barrier.is_ok() {
+            // Messages arrive either way, and a later renewal reports it.
+            let deadline = time::now() + door.request_timeout();
+            door.in_all_shards(deadline, |lease, deadline| door.report_subscribers(lease, deadline));
+        }
+        self.feeding.iter().for_each(|feeding| feeding.cork(false));
+    }
+
     pub(super) fn subscribe(&mut self, spec: &Spec, topic: Topic, words: Arguments<'_>) -> Result<(), Gone> {
         if words.tail(1).any(|name| name.len() > MAX_KEY_BYTES) {
             self.output.error("ERR a channel or a pattern has at most 64 KiB");
             return Ok(());
         }
-        let (door, deadline) = (self.door, time::now() + self.door.request_timeout());
-        let renewed = door.in_all_shards(deadline, |lease, deadline| door.renew(lease, deadline));
-        if let (_, Err(error)) = &renewed[0] {
-            self.output.error(&self.moved(words, error).unwrap_or_else(|| reply::error_text(error)));
-            return Ok(());
-        }
-        let after: Arc<[_]> = renewed.into_iter().filter_map(|(shard, it)| Some((shard, it.ok()?))).collect();
+        let after = match self.barrier(words) {
+            Ok(after) => after,
+            Err(error) => {
+                self.output.error(&error);
+                return Ok(());
+            }
+        };
         let feed = self.feed()?;
         self.send()?;
         self.hold_pushes(true);
         for name in words.tail(1).map(Bytes::copy_from_slice) {
             if self.connection.data.change_subscriptions(|all| all[topic as usize].insert(name.clone())) {
-                door.subscriptions.add(topic, &name, &feed, Arc::clone(&after));
+                self.door.subscriptions.add(topic, &name, &feed, Arc::clone(&after));
             }
             self.confirm(spec, topic, Some(&name));
         }
-        door.need_leases();
-        // Messages arrive either way, and a later renewal reports it.
-        door.in_all_shards(deadline, |lease, deadline| door.report_subscribers(lease, deadline));
         self.push_confirmations();
         Ok(())
     }
@@ -49,14 +102,9 @@ impl Serving<'_> {
         topic: Topic,
         words: Arguments<'_>,
     ) -> Result<(), Gone> {
-        let (door, deadline) = (self.door, time::now() + self.door.request_timeout());
-        let was_subscribed = self.session.is_subscribed;
-        if was_subscribed {
-            // Messages that were published before come first, unless there is no leader to say
-            // which.
-            door.in_all_shards(deadline, |lease, deadline| {
-                door.renew(lease, deadline).and_then(|index| door.await_delivery(lease, index, deadline))
-            });
+        if self.session.is_subscribed {
+            // Messages that were published before come first, unless no leader says which.
+            let _ = self.barrier(words);
         }
         self.send()?;
         self.hold_pushes(false);
@@ -69,21 +117,21 @@ impl Serving<'_> {
         }
         for name in &names {
             if self.connection.data.change_subscriptions(|all| all[topic as usize].remove(name)) {
-                door.subscriptions.remove(topic, name, self.connection.id);
+                self.door.subscriptions.remove(topic, name, self.connection.id);
             }
             self.confirm(spec, topic, Some(name));
         }
         self.hold_pushes(self.session.tracking.is_some());
-        if was_subscribed {
-            door.in_all_shards(deadline, |lease, deadline| door.report_subscribers(lease, deadline));
-        }
         self.push_confirmations();
         Ok(())
     }
 
     /// They are sent also after `CLIENT REPLY OFF`, as messages are.
     fn push_confirmations(&mut self) {
-        self.feeding.iter().for_each(|feeding| feeding.push(&mut self.output));
+        if let Some(feeding) = &self.feeding {
+            feeding.cork(self.barrier.is_some());
+            feeding.push(&mut self.output);
+        }
     }
 
     /// Writes the confirmation for one name, with the number of subscriptions now.

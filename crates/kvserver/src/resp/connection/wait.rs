@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fiber_runtime::{FiberBuilder, JoinHandle, time};
 
@@ -14,6 +14,8 @@ use crate::command::Reply;
 use crate::redis::{self, CROSS_SLOT, Route, Run, Spec};
 use crate::resp::blocked::{End, Mailbox, Wait};
 use crate::resp::decode::Arguments;
+use crate::resp::local::Replies;
+use crate::resp::ticket::Client;
 use crate::resp::{local, reply};
 use crate::shards::Port;
 use crate::stream::Stream;
@@ -55,6 +57,26 @@ impl Drop for Reader {
     }
 }
 
+/// The connection while its blocking command runs.
+struct BlockedClient<'a> {
+    stream: &'a Stream,
+    mailbox: Arc<Mailbox>,
+    /// Both are there from when it first sleeps.
+    reader: Option<Reader>,
+    blocked_at: Option<Instant>,
+}
+
+impl Client for BlockedClient<'_> {
+    fn note_idle(&mut self) {
+        self.blocked_at.get_or_insert_with(time::now);
+        self.reader.get_or_insert_with(|| Reader::start(self.stream, Arc::clone(&self.mailbox)));
+    }
+
+    fn has_left(&self) -> bool {
+        self.stream.is_peer_closed()
+    }
+}
+
 /// Counts a paused client until it is dropped.
 struct Paused<'a>(&'a AtomicUsize);
 
@@ -75,7 +97,7 @@ impl Serving<'_> {
         self.send()?;
         self.end_backlog()?;
         self.hold_pushes(false);
-        let (call, stream, mut reader) = (local::call(self.session.database, words), self.stream, None);
+        let call = local::call(self.session.database, words);
         let slot = match self.door.routes().map(|_| spec.route(call.database, &words)) {
             Some(Route::Slot(slot)) if self.port() == Port::Plain => Some(slot),
             Some(Route::Refused) => {
@@ -85,24 +107,21 @@ impl Serving<'_> {
             _ => None,
         };
         self.connection.data.note_blocked(Some(call.words.clone()));
-        let mut wait = Wait::new(self.door, (self.connection.id, self.port()), slot, call, patience);
+        let mut wait = Wait::new(self.door, (self.connection.id, self.port()), slot, call);
         let mailbox = Arc::clone(&wait.mailbox);
+        let mut client = BlockedClient { stream: self.stream, mailbox, reader: None, blocked_at: None };
+        let start = time::now();
+        let outcome = wait.run(patience, &mut client);
         // As in Redis, the time that the client is blocked does not count.
-        let (start, mut blocked_at) = (time::now(), None);
-        let outcome = wait.run(|| {
-            blocked_at.get_or_insert_with(time::now);
-            reader.get_or_insert_with(|| Reader::start(stream, Arc::clone(&mailbox)));
-        });
-        let took = blocked_at.unwrap_or_else(time::now).saturating_duration_since(start);
-        drop(wait);
+        let took = client.blocked_at.unwrap_or_else(time::now).saturating_duration_since(start);
         self.connection.data.note_blocked(None);
-        self.buffer.extend_from_slice(&reader.map(Reader::finish).unwrap_or_default());
+        self.buffer.extend_from_slice(&client.reader.map(Reader::finish).unwrap_or_default());
         self.hold_pushes(self.session.tracking.is_some());
         let answer = match outcome {
             Ok(answer) => answer,
             Err(End::Timeout) => Ok(Reply::NullArray),
             Err(End::Error) => Ok(Reply::Error("UNBLOCKED client unblocked via CLIENT UNBLOCK".into())),
-            Err(End::Gone) => return Err(Gone),
+            Err(End::Stopping | End::Gone) => return Err(Gone),
         };
         if reply::is_refusal(&answer) {
             self.door.latencies.count_rejected(spec);
@@ -114,6 +133,23 @@ impl Serving<'_> {
         match error.and_then(|error| self.moved(words, error)) {
             Some(moved) => self.output.error(&moved),
             None => reply::encode(&mut self.output, self.session.version, &answer),
+        }
+        if wait.has_taken() { self.send_taken(wait) } else { Ok(()) }
+    }
+
+    /// Sends a reply that has taken something. That is given back unless the socket takes all of it.
+    fn send_taken(&mut self, wait: Wait) -> Result<(), Gone> {
+        if self.stream.is_peer_closed() {
+            return Err(Gone);
+        }
+        if let (Some(feeding), Replies::Sent) = (&self.feeding, self.replies) {
+            feeding.push_taken(&mut self.output, wait);
+            return Ok(());
+        }
+        self.send()?;
+        match &self.backlog {
+            Some(backlog) => backlog.hold(wait),
+            None => wait.note_sent(),
         }
         Ok(())
     }

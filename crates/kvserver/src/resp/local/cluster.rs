@@ -10,10 +10,10 @@ use super::{Client, Context};
 use crate::command::{Call, Health, KvError, Program, Refusal, Reply, Role};
 use crate::front::Connection;
 use crate::redis::{self, Cluster};
-use crate::resp::blocked::FROZEN_PAUSE;
 use crate::resp::decode::Arguments;
 use crate::resp::reply::error_text;
 use crate::resp::server::Door;
+use crate::resp::ticket::FROZEN_PAUSE;
 use crate::shards::{Port, word};
 use crate::slots::{Elsewhere, FIRST_SHARD, SLOTS, slot};
 

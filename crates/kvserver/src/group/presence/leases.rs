@@ -1,0 +1,177 @@
+//! `Leases`: the nodes that have blocked clients or subscribers, and whether they are alive.
+//!
+//! Their time is counted in ticks. A tick waits for the executor and for the log as a renewal does,
+//! so a busy leader ends no lease and no offer.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use raft_core::core::NodeId;
+
+use crate::command::random;
+use crate::group::Group;
+use crate::group::job::Job;
+use crate::group::operation::Chore;
+use crate::keyspace::receipts::Receipts;
+
+/// Pause between two ticks, and between two looks whether there are leases.
+const TICK: Duration = Duration::from_millis(100);
+const IDLE_TICK: Duration = Duration::from_millis(500);
+
+/// A lease ends after so many ticks without a request, and sooner if the connection to its node is
+/// broken. Four round trips are added to these limits and to the next two.
+const LEASE_TICKS: u64 = 30;
+const LOST_TICKS: u64 = 5;
+
+/// An element that is not claimed for so many ticks goes to the next client.
+const OFFER_TICKS: u64 = 10;
+
+/// A claim that has waited longer for earlier ones does not show that its node is alive.
+const CLAIM_TICKS: u64 = 1;
+
+/// What the leader holds for the clients of all nodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Counts {
+    pub(crate) leases: usize,
+    pub(crate) waiters: usize,
+}
+
+#[derive(Default)]
+pub(super) struct Leases {
+    all: BTreeMap<u64, Lease>,
+    own_base: u64,
+    can_keep_replies: bool,
+    now: u64,
+    /// Four round trips, in ticks.
+    slack: u64,
+}
+
+struct Lease {
+    node: NodeId,
+    /// See [`Receipts::base`]. `None` for a node of 0.3.0.
+    base: Option<u64>,
+    /// The tick of its last request.
+    renewed: u64,
+    /// It has missed an offer, and sent nothing since.
+    is_unresponsive: bool,
+    /// The index and the ticket of each notice that the node may lack, until its next poll.
+    news: VecDeque<[u64; 2]>,
+}
+
+impl Leases {
+    pub(super) fn new(own_base: u64, can_keep_replies: bool) -> Leases {
+        Leases { own_base, can_keep_replies, ..Leases::default() }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    pub(super) fn now(&self) -> u64 {
+        self.now
+    }
+
+    pub(super) fn has(&self, id: u64) -> bool {
+        self.all.contains_key(&id)
+    }
+
+    fn get_mut(&mut self, id: u64) -> &mut Lease {
+        self.all.get_mut(&id).unwrap_or_else(|| panic!("lease {id} has ended"))
+    }
+
+    pub(super) fn open(&mut self, node: NodeId, base: Option<u64>) -> u64 {
+        let id = random::any() >> 1 | 1;
+        self.all.insert(
+            id,
+            Lease { node, base, renewed: self.now, is_unresponsive: false, news: VecDeque::new() },
+        );
+        id
+    }
+
+    pub(super) fn renew(&mut self, id: u64) {
+        let now = self.now;
+        let lease = self.get_mut(id);
+        lease.renewed = now;
+        lease.is_unresponsive = false;
+    }
+
+    pub(super) fn remove(&mut self, id: u64) {
+        self.all.remove(&id);
+    }
+
+    pub(super) fn keeps_replies(&self, id: u64) -> bool {
+        self.can_keep_replies && self.all[&id].base.is_some()
+    }
+
+    /// Whether its node is the leader, or has forwarded the batch with the ticket `forwarded`.
+    pub(super) fn is_alive(&self, id: u64, forwarded: u64) -> bool {
+        let Some(base) = self.all[&id].base else { return false };
+        base == self.own_base || (self.can_keep_replies && Receipts::has_issued(base, forwarded))
+    }
+
+    pub(super) fn is_unresponsive(&self, id: u64) -> bool {
+        self.all[&id].is_unresponsive
+    }
+
+    pub(super) fn note_missed_offer(&mut self, id: u64, offered: u64) {
+        // A node that does not poll may renew its lease without getting the log.
+        let polls = self.keeps_replies(id);
+        let lease = self.get_mut(id);
+        lease.is_unresponsive = !polls || lease.renewed <= offered + OFFER_TICKS / 2;
+    }
+
+    pub(super) fn note_news(&mut self, id: u64, index: u64, ticket: u64) {
+        if self.keeps_replies(id) {
+            self.get_mut(id).news.push_back([index, ticket]);
+        }
+    }
+
+    /// Drops the news up to the entry `known`, and returns the rest.
+    pub(super) fn news_after(&mut self, id: u64, known: u64) -> impl Iterator<Item = [u64; 2]> {
+        let news = &mut self.get_mut(id).news;
+        news.retain(|[index, _]| *index > known);
+        news.iter().copied()
+    }
+
+    /// Counts a tick, and returns the leases that have expired.
+    pub(super) fn tick(&mut self, round_trip: Duration, lost: &[NodeId]) -> Vec<u64> {
+        self.now += 1;
+        self.slack = (4 * round_trip.as_millis() / TICK.as_millis()) as u64;
+        let limit = |lease: &Lease| if lost.contains(&lease.node) { LOST_TICKS } else { LEASE_TICKS };
+        self.all.iter().filter(|(_, it)| self.is_older(it.renewed, limit(it))).map(|(id, _)| *id).collect()
+    }
+
+    pub(super) fn has_offer_expired(&self, tick: u64) -> bool {
+        self.is_older(tick, OFFER_TICKS)
+    }
+
+    pub(super) fn has_claim_expired(&self, tick: u64) -> bool {
+        self.is_older(tick, CLAIM_TICKS)
+    }
+
+    fn is_older(&self, tick: u64, limit: u64) -> bool {
+        self.now - tick > limit + self.slack
+    }
+}
+
+/// Sends ticks through the executor while it has leases. Returns when the node stops.
+pub(crate) fn count_ticks(group: &Group) {
+    /// A tick that the executor has not taken after this time is dropped.
+    const TIMEOUT: Duration = Duration::from_secs(60);
+    while !group.stop.has_begun() {
+        if group.presence().leases == 0 {
+            group.stop.tick(IDLE_TICK);
+            continue;
+        }
+        let members = group.replica().members();
+        let lost = members.members().iter().map(|it| it.id).filter(|id| group.host.has_lost(*id)).collect();
+        let deadline = fiber_runtime::time::now() + TIMEOUT;
+        let tick = Chore::Tick { round_trip: group.round_trip(), lost };
+        let (job, ticket) = Job::new(vec![tick], false, Chore::terms(deadline));
+        if group.jobs.send_until(job, deadline).is_ok() {
+            // Nobody sees its answer, so no majority has to confirm the leader.
+            let _ = ticket.wait(deadline);
+        }
+        group.stop.sleep(TICK);
+    }
+}

@@ -1,0 +1,158 @@
+//! What happens to blocked clients after their key has changed.
+//!
+//! Only the first waiters of a queue are looked at, one for each element. So the work for a write
+//! does not depend on how many clients go on waiting.
+
+use bytes::Bytes;
+
+use super::queues::{Queue, QueueName, State};
+use super::{Presence, attempt};
+use crate::command::effect::Effect;
+use crate::keyspace::Draft;
+use crate::redis::blocking::{Supply, encode_reply};
+
+/// Notices that change no key share an entry, up to about so many bytes.
+const SHARED_ENTRY_BYTES: usize = 16 << 10;
+
+/// If the replies to the readers of a stream are longer together, their nodes ask again instead.
+const FAN_OUT_BYTES: usize = 16 << 20;
+
+/// What is to be done with a waiter.
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    /// Executes its command, which takes an element.
+    Take,
+    /// Executes its command, which changes nothing. So many clients wait in its queue.
+    Read(usize),
+    /// Reserves an element, and has its node ask again.
+    Offer,
+    /// Reserves an element until the earlier offers have ended.
+    Claim,
+    /// Removes it, and has its node ask again.
+    Dismiss,
+}
+
+impl Presence {
+    pub(in crate::group) fn has_waiters(&self) -> bool {
+        self.queues.len() > 0
+    }
+
+    pub(in crate::group) fn has_ready(&self) -> bool {
+        self.queues.has_ready()
+    }
+
+    /// See [`Queues::note_changes`](super::Queues::note_changes).
+    pub(in crate::group) fn note_changes(&mut self, draft: &Draft<'_>, only_consumes: bool) {
+        self.queues.note_changes(draft, only_consumes);
+    }
+
+    /// Serves the next clients in the entry of a new draft, which may stay empty. `forwarded` is
+    /// the ticket of the batch that is being executed. `fits` says whether the log takes an entry.
+    pub(in crate::group) fn serve_some(
+        &mut self,
+        draft: &mut Draft<'_>,
+        forwarded: u64,
+        fits: impl Fn(&Draft<'_>) -> bool,
+    ) {
+        while draft.effect_bytes() < SHARED_ENTRY_BYTES
+            && let Some((name, queue)) = self.queues.first_ready()
+        {
+            draft.pass_key();
+            draft.restart_meter();
+            let Some((ticket, step)) = self.next_step(draft, name, queue, forwarded) else {
+                self.queues.finish_ready(draft);
+                continue;
+            };
+            let queue = name.clone();
+            let tick = self.leases.now();
+            match step {
+                Step::Take if draft.effect_bytes() > 0 => return,
+                Step::Take => return self.take(draft, ticket, fits),
+                Step::Read(readers) => self.read(draft, ticket, readers),
+                Step::Offer => {
+                    self.notify(draft, ticket, Bytes::new());
+                    self.queues.set_state(ticket, State::Offered { queue, tick });
+                }
+                Step::Claim => self.queues.set_state(ticket, State::Claimed { queue, tick }),
+                Step::Dismiss => self.dismiss(draft, ticket),
+            }
+        }
+    }
+
+    fn next_step(
+        &self,
+        draft: &Draft<'_>,
+        name: &QueueName,
+        queue: &Queue,
+        forwarded: u64,
+    ) -> Option<(u64, Step)> {
+        if let Some(&ticket) = queue.offers.values().next()
+            && let waiter = self.queues.waiter(ticket)
+            && let State::Claimed { tick, .. } = waiter.state
+        {
+            let is_alive =
+                self.leases.is_alive(waiter.lease, forwarded) || !self.leases.has_claim_expired(tick);
+            return Some((ticket, if is_alive { Step::Take } else { Step::Offer }));
+        }
+        let (&(after, _), &ticket) = queue.asleep.first_key_value()?;
+        if name.has_moved(draft) {
+            return Some((ticket, Step::Dismiss));
+        }
+        let lease = self.queues.waiter(ticket).lease;
+        let is_alive = self.leases.is_alive(lease, forwarded);
+        let step = match name.supply(draft, after) {
+            Supply::Reply => Step::Read(queue.asleep.len()),
+            Supply::Elements(count) if count <= queue.offers.len() => return None,
+            Supply::Elements(_) if is_alive && queue.offers.is_empty() => Step::Take,
+            Supply::Elements(_) if is_alive => Step::Claim,
+            Supply::Elements(_) if self.leases.is_unresponsive(lease) => Step::Dismiss,
+            Supply::Elements(_) => Step::Offer,
+        };
+        Some((ticket, step))
+    }
+
+    fn take(&mut self, draft: &mut Draft<'_>, ticket: u64, fits: impl Fn(&Draft<'_>) -> bool) {
+        let waiter = self.queues.waiter(ticket);
+        let Some(reply) = attempt(draft, waiter.call.database, &waiter.call.words) else {
+            assert!(waiter.state.offer().is_some(), "ticket {ticket} finds nothing in a key with elements");
+            draft.undo();
+            return self.queues.set_state(ticket, State::Asleep);
+        };
+        self.log_reply(draft, waiter.lease, ticket, &reply);
+        if draft.stopped().is_some() || !fits(draft) {
+            // Its own request gets the error, or has keys evicted.
+            draft.undo();
+            draft.restart_meter();
+            return self.dismiss(draft, ticket);
+        }
+        self.leases.note_news(waiter.lease, draft.claim_revision(), ticket);
+        self.queues.remove(ticket);
+    }
+
+    fn read(&mut self, draft: &mut Draft<'_>, ticket: u64, readers: usize) {
+        let call = &self.queues.waiter(ticket).call;
+        let reply = attempt(draft, call.database, &call.words);
+        assert_eq!(draft.changes().keys.len(), 0, "ticket {ticket} has changed keys");
+        let limit = (FAN_OUT_BYTES / readers).min(draft.bounds().effect_bytes / 2);
+        let stop = draft.take_stop();
+        match reply {
+            Some(reply) if stop.is_none() && reply.bytes() <= limit => {
+                self.notify(draft, ticket, encode_reply(&reply));
+                self.queues.remove(ticket);
+            }
+            _ => self.dismiss(draft, ticket),
+        }
+    }
+
+    fn dismiss(&mut self, draft: &mut Draft<'_>, ticket: u64) {
+        tracing::debug!("a blocked client has to register again");
+        self.notify(draft, ticket, Bytes::new());
+        self.queues.remove(ticket);
+    }
+
+    /// Logs a reply that has taken nothing. An empty one has the node ask again.
+    fn notify(&mut self, draft: &mut Draft<'_>, ticket: u64, reply: Bytes) {
+        draft.annotate(&Effect::Served { ticket, reply });
+        self.leases.note_news(self.queues.waiter(ticket).lease, draft.claim_revision(), ticket);
+    }
+}
