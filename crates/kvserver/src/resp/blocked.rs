@@ -95,11 +95,6 @@ impl Blocked {
         assert!(removed.is_some(), "ticket {ticket} is not registered");
     }
 
-    /// The tickets of clients and of orphans.
-    pub(super) fn tickets(&self) -> usize {
-        self.mailboxes.lock(|all| all.len())
-    }
-
     fn all(&self) -> Vec<Arc<Mailbox>> {
         self.mailboxes.lock(|all| all.values().cloned().collect())
     }

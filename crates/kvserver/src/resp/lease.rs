@@ -352,7 +352,7 @@ impl Door {
     pub(super) fn stop_leases(&self, deadline: Instant) {
         let leases = self.leases.all();
         self.wake_leases();
-        let is_busy = || self.blocked.tickets() > 0 || leases.iter().any(|lease| lease.unconfirmed() > 0);
+        let is_busy = || self.metrics.tickets.get() > 0 || leases.iter().any(|lease| lease.unconfirmed() > 0);
         while is_busy() && time::now() < deadline {
             time::sleep(PAUSE);
         }

@@ -243,6 +243,8 @@ pub(super) struct Metrics {
     /// Wrong passwords.
     pub(super) wrong_passwords: Arc<Counter>,
     pub(super) error_replies: Arc<Counter>,
+    /// Those of clients and of orphans.
+    pub(super) tickets: Arc<Gauge>,
     /// Replies that have taken something for a client that has left.
     pub(super) undelivered: Arc<Counter>,
     pub(super) not_given_back: Arc<Counter>,
@@ -309,6 +311,11 @@ impl Metrics {
                 &[],
             ),
             error_replies: registry.counter("kv_error_replies_total", "Error replies to Redis clients.", &[]),
+            tickets: registry.gauge(
+                "kv_blocking_requests",
+                "Blocking commands in progress, with those that are cancelled for clients that have left.",
+                &[],
+            ),
             undelivered: registry.counter(
                 "kv_undelivered_replies_total",
                 "Replies of blocking commands that have taken something for a client that has left.",

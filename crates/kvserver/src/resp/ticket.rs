@@ -113,6 +113,7 @@ impl Ticket {
     ) -> Ticket {
         let lease = door.lease_in(slot.and_then(|slot| door.routes()?.owner(slot)));
         lease.waiters.fetch_add(1, Ordering::Relaxed);
+        door.metrics.tickets.add(1);
         Ticket {
             door: Arc::clone(door),
             number: door.blocked.register(&mailbox),
@@ -452,6 +453,7 @@ impl Drop for Ticket {
         self.set_since(None);
         self.lease.waiters.fetch_sub(1, Ordering::Relaxed);
         self.door.blocked.unregister(self.number);
+        self.door.metrics.tickets.add(-1);
     }
 }
 

@@ -21,7 +21,8 @@ const PERIOD: Duration = Duration::from_millis(40);
 const FAILOVER_TIME: Duration = Duration::from_secs(6);
 
 /// The gauges that are 0 on each node when all clients have left.
-const CLIENT_GAUGES: [&str; 1] = ["kv_connections{door=\"resp\"}"];
+const CLIENT_GAUGES: [&str; 4] =
+    ["kv_leader_waiters", "kv_leader_leases", "kv_blocking_requests", "kv_connections{door=\"resp\"}"];
 
 /// Checks that nodes have equal states at equal indices, and that no slot has two owners.
 pub(crate) fn observe(run: &Run) {

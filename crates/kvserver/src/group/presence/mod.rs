@@ -256,7 +256,11 @@ fn kept_answer(draft: &Draft<'_>, ticket: u64) -> Option<Reply> {
 /// Executes a blocking command. `None` if it finds nothing.
 fn attempt(draft: &mut Draft<'_>, database: u8, words: &[Bytes]) -> Option<Reply> {
     let reply = draft.within(database, |draft| redis::execute(draft, words));
-    (!matches!(reply, Reply::Null | Reply::NullArray) || draft.stopped().is_some()).then_some(reply)
+    if matches!(reply, Reply::Null | Reply::NullArray) && draft.stopped().is_none() {
+        tracing::debug!("a blocking command finds nothing");
+        return None;
+    }
+    Some(reply)
 }
 
 fn has_succeeded(draft: &Draft<'_>, reply: &Reply) -> bool {

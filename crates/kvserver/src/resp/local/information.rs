@@ -96,7 +96,6 @@ fn clients_section(source: &Source<'_>, put: Put<'_>) {
     put("connected_clients", &source.door.front.len());
     put("maxclients", &source.door.config.max_clients);
     put("blocked_clients", &source.door.blocked.count.load(Ordering::Relaxed));
-    put("blocking_requests", &source.door.blocked.tickets());
     put("tracking_clients", &source.door.caches.clients());
 }
 

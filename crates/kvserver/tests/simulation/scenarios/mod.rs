@@ -1,6 +1,8 @@
 //! Scenarios: one fault at a chosen moment, on virtual time. So they may assert durations.
 
+mod blocked;
 mod scripts;
+mod subscribers;
 
 use raft_core::sim::seeds::for_each_seed;
 

@@ -1,0 +1,281 @@
+//! Blocked clients whose node fails, is cut off or gets no log, and clients that leave.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fiber_runtime::sim::network;
+use fiber_runtime::time;
+use kvserver::service::proto::MemberChange;
+
+use super::scenario;
+use crate::client::{Client, Silence, Value};
+use crate::cluster::{Cluster, Layout};
+use crate::machine::Machine;
+use crate::simulate::{SETTLE_TIME, within};
+use crate::trace;
+
+/// Time for some round trips.
+const MOMENT: Duration = Duration::from_millis(100);
+const SECOND: Duration = Duration::from_secs(1);
+
+const CREATE_GROUP: &str = "XGROUP CREATE stream group $ MKSTREAM";
+
+/// Each command that takes something, and the push that serves it.
+const KINDS: [(&str, &str); 9] = [
+    ("BLPOP a a 0", "RPUSH a job"),
+    ("BRPOP none b 0", "RPUSH b job"),
+    ("BLMPOP 0 1 c RIGHT COUNT 2", "RPUSH c job"),
+    ("BLMOVE d taken LEFT RIGHT 0", "RPUSH d job"),
+    ("BRPOPLPUSH e taken 0", "RPUSH e job"),
+    ("BZPOPMIN f 0", "ZADD f 1.5 job"),
+    ("BZPOPMAX g 0", "ZADD g -inf job"),
+    ("BZMPOP 0 1 h MAX COUNT 2", "ZADD h 1 job"),
+    ("XREADGROUP GROUP group consumer BLOCK 0 STREAMS stream >", "XADD stream * name job"),
+];
+
+fn send(machine: &Arc<Machine>, command: &str) -> Client {
+    let mut client = machine.connect();
+    client.send(command);
+    client
+}
+
+fn block(machine: &Arc<Machine>, command: &str) -> Client {
+    let mut client = send(machine, command);
+    assert_eq!(client.receive(MOMENT), Err(Silence::TimedOut), "{command}");
+    client
+}
+
+#[track_caller]
+fn assert_job(client: &mut Client, timeout: Duration) {
+    let reply = client.receive(timeout).expect("the client gets its job");
+    assert!(reply.texts().contains(&"job"), "{reply:?}");
+}
+
+/// Waits until no member holds anything for a client.
+#[track_caller]
+fn await_idle(cluster: &Cluster) {
+    for machine in cluster.machines().iter().filter(|it| it.is_member() && it.node().is_some()) {
+        for gauge in ["kv_leader_waiters", "kv_leader_leases", "kv_kept_replies"] {
+            within(SETTLE_TIME, || {
+                (machine.metric(gauge) == 0.0).then_some(()).ok_or(format!("{gauge} of {machine}"))
+            });
+        }
+    }
+}
+
+/// Returns a client of `node` for which the leader of shard 0 has taken something. The node hears
+/// nothing until it is reconnected.
+fn take_unheard(cluster: &Cluster, node: &Arc<Machine>, command: &str) -> Client {
+    // This opens the lease.
+    assert_eq!(node.connect().call("BLPOP none 0.01"), Value::Null);
+    cluster.links_of(node, |from, to| {
+        if to.host.ip() == node.host.ip() {
+            network::cut(&from.host, &to.host);
+        }
+    });
+    let client = block(node, command);
+    assert!(cluster.leader(0).metric("kv_kept_replies") > 0.0, "{command} has taken nothing");
+    client
+}
+
+#[test]
+fn a_job_that_is_pushed_after_a_node_fell_silent_goes_to_another_worker() {
+    scenario(Layout::default(), |cluster| {
+        let followers = cluster.followers(0);
+        let mut producer = cluster.leader(0).connect();
+        producer.call(CREATE_GROUP);
+        let _silent = KINDS.map(|(pop, _)| [(); 5].map(|()| send(&followers[0], pop)));
+        time::sleep(MOMENT);
+        let mut workers = KINDS.map(|(pop, _)| block(&followers[1], pop));
+        followers[0].freeze();
+        producer.call(&KINDS.map(|(_, push)| push).join("\n"));
+        workers.iter_mut().for_each(|worker| assert_job(worker, 2 * SECOND));
+        await_idle(cluster);
+    });
+}
+
+#[test]
+fn a_job_that_is_pushed_after_a_worker_left_goes_to_the_next_one() {
+    scenario(Layout::default(), |cluster| {
+        let mut producer = cluster.leader(0).connect();
+        producer.call(CREATE_GROUP);
+        for node in [cluster.leader(0), cluster.followers(0).remove(0)] {
+            for (pop, push) in KINDS {
+                drop(block(&node, pop));
+                producer.call(push);
+                assert_job(&mut send(&node, pop), MOMENT);
+            }
+        }
+        await_idle(cluster);
+    });
+}
+
+#[test]
+fn an_undelivered_reply_is_given_back_to_its_place() {
+    const STATE: &str = "MULTI\nLRANGE list 0 -1\nLRANGE taken 0 -1\nZRANGE set 0 -1 WITHSCORES\n\
+        XPENDING stream group\nEXEC";
+    const READ: &str = "XREADGROUP GROUP group consumer COUNT 2 BLOCK 0 STREAMS stream >";
+    scenario(Layout::default(), |cluster| {
+        let node = cluster.followers(0).remove(0);
+        let mut producer = cluster.leader(0).connect();
+        producer.call(CREATE_GROUP);
+        producer.call("RPUSH list a b c\nRPUSH taken a c a\nZADD set 0.1 a 2 b inf c\nXADD stream 1 f a\nXADD stream 2 f b");
+        let before = producer.call(STATE);
+        let pops = [
+            "BLPOP list 0",
+            "BRPOP list 0",
+            "BLMPOP 0 1 list LEFT COUNT 2",
+            "BLMPOP 0 1 list RIGHT COUNT 9",
+            "BLMOVE list taken LEFT RIGHT 0",
+            "BRPOPLPUSH list taken 0",
+            "BRPOPLPUSH list list 0",
+            "BZPOPMIN set 0",
+            "BZMPOP 0 1 set MAX COUNT 2",
+            READ,
+        ];
+        for pop in pops {
+            drop(take_unheard(cluster, &node, pop));
+            assert_ne!(producer.call(STATE), before, "{pop}");
+            cluster.reconnect(&node);
+            time::sleep(SECOND);
+            assert_eq!(producer.call(STATE), before, "{pop}");
+        }
+        assert_eq!(producer.call(READ).texts().join(" "), "stream 1-0 f a 2-0 f b");
+        assert_eq!(node.metric("kv_undelivered_replies_total"), pops.len() as f64);
+        assert_eq!(node.metric("kv_give_back_failures_total"), 0.0);
+    });
+}
+
+#[test]
+fn a_reply_that_its_client_does_not_read_is_given_back() {
+    scenario(Layout::default(), |cluster| {
+        let node = cluster.leader(0);
+        let mut producer = node.connect();
+        producer.call(&format!("RPUSH jobs {}", "x".repeat(100_000)));
+        network::set_buffer_bytes(4096);
+        for first in ["PING", "CLIENT TRACKING ON"] {
+            let worker = send(&node, &format!("{first}\nBLPOP jobs 0"));
+            time::sleep(SECOND);
+            assert_eq!(producer.call("LLEN jobs").number(), 0);
+            drop(worker);
+            time::sleep(SECOND);
+            assert_eq!(producer.call("LLEN jobs").number(), 1, "{first}");
+        }
+    });
+}
+
+#[test]
+fn an_element_is_given_back_to_the_shard_that_has_its_slot_by_then() {
+    scenario(Layout { shards: 2, ..Layout::default() }, |cluster| {
+        let node = cluster.followers(1).remove(0);
+        let mut producer = cluster.leader(0).connect();
+        producer.call("RPUSH jobs job");
+        drop(take_unheard(cluster, &node, "BLPOP jobs 0"));
+        let mut worker = block(&cluster.followers(0)[0], "BLPOP jobs 0");
+        within(SETTLE_TIME, || cluster.move_slot("jobs", 1));
+        cluster.await_moves();
+        cluster.reconnect(&node);
+        assert_job(&mut worker, 10 * SECOND);
+        await_idle(cluster);
+        assert_eq!(producer.call("LLEN jobs").number(), 0);
+    });
+}
+
+#[test]
+fn a_client_gets_its_element_once_after_a_partition_with_a_failover_and_a_snapshot() {
+    let settings = "snapshot_log_bytes=64KiB trailing_entries=0".to_owned();
+    scenario(Layout { settings, ..Layout::default() }, |cluster| {
+        let leader = cluster.leader(0);
+        let node = cluster.followers(0).remove(0);
+        leader.connect().call("RPUSH jobs job second");
+        let mut untouched = block(&node, "BLPOP untouched 0");
+        let mut offered = block(&node, "BLPOP offered 2");
+        let mut served = take_unheard(cluster, &node, "BLPOP jobs 2");
+        leader.crash();
+        cluster.boot(&leader);
+        let mut producer = cluster.leader(0).connect();
+        producer.call("RPUSH offered job");
+        for _ in 0..20 {
+            producer.call(&format!("SET filler {}", "x".repeat(30_000)));
+            time::sleep(SECOND);
+        }
+        cluster.reconnect(&node);
+        assert_job(&mut served, 10 * SECOND);
+        assert_job(&mut offered, 10 * SECOND);
+        cluster.await_health();
+        assert!(trace::count("installed a snapshot") > 0);
+        producer.call("RPUSH untouched job");
+        assert_job(&mut untouched, SECOND);
+        await_idle(cluster);
+        assert_eq!(producer.call("LRANGE jobs 0 -1").texts(), ["second"]);
+    });
+}
+
+#[test]
+fn the_clients_of_a_removed_node_get_their_jobs() {
+    scenario(Layout::default(), |cluster| {
+        let node = cluster.followers(0).remove(0);
+        let mut producer = cluster.leader(0).connect();
+        producer.call(CREATE_GROUP);
+        let workers = KINDS.map(|(pop, push)| (block(&node, pop), push));
+        cluster.change_member(MemberChange::Remove, &node);
+        time::sleep(15 * SECOND);
+        for (mut worker, push) in workers {
+            producer.call(push);
+            assert_job(&mut worker, SECOND);
+        }
+    });
+}
+
+#[test]
+fn a_push_serves_a_client_of_its_node_at_once_and_no_later_client_overtakes_one_elsewhere() {
+    scenario(Layout::default(), |cluster| {
+        for node in cluster.members(0) {
+            let mut worker = block(&node, "BLPOP jobs 0");
+            assert_eq!(node.connect().call("RPUSH jobs job\nDEL jobs").number(), 0);
+            assert_job(&mut worker, MOMENT);
+        }
+        let far = cluster.followers(0).remove(0);
+        let mut first = block(&far, "BLPOP jobs 0");
+        cluster.set_latency(&far, &(MOMENT / 2..=MOMENT / 2));
+        assert_eq!(cluster.leader(0).connect().call("RPUSH jobs job\nBLPOP jobs 1"), Value::Null);
+        assert_job(&mut first, MOMENT);
+    });
+}
+
+#[test]
+fn a_job_executes_no_command_of_the_clients_that_go_on_waiting() {
+    const IN_VAIN: &str = "a blocking command finds nothing";
+    scenario(Layout::default(), |cluster| {
+        let node = cluster.followers(0).remove(0);
+        let mut producer = cluster.leader(0).connect();
+        producer.call(CREATE_GROUP);
+        let mut first = KINDS.map(|(pop, _)| block(&node, pop));
+        let _idle = KINDS.map(|(pop, _)| [(); 10].map(|()| send(&node, pop)));
+        let _ahead = block(&node, "XREAD BLOCK 0 STREAMS stream 99999999999999");
+        assert_eq!(trace::count(IN_VAIN), 100);
+        producer.call(&KINDS.map(|(_, push)| push).join("\n"));
+        first.iter_mut().for_each(|worker| assert_job(worker, MOMENT));
+        time::sleep(5 * SECOND);
+        assert_eq!(trace::count(IN_VAIN), 100);
+    });
+}
+
+#[test]
+fn readers_get_an_entry_that_is_removed_at_once_and_the_end_of_their_stream() {
+    scenario(Layout::default(), |cluster| {
+        let mut producer = cluster.leader(0).connect();
+        let block_all = |command| cluster.members(0).iter().map(|it| block(it, command)).collect::<Vec<_>>();
+        for removal in ["DEL stream", "XTRIM stream MAXLEN 0", "RENAME stream other"] {
+            let mut readers = block_all("XREAD BLOCK 0 STREAMS none stream $ $");
+            producer.call(&format!("XADD stream * name job\n{removal}"));
+            readers.iter_mut().for_each(|reader| assert_job(reader, MOMENT));
+        }
+        producer.call(CREATE_GROUP);
+        let consumers = block_all("XREADGROUP GROUP group consumer BLOCK 0 STREAMS stream >");
+        producer.call("PEXPIRE stream 500");
+        for mut consumer in consumers {
+            assert_eq!(consumer.receive(SECOND).unwrap().error_code(), Some("NOGROUP"));
+        }
+    });
+}
