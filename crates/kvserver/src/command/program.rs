@@ -76,7 +76,7 @@ pub struct Watched {
     pub database: u8,
     /// The key.
     pub key: Bytes,
-    /// What `WATCH` gave for it. The key has changed if that is another number now.
+    /// What `WATCH` gave for it.
     pub revision: u64,
 }
 

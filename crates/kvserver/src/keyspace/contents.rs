@@ -22,8 +22,10 @@ use std::sync::atomic::{AtomicU64, Ordering, fence};
 
 use bytes::Bytes;
 
+use super::arrivals::Arrivals;
 use super::changes::Changes;
 use super::database::Database;
+use super::departed::Departed;
 use super::hashes::Hashes;
 use super::notices::Notices;
 use super::page::HeldValue;
@@ -155,6 +157,8 @@ pub(crate) struct Contents {
     /// The time of the log at each revision, as the only key's value.
     pub(crate) clock: Versions<u64>,
     pub(crate) removals: Removals,
+    pub(crate) departed: Departed,
+    pub(crate) arrivals: Arrivals,
     pub(crate) hashes: Hashes,
     /// Tests make the state differ: the next entry is not applied.
     #[cfg(test)]
@@ -187,6 +191,8 @@ impl Contents {
             sessions: Versions::new(),
             clock: Versions::new(),
             removals: Removals::new(),
+            departed: Departed::new(),
+            arrivals: Arrivals::default(),
             hashes: Hashes::default(),
             #[cfg(test)]
             skips_entry: Default::default(),

@@ -14,6 +14,7 @@ mod listing;
 mod meter;
 mod slots;
 mod values;
+mod watch;
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -34,9 +35,6 @@ use crate::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use crate::command::{CommandError, DatabaseCounts, Outcome, Session};
 use crate::slots::Ownership;
 pub(crate) use meter::{CHANGE_WORK, KEY_WORK, MAX_REPLY_BYTES, MAX_WORK};
-
-/// Marks what [`Draft::revision`] gives for a key that does not exist. No entry has such an index.
-const ABSENT: u64 = 1 << 62;
 
 /// The counts of all databases.
 pub(crate) type Counts = [DatabaseCounts; DATABASES as usize];
@@ -571,25 +569,5 @@ impl<'a> Draft<'a> {
             Some(None) => 0,
             None => self.before(self.database, key).map_or(0, |(revision, _)| self.shown_revision(revision)),
         }
-    }
-
-    /// A number that changes whenever a key is set or removed, for `WATCH`.
-    pub(crate) fn revision(&self, database: u8, key: &Bytes) -> u64 {
-        if self.logged_time == 0 {
-            // Removals are noted only in a log with a time.
-            self.needs_time.set(true);
-        }
-        if self.changes.has_emptied(database) || self.changed(database, key).is_some() {
-            return u64::MAX;
-        }
-        if let Some((revision, item)) = self.before(database, key) {
-            // A field that has expired is a change, also before it is removed.
-            return self.shown_revision(revision) ^ (item.value.next_expiry() << 20 & (ABSENT - 1));
-        }
-        let pending = self.pending().and_then(|pending| pending.get(database, key));
-        let stored = || self.contents.removals.last(database, key, self.revision.min(ABSENT - 1));
-        // The key may have been set and removed while another shard had its slot.
-        let gained = self.ownership.as_ref().map_or(0, |own| own.gained << 36 & (ABSENT - 1));
-        ABSENT | self.shown_revision(pending.map_or_else(stored, |(index, _)| index)) ^ gained
     }
 }

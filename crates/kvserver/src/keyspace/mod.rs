@@ -43,6 +43,10 @@ pub(crate) mod reserved;
 
 pub(crate) mod removals;
 
+pub(crate) mod departed;
+
+mod arrivals;
+
 pub(crate) mod changes;
 
 pub(crate) mod sessions;

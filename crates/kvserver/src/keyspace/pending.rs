@@ -30,7 +30,7 @@ pub(crate) struct Pending {
     applied: u64,
     /// The newest entry.
     last: u64,
-    /// The newest change of each key; `None` for a removal.
+    /// The newest change of each key; `None` for a removal. A later flush hides it.
     keys: [HashMap<Bytes, (u64, Option<Item>)>; DATABASES as usize],
     /// The newest entry that has emptied each database.
     emptied: [u64; DATABASES as usize],
@@ -73,7 +73,6 @@ impl Pending {
         self.last = index;
         for database in changes.emptied().map(usize::from) {
             self.emptied[database] = index;
-            self.keys[database].clear();
         }
         for (database, key, item) in changes.keys.drain() {
             self.added.0 += 1;
@@ -104,14 +103,22 @@ impl Pending {
         let database = usize::from(database);
         let (index, item) = self.keys[database]
             .get(key)
+            .filter(|(index, _)| *index >= self.emptied[database])
             .map_or((self.emptied[database], None), |(index, item)| (*index, item.as_ref()));
         (index > self.applied).then_some((index, item))
+    }
+
+    /// The pending entry that has set or removed this very key last. A flush does not count.
+    pub(super) fn last_change(&self, database: u8, key: &[u8]) -> Option<u64> {
+        let (index, _) = self.keys[usize::from(database)].get(key)?;
+        (*index > self.applied).then_some(*index)
     }
 
     /// The changed keys of a database, in no order.
     pub(super) fn changes(&self, database: u8) -> impl Iterator<Item = (&Bytes, Option<&Item>)> {
         let all = self.keys[usize::from(database)].iter();
-        all.filter(|(_, (index, _))| *index > self.applied).map(|(key, (_, item))| (key, item.as_ref()))
+        let first = self.emptied[usize::from(database)].max(self.applied + 1);
+        all.filter(move |(_, (index, _))| *index >= first).map(|(key, (_, item))| (key, item.as_ref()))
     }
 
     /// Whether the keys that the store has in a database are gone.

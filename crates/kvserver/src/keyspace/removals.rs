@@ -1,20 +1,15 @@
-//! When keys were removed. This decides whether a key that a client watches has changed, if it did
-//! not exist and does not exist again.
-//!
-//! ```text
-//!   WATCH k    another client: SET k 1, DEL k    EXEC
-//!   absent                                       absent, but removed since: nothing is executed
-//! ```
+//! `Removals`: the last entry that may have removed a key. `WATCH` makes the token of a key that
+//! does not exist from it.
 //!
 //! A key that gets a deadline is noted, too: when it expires, it is absent before it is removed.
 //!
-//! The table has one place for many keys, by their hash, so that its size is fixed. A transaction
-//! may therefore stop because of another key; its client tries again. The table is a part of the
-//! state: it is equal on every node, stands in snapshots and counts for the state hash.
+//! The table has one place for many keys, by their hash, so that its size is fixed. So it can prove
+//! that a key is unchanged, but never that it has changed: [`departed`](super::departed) does that.
+//! The table is a part of the state: it is equal on every node, stands in snapshots and counts for
+//! the state hash.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::command::program::DATABASES;
@@ -50,10 +45,10 @@ impl Removals {
     }
 
     /// The last entry that may have removed a key, for a reader at revision `at`.
-    pub(crate) fn last(&self, database: u8, key: &Bytes, at: u64) -> u64 {
+    pub(crate) fn last(&self, database: u8, key: &[u8], at: u64) -> u64 {
         let load = |place: usize| self.places[place].load(Relaxed);
         // The table may hold a later entry already, which hides those until `at`. Then `at` stands
-        // for them: a look at a later revision gives another number, and the key counts as changed.
+        // for them.
         load(place_of(database, key)).max(load(KEY_PLACES + usize::from(database))).min(at)
     }
 

@@ -64,6 +64,10 @@ const TURN_KEYS: usize = 4096;
 /// Versions of keys that are looked at after each batch when a database was emptied.
 const SWEEP_STEP: usize = 1024;
 
+/// A flush of up to so many versions notes each key for `WATCH`. After a larger one, `EXEC` cannot
+/// judge the keys that did not exist.
+const MAX_RECORDED_FLUSH: usize = 16 << 10;
+
 /// Replaced values stay in memory until the next publication. Past so many bytes of them, it comes
 /// before the end of the batch: a thousand short appends may each replace a large value.
 const MAX_REPLACED_BYTES: u64 = 16 << 20;
@@ -313,7 +317,10 @@ impl KvMachine {
                 expires && old_deadline <= self.time
             }
             None => {
-                self.unset(index, database, key);
+                let has_existed = self.remove(index, database, key).is_some_and(|old| old.lasts(self.time));
+                if notes_vanishing && !has_existed {
+                    self.contents.departed.note(database, key, index);
+                }
                 true
             }
         };
@@ -351,7 +358,7 @@ impl KvMachine {
                 let item = self.expired(database, &key).expect("a deadline has its key");
                 match self.note_expiry(index, database, &key, &item) {
                     Some(rest) => drop(self.set(index, database, &key, rest)),
-                    None => drop(self.unset(index, database, &key)),
+                    None => drop(self.remove(index, database, &key)),
                 }
                 self.ended_keys += u64::from(item.has_ended(self.time));
                 left -= 1;
@@ -379,7 +386,7 @@ impl KvMachine {
         rest
     }
 
-    /// Removes all keys of a database, in constant time.
+    /// Removes all keys of a database, in bounded time.
     fn empty(&mut self, index: u64, database: u8) {
         if self.store.notices.wants_changes() && !matches!(self.notices.last(), Some((_, Notice::Flushed))) {
             self.notices.push((index, Notice::Flushed));
@@ -396,12 +403,26 @@ impl KvMachine {
             self.fresh.note_all_removed(index);
         }
         if self.time > 0 {
-            self.contents.removals.note_all(database, index);
+            self.note_flush(index, database);
         }
         self.contents.empty(database, index);
         let (next, deadlines) = (Some(0), Some(deadlines));
         self.sweeps.push_back(Sweep { database, before: index, next, deadlines });
         self.revision = index;
+    }
+
+    /// Notes for `WATCH` that entry `index` is about to remove all keys of a database.
+    fn note_flush(&self, index: u64, database: u8) {
+        let Contents { removals, departed, .. } = &*self.contents;
+        removals.note_all(database, index);
+        let keys = self.contents.database(database);
+        if keys.versions() > MAX_RECORDED_FLUSH {
+            return departed.unrecorded.note_all(database, index);
+        }
+        keys.visit_stored(u64::MAX, None, |key, written, _| {
+            departed.note(database, key, written);
+            true
+        });
     }
 
     /// Removes some of what emptied databases have left in memory. `horizon` is the oldest revision
@@ -523,7 +544,12 @@ impl KvMachine {
 
     /// Removes a key and gives its value, if it was there and had not ended.
     fn unset(&mut self, index: u64, database: u8, key: &[u8]) -> Option<Bytes> {
-        let (_, old) = self.contents.database(database).get(key, u64::MAX)?;
+        self.remove(index, database, key).filter(|old| !old.has_ended(self.time))?.value.into_string()
+    }
+
+    /// Removes a key and returns what it held, whether that has expired or not.
+    fn remove(&mut self, index: u64, database: u8, key: &[u8]) -> Option<Item> {
+        let (written, old) = self.contents.database(database).get(key, u64::MAX)?;
         if database == 0 && !self.shard.is_foreign(key) {
             self.fresh.note_removed(index, key);
         }
@@ -531,10 +557,11 @@ impl KvMachine {
         // Nodes of the first release, whose logs have no time, do not have the table.
         if self.time > 0 {
             self.contents.removals.note_key(database, key, index);
+            self.contents.departed.note(database, key, written);
         }
         self.tombstones.push((database, key.into(), index));
         self.revision = index;
-        if old.item.has_ended(self.time) { None } else { old.item.value.into_string() }
+        Some(old.item)
     }
 
     /// Replaces what a key holds by a version that is [`due`](HeldValue::due) then. Takes the old

@@ -26,6 +26,7 @@ impl KvMachine {
         let mut loads: [(Load, Expiring); DATABASES as usize] = Default::default();
         while let Some(block) = reader.next_block(|stored| fresh.load(&mut loads, stored))? {
             fresh.contents.removals.restore(&block.removals);
+            fresh.contents.departed.unrecorded.restore(&block.removals);
             for (client_id, record) in block.sessions {
                 if !fresh.sessions.restore(client_id, &record) {
                     return Err(reader.damaged(format!("entry {} used two sessions", record.used)));

@@ -41,6 +41,9 @@ impl KvMachine {
         let mut draft = Draft::for_entry(&self.contents, &counts, self.index, self.time);
         draft.load_ownership();
         self.shard.routes = draft.routes().map(Arc::new);
+        if let Some(routes) = &self.shard.routes {
+            self.contents.arrivals.note(self.index, &routes.own);
+        }
     }
 
     /// Notes that the present entry changes a reserved key.

@@ -9,6 +9,7 @@ use crate::command::program::{Call, MAX_SHORT_CALLS, Program, Reply, Watched};
 use crate::command::since::{CHOICE_SINCE, LONG_TRANSACTIONS_SINCE, USERS_SINCE};
 use crate::command::stop::Stop;
 use crate::keyspace::Draft;
+use crate::keyspace::departed::Verdict;
 use crate::keyspace::draft::{CHANGE_WORK, KEY_WORK, MAX_REPLY_BYTES, MAX_WORK};
 
 /// Most bytes of a word or a problem in the error of a transaction.
@@ -113,8 +114,14 @@ fn transact(draft: &mut Draft<'_>, watched: &[Watched], calls: &[Call]) -> Reply
     if !watched.iter().filter(|it| it.revision != 0).all(|it| draft.admit(it.database, &it.key)) {
         return Reply::Null;
     }
-    if watched.iter().any(|watched| draft.revision(watched.database, &watched.key) != watched.revision) {
-        return Reply::NullArray;
+    match watched.iter().map(|it| draft.verdict(it.database, &it.key, it.revision)).max() {
+        None | Some(Verdict::Unchanged) => {}
+        Some(Verdict::Changed) => return Reply::NullArray,
+        Some(Verdict::Unknown(reason)) => {
+            tracing::debug!(reason, "a watched key cannot be judged");
+            let error = "EXECABORT Transaction discarded because a watched key may have changed";
+            return Reply::Error(format!("{error}: {reason}. Retry from WATCH.").into());
+        }
     }
     let (mut replies, mut bytes) = (Vec::with_capacity(calls.len()), 0);
     for one in calls {

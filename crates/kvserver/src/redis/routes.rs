@@ -35,7 +35,7 @@ impl Route {
             other => matches!(other, Program::Single(_)),
         };
         let compares = if let Program::Choice(choice) = program { choice.compares() } else { &[] };
-        // The revision 0 marks a `WATCH` that has failed.
+        // Nodes up to 0.3.0 mark a `WATCH` that has failed with the revision 0.
         let watched =
             watched.iter().filter(|it| it.revision != 0).map(|it| Route::of_key(it.database, &it.key));
         let compares = compares.iter().map(|it| Route::of_key(it.database, &it.key));

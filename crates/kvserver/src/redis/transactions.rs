@@ -14,18 +14,18 @@ pub(super) fn rows() -> Vec<Spec> {
         local("discard", Local::Discard).flags(QUICK | NOT_QUEUED).doc("Discards the commands queued since MULTI."),
         row("watch key...", Run::Watch).keys(1, -1, 1, RO).flags(QUICK | NOT_QUEUED)
             .doc("Makes the next EXEC fail if one of these keys changes before.")
-            .differs("A key that does not exist may count as changed when other keys are removed."),
+            .differs("If the node cannot tell whether a key has changed, `EXEC` gets `EXECABORT`: see [transactions](from-redis.md#transactions)."),
         local("unwatch", Local::Unwatch).flags(QUICK).doc("Forgets the watched keys."),
         read("revision key", revision).key(1, RO).flags(INTERNAL),
     ])
 }
 
-/// Returns the revisions of keys, which a transaction compares later.
+/// Returns the tokens of keys, which a transaction checks later.
 pub(super) fn watch(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let revisions = words.tail(1).iter().map(|key| {
         // EXEC could not name a longer one.
         draft.check(key, 0)?;
-        Ok(Reply::Integer(draft.revision(draft.database(), key) as i64))
+        Ok(Reply::Integer(draft.watch_token(draft.database(), key) as i64))
     });
     Ok(Reply::Array(revisions.collect::<Result<_>>()?))
 }

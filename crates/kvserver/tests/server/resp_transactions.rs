@@ -140,7 +140,9 @@ fn watched_keys_have_a_limit_and_count_once() {
     let refused =
         (0..100).map(|number| client.call(&format!("WATCH key{number}"))).find(|reply| *reply != ok());
     assert_eq!(refused.unwrap().error(), "ERR the watched keys exceed the maximum allowed size");
+    assert_eq!(client.call("WATCH k"), ok());
     // What the client has seen first counts.
+    assert_eq!((client.call("UNWATCH"), client.call("WATCH k")), (ok(), ok()));
     other.call("SET k 1");
     assert_eq!(client.call("WATCH k"), ok());
     assert_eq!((client.call("MULTI"), client.call("EXEC")), (ok(), Value::Null));
@@ -160,11 +162,11 @@ fn a_transaction_is_not_executed_after_its_watch_has_failed() {
         node.backend.leaderless.store(true, Ordering::Relaxed);
         assert!(client.call("WATCH k").error().starts_with("CLUSTERDOWN "));
         node.backend.leaderless.store(false, Ordering::Relaxed);
-        assert_eq!(execute(&mut client), Value::Null);
+        assert!(execute(&mut client).error().starts_with("EXECABORT "));
         assert_eq!(execute(&mut client), Value::Array(vec![ok()]), "the next transaction is a new one");
     }
     assert!(matches!(client.call(&format!("WATCH {}", "k".repeat(100_000))), Value::Error(_)));
-    assert_eq!(execute(&mut client), Value::Null);
+    assert!(execute(&mut client).error().starts_with("EXECABORT "));
     assert!(matches!(client.call("WATCH fate:refused"), Value::Error(_)));
     assert_eq!(client.call("UNWATCH"), ok());
     assert_eq!(execute(&mut client), Value::Array(vec![ok()]));

@@ -23,7 +23,7 @@ impl Driver {
         self.entry_after(&mut Pending::default(), self.index + 1, time, programs).0
     }
 
-    fn entry_after(
+    pub(super) fn entry_after(
         &self,
         pending: &mut Pending,
         index: u64,

@@ -13,6 +13,7 @@ mod commands;
 mod effects;
 
 mod upkeep;
+mod watch;
 
 mod history;
 

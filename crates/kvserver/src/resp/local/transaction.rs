@@ -52,6 +52,7 @@ pub(in crate::resp) struct Taken {
 pub(in crate::resp) struct Watching {
     keys: BTreeMap<(u8, Bytes), u64>,
     bytes: usize,
+    has_failed: bool,
 }
 
 impl Watching {
@@ -71,15 +72,21 @@ impl Watching {
         }
     }
 
-    /// Makes the next EXEC answer nil, because a WATCH has failed and its keys may change unseen.
-    /// The condition that it adds never holds: no key has the revision 0.
+    /// Makes the next EXEC fail, because a WATCH has failed and its keys may change unseen.
     pub(in crate::resp) fn fail(&mut self) {
-        self.keys.insert((0, Bytes::new()), 0);
+        self.has_failed = true;
     }
 
-    fn take(&mut self) -> Vec<Watched> {
-        let keys = std::mem::take(self).keys.into_iter();
-        keys.map(|((database, key), revision)| Watched { database, key, revision }).collect()
+    /// Returns the keys, or the error for EXEC.
+    fn into_keys(self) -> Result<Vec<Watched>, &'static str> {
+        if self.has_failed {
+            return Err("EXECABORT Transaction discarded because WATCH has failed.");
+        }
+        Ok(self
+            .keys
+            .into_iter()
+            .map(|((database, key), revision)| Watched { database, key, revision })
+            .collect())
     }
 }
 
@@ -169,10 +176,11 @@ impl Session {
         connection: &Connection<Client>,
     ) -> Result<Taken, &'static str> {
         let transaction = self.transaction.take().ok_or("ERR EXEC without MULTI")?;
-        let watched = self.watched.take();
+        let watched = std::mem::take(&mut self.watched);
         if transaction.has_failed {
             return Err(DISCARDED);
         }
+        let watched = watched.into_keys()?;
         let is_monitored = door.monitors.are_there();
         let mut shown = Vec::new();
         let mut calls = Vec::new();

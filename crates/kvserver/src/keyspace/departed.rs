@@ -1,0 +1,115 @@
+//! `Departed`: when the keys that are gone were last written. It decides whether a watched key has
+//! changed that did not exist, and does not exist again.
+//!
+//! ```text
+//!   WATCH k    another client: SET k 1, DEL k    EXEC
+//!   absent                                       absent, but written since: nothing is executed
+//! ```
+//!
+//! Each node fills its table while it applies the log, so a new leader has it. The table is no part
+//! of the state. It forgets the oldest *writes* first. So the expiry or eviction of keys that are
+//! older than a `WATCH` never displaces what that `WATCH` needs.
+
+use fiber_runtime::sync::Spin;
+use xxhash_rust::xxh3::xxh3_128_with_seed;
+
+use super::removals::Removals;
+
+/// The table has so many buckets of [`WAYS`] records: 8 MiB, from the first removal on. A full
+/// bucket drops its oldest write.
+const BUCKETS: usize = 1 << 15;
+const WAYS: usize = 16;
+
+/// What has become of a watched key. Of several keys, the greatest verdict counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Verdict {
+    Unchanged,
+    /// The node cannot tell, for this reason.
+    Unknown(&'static str),
+    Changed,
+}
+
+/// 64 bits of a key's hash beside those of its bucket, and the entry that has last written the key.
+/// An array of zeros takes no memory until it is written.
+type Record = [u64; 2];
+
+/// The writer notes a removal before it publishes that entry. So a reader finds a key either in the
+/// store or here.
+///
+/// # Invariants
+/// No write that a bucket has dropped is newer than one of its records.
+pub(crate) struct Departed {
+    buckets: Spin<Vec<[Record; WAYS]>>,
+    /// The removals that have no records: those before the snapshot, and flushes of many keys.
+    pub(crate) unrecorded: Removals,
+}
+
+impl Departed {
+    pub(crate) fn new() -> Departed {
+        Departed { buckets: Spin::default(), unrecorded: Removals::new() }
+    }
+
+    /// Notes that a key is gone which entry `written` has written.
+    pub(crate) fn note(&self, database: u8, key: &[u8], written: u64) {
+        let (bucket, hash) = locate(database, key);
+        self.buckets.lock(|buckets| {
+            if buckets.is_empty() {
+                *buckets = vec![[[0; 2]; WAYS]; BUCKETS];
+            }
+            let records = &mut buckets[bucket];
+            let own = records.iter().position(|[other, _]| *other == hash);
+            let oldest = || (0..WAYS).min_by_key(|way| records[*way][1]).expect("a bucket has records");
+            let way = own.unwrap_or_else(oldest);
+            if records[way][1] < written {
+                records[way] = [hash, written];
+            }
+        });
+    }
+
+    /// Returns whether a key that the store does not have was written after entry `since`.
+    pub(crate) fn verdict(&self, database: u8, key: &[u8], since: u64) -> Verdict {
+        let (bucket, hash) = locate(database, key);
+        let records = self.buckets.lock(|buckets| buckets.get(bucket).copied()).unwrap_or_default();
+        if records.iter().any(|[other, written]| *other == hash && *written > since) {
+            Verdict::Changed
+        } else if records.iter().all(|[_, written]| *written > since) {
+            Verdict::Unknown("too many keys were written and removed since WATCH")
+        } else if self.unrecorded.last(database, key, u64::MAX) > since {
+            Verdict::Unknown("its database was flushed, or loaded from a snapshot")
+        } else {
+            Verdict::Unchanged
+        }
+    }
+}
+
+impl std::fmt::Debug for Departed {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Departed").finish_non_exhaustive()
+    }
+}
+
+/// Returns the bucket of a key, and the hash in its record.
+fn locate(database: u8, key: &[u8]) -> (usize, u64) {
+    let hash = xxh3_128_with_seed(key, u64::from(database));
+    ((hash >> 64) as usize % BUCKETS, hash as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_bucket_admits_what_it_has_forgotten() {
+        let keys = (0_u32..).map(u32::to_be_bytes).filter(|key| locate(0, key).0 == locate(0, b"k").0);
+        let neighbours: Vec<_> = keys.take(WAYS).collect();
+        let table = Departed::new();
+        table.note(0, b"k", 20);
+        neighbours.iter().for_each(|key| table.note(0, key, 5));
+        assert_eq!(table.verdict(0, b"k", 10), Verdict::Changed, "older writes displace nothing");
+        (21..100).for_each(|index| table.note(0, &neighbours[0], index));
+        assert_eq!(table.verdict(0, b"k", 20), Verdict::Unchanged, "a key has one record");
+        neighbours.iter().for_each(|key| table.note(0, key, 100));
+        assert!(matches!(table.verdict(0, b"k", 10), Verdict::Unknown(_)));
+        assert_eq!(table.verdict(0, b"k", 100), Verdict::Unchanged);
+    }
+}
