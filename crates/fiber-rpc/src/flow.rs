@@ -168,6 +168,13 @@ impl<E: Clone> StreamCore<E> {
         found.unwrap_or(Received::TimedOut)
     }
 
+    /// Waits until there is a message or the end. Returns false at `deadline`.
+    pub(crate) fn wait_readable(&self, deadline: Instant) -> bool {
+        self.state
+            .wait(Some(deadline), |state| (!state.queue.is_empty() || state.end.is_some()).then_some(()))
+            .is_some()
+    }
+
     /// Waits until a message may be begun, and spends its cost.
     pub(crate) fn spend(&self, cost: u64, deadline: Option<Instant>) -> Spent<E> {
         let found = self.state.wait(deadline, |state| {

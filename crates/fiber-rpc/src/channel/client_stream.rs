@@ -145,6 +145,12 @@ impl StreamReceiver {
         received
     }
 
+    /// Waits until [`recv`](StreamReceiver::recv) would not wait. Returns false at `until`; the call
+    /// then goes on.
+    pub fn wait_until(&self, until: Instant) -> bool {
+        self.open.call.core.wait_readable(until.min(self.open.deadline)) || until >= self.open.deadline
+    }
+
     /// The metadata that the server sent with the end of the call; empty before.
     pub fn trailers(&self) -> Metadata {
         self.open.call.trailers.lock(|trailers| trailers.clone())

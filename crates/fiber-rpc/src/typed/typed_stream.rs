@@ -8,6 +8,7 @@
 
 use std::fmt;
 use std::marker::PhantomData;
+use std::time::Instant;
 
 use bytes::Bytes;
 use prost::Message;
@@ -135,6 +136,11 @@ impl<R: Message + Default> TypedReceiver<R> {
     /// The metadata that the server sent with the end of the call; empty before.
     pub fn trailers(&self) -> Metadata {
         self.inner.trailers()
+    }
+
+    /// See [`StreamReceiver::wait_until`].
+    pub fn wait_until(&self, until: Instant) -> bool {
+        self.inner.wait_until(until)
     }
 
     fn bad_reply(&self, cause: String) -> CallError {

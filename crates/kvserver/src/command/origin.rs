@@ -1,6 +1,7 @@
-//! `Origin`: what the entries of a batch tell the node that it came from.
+//! `Origin`: where a batch came from, and what its entries tell that node.
 
 use std::fmt;
+use std::time::Instant;
 
 /// A number is 0 where nothing is to be told.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -14,6 +15,10 @@ pub(crate) struct Origin {
     /// The shard that is meant: its addresses may be those of other nodes by now. 0 from a node
     /// that knows of no shards.
     pub(crate) shard: u64,
+    /// The connection of this node that has sent the batch. Other nodes do not get it.
+    pub(crate) client: u64,
+    /// The deadline of the node that has forwarded the batch. It has metadata of its own.
+    pub(crate) deadline: Option<Instant>,
 }
 
 impl Origin {
@@ -21,7 +26,18 @@ impl Origin {
     pub(crate) fn parse(text: &str) -> Option<Origin> {
         let mut numbers = text.split(' ').map(|number| u64::from_str_radix(number, 16).ok());
         let mut next = || numbers.next()?;
-        Some(Origin { ticket: next()?, term: next()?, author: next()?, shard: next().unwrap_or(0) })
+        Some(Origin {
+            ticket: next()?,
+            term: next()?,
+            author: next()?,
+            shard: next().unwrap_or(0),
+            ..Origin::default()
+        })
+    }
+
+    /// Returns from when on no write of the batch starts, if this node waits until `deadline`.
+    pub(crate) fn start_by(&self, deadline: Instant) -> Instant {
+        self.deadline.map_or(deadline, |own| own.min(deadline))
     }
 }
 

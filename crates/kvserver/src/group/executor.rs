@@ -437,8 +437,8 @@ impl Round<'_> {
             // The client counts on them whatever has become of its script.
             redis::keep_scripts(draft, &context.texts);
         }
-        if head.origin != Origin::default() && self.version >= EFFECTS_SINCE && draft.entry().is_some() {
-            let Origin { ticket, author, .. } = head.origin;
+        let Origin { ticket, author, .. } = head.origin;
+        if (ticket != 0 || author != 0) && self.version >= EFFECTS_SINCE && draft.entry().is_some() {
             if ticket != 0 {
                 draft.annotate(&Effect::Receipt { ticket, answers: T::receipt(unlogged, &answer) });
             }

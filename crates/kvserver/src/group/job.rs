@@ -128,6 +128,10 @@ impl<T: Operation> Task for Job<T> {
             return self.answers.push(Err(KvError::refused(Refusal::NotLeader)));
         }
         let (began, mut bytes, mut work, mut logged) = (time::now(), 0, 0, 0);
+        if began >= self.head.origin.start_by(self.head.deadline) {
+            tracing::debug!("a batch reaches the executor after its deadline");
+            return self.answers.push(Err(KvError::refused(Refusal::DeadlineExceeded)));
+        }
         for (place, operation) in self.operations.iter().enumerate() {
             if place == 1 {
                 round.prefetch(&self.operations[1..]);

@@ -14,10 +14,11 @@ use fiber_runtime::sync::Spin;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::removals::Removals;
+use crate::tunable::Tunable;
 
 /// The table has so many buckets of [`WAYS`] records: 8 MiB, from the first removal on. A full
 /// bucket drops its oldest write.
-const BUCKETS: usize = 1 << 15;
+const BUCKETS: Tunable = Tunable::new(1 << 15, &[1, 256]);
 const WAYS: usize = 16;
 
 /// What has become of a watched key. Of several keys, the greatest verdict counts.
@@ -54,7 +55,7 @@ impl Departed {
         let (bucket, hash) = locate(database, key);
         self.buckets.lock(|buckets| {
             if buckets.is_empty() {
-                *buckets = vec![[[0; 2]; WAYS]; BUCKETS];
+                *buckets = vec![[[0; 2]; WAYS]; BUCKETS.get()];
             }
             let records = &mut buckets[bucket];
             let own = records.iter().position(|[other, _]| *other == hash);
@@ -91,7 +92,7 @@ impl std::fmt::Debug for Departed {
 /// Returns the bucket of a key, and the hash in its record.
 fn locate(database: u8, key: &[u8]) -> (usize, u64) {
     let hash = xxh3_128_with_seed(key, u64::from(database));
-    ((hash >> 64) as usize % BUCKETS, hash as u64)
+    ((hash >> 64) as usize % BUCKETS.get(), hash as u64)
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! `Receipts`: the replies to this node's forwarded writes, as its own log has them.
 //!
-//! The leader adds the reply to the entry of each forwarded write. If the leader dies before it has
-//! answered, the node waits for an entry of a later term. A write has then either left its receipt
-//! here, or will never be executed. Receipts are no part of the state.
+//! The leader adds the reply to the entry of each forwarded write. If the leader does not answer,
+//! the node takes the reply from here. After an entry of a later term, a write has either left its
+//! receipt, or will never be executed. Receipts are no part of the state.
 //!
 //! A node of another shard does not have this log. So each node keeps the latest receipts of such
 //! tickets, and that node asks for them.
@@ -32,6 +32,8 @@ pub(crate) struct Receipts {
     base: u64,
     /// Relaxed: a ticket passes the network before its entry is applied.
     issued: AtomicU64,
+    /// The last entry with a receipt for one of them. Relaxed: it is read after `open`.
+    last_index: AtomicU64,
     /// By ticket. `None` if a snapshot has replaced entries that may have had receipts.
     open: Spin<HashMap<u64, Option<Vec<Bytes>>>>,
     remote: Spin<Remote>,
@@ -54,8 +56,8 @@ pub(crate) struct Ticket<'a> {
 
 impl Default for Receipts {
     fn default() -> Receipts {
-        let (issued, open, remote) = Default::default();
-        Receipts { base: (random::any() >> 2) + 1, issued, open, remote }
+        let (issued, last_index, open, remote) = Default::default();
+        Receipts { base: (random::any() >> 2) + 1, issued, last_index, open, remote }
     }
 }
 
@@ -93,7 +95,7 @@ impl Receipts {
         })
     }
 
-    pub(crate) fn note(&self, ticket: u64, answers: Bytes) {
+    pub(crate) fn note(&self, index: u64, ticket: u64, answers: Bytes) {
         if ticket & REMOTE != 0 {
             // A slice would keep the whole frame of its entry in memory.
             let receipt = (time::now(), ticket, Bytes::copy_from_slice(&answers));
@@ -108,8 +110,14 @@ impl Receipts {
                 }
             });
         } else if ticket.wrapping_sub(self.base) < self.issued.load(Ordering::Relaxed) {
+            self.last_index.store(index, Ordering::Relaxed);
             self.open.lock(|open| open.get_mut(&ticket)?.as_mut().map(|all| all.push(answers)));
         }
+    }
+
+    /// An index that no receipt of a [`Ticket`] has gone beyond.
+    pub(crate) fn last_index(&self) -> u64 {
+        self.last_index.load(Ordering::Relaxed)
     }
 
     pub(crate) fn note_gap(&self) {

@@ -257,7 +257,9 @@ impl KvMachine {
         while let Some(Effect::Author(_) | Effect::Receipt { .. }) = effects.last() {
             match effects.pop() {
                 Some(Effect::Author(author)) => self.author = self.store.receipts.connection(author),
-                Some(Effect::Receipt { ticket, answers }) => self.store.receipts.note(ticket, answers),
+                Some(Effect::Receipt { ticket, answers }) => {
+                    self.store.receipts.note(self.index, ticket, answers)
+                }
                 _ => {}
             }
         }

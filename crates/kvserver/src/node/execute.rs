@@ -56,9 +56,13 @@ impl Node {
             Ok(part) => part,
             Err(problem) => return vec![Err(problem)],
         };
+        let began = time::now();
         // The node may join a cluster with older members between two attempts.
         let attempt = |hop: Option<Hop>| match (self.understood(part), hop) {
             (Err(refusal), _) => Ok(vec![Err(refusal)]),
+            _ if self.has_client_left(options.origin.client, began) => {
+                Ok(vec![Err(KvError::refused(Refusal::NoLeader))])
+            }
             (Ok(part), None) => self.execute_here(part, options),
             (Ok(part), Some(hop)) => self.forward(hop, part, options),
         };

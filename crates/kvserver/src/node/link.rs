@@ -9,10 +9,11 @@ use super::shards::Member;
 use crate::command::since::TYPES_SINCE;
 use crate::command::{KvError, Origin, Program, ReadMode};
 use crate::keyspace::notices::{Notice, Notices};
-use crate::resp::{Link, LocalReads};
+use crate::resp::{Link, LocalReads, Sender};
 use crate::service::{ExecuteOptions, Forwarding};
-use crate::shards::{Host as _, Port, Shards, terms_until};
+use crate::shards::{Host as _, Shards, terms_until};
 use crate::slots::{Routes, ShardId};
+use crate::stream::Stream;
 use crate::wire::programs::ProgramAnswer;
 use crate::wire::proto::NoticesRequest;
 use crate::wire::shards::Description;
@@ -80,16 +81,28 @@ impl Link for Node {
         self.group.slow_script(least)
     }
 
+    fn add_client(&self, client: u64, stream: Stream) {
+        self.clients.add(client, stream);
+    }
+
+    fn remove_client(&self, client: u64) {
+        self.clients.remove(client);
+    }
+
+    fn has_client_left(&self, client: u64, since: Instant) -> bool {
+        Node::has_client_left(self, client, since)
+    }
+
     fn run_as(
         &self,
-        (connection, port): (Option<u64>, Port),
+        Sender { client, port, is_named }: Sender,
         programs: &[Program],
         deadline: Instant,
         reply_bytes: usize,
         mode: ReadMode,
     ) -> Vec<ProgramAnswer> {
-        let author = connection.map_or(0, |connection| self.group.store.receipts.author(connection));
-        let origin = Origin { author, ..Origin::default() };
+        let author = if is_named { self.group.store.receipts.author(client) } else { 0 };
+        let origin = Origin { author, client, ..Origin::default() };
         let options = ExecuteOptions::new(deadline, reply_bytes, mode, self.forwarding());
         self.route_programs(programs, ExecuteOptions { origin, ..options }, port)
     }

@@ -12,6 +12,8 @@ mod backups;
 
 mod certificates;
 
+mod clients;
+
 mod comparison;
 
 mod dashboard;
@@ -136,6 +138,7 @@ use crate::slots::FIRST_SHARD;
 use crate::traces::Traces;
 use crate::wire::programs::ProgramAnswer;
 use crate::wire::requests::Answer;
+use crate::wire::ticks::{Reading, TickClock};
 use surroundings::Surroundings;
 
 /// The size of a frame without the answers, at most.
@@ -162,6 +165,10 @@ pub struct Node {
     space: Arc<space::Space>,
     backups: backups::Backups,
     forwards: vanished::Forwards,
+    tick_clock: TickClock,
+    /// The clock of the member that this node has last forwarded a write to.
+    leader_clock: Spin<Option<Reading>>,
+    clients: clients::Clients,
     observations: health::Observations,
     history: Spin<dashboard::History>,
     /// Set at the start, if the node speaks TLS.
@@ -240,6 +247,9 @@ impl Node {
             raft: OnceLock::new(),
             space,
             backups: backups::Backups::default(),
+            tick_clock: TickClock::start(),
+            leader_clock: Spin::default(),
+            clients: clients::Clients::default(),
             forwards: vanished::Forwards::default(),
             observations: health::Observations::new(),
             history: Spin::default(),

@@ -18,11 +18,12 @@ use crate::command::{
     Choice, CommandError, KvError, Limits, NodeStatus, Origin, Program, Refusal, Request, Write,
 };
 use crate::group::{Answer, Operation};
+use crate::keyspace::receipts::Ticket;
 use crate::redis::blocking::{GIVE_BACK, PRESENCE};
 use crate::redis::{self, Needs};
 use crate::service::ExecuteOptions;
 use crate::wire::Tagged;
-use crate::wire::programs::{self, Failure};
+use crate::wire::programs::{self, Failure, Writing};
 use crate::wire::proto::{KvClient, StatusRequest};
 use crate::wire::requests::{self, Options};
 
@@ -79,6 +80,7 @@ pub(crate) trait Routed: Operation {
         batch: &[Self],
         options: Options,
         origin: Origin,
+        writing: Option<&Writing<'_, Answer<Self>>>,
     ) -> Result<(Vec<Answer<Self>>, u64), Failure>;
 }
 
@@ -110,6 +112,7 @@ impl Routed for Request {
         batch: &[Request],
         options: Options,
         origin: Origin,
+        _: Option<&Writing<'_, Answer<Request>>>,
     ) -> Result<(Vec<Answer<Request>>, u64), Failure> {
         match requests::execute(&Tagged::on(caller.clone(), programs::ORIGIN, Some(origin)), batch, options) {
             Ok(answers) => Ok((answers.answers, 0)),
@@ -148,8 +151,9 @@ impl Routed for Program {
         batch: &[Program],
         options: Options,
         origin: Origin,
+        writing: Option<&Writing<'_, Answer<Program>>>,
     ) -> Result<(Vec<Answer<Program>>, u64), Failure> {
-        programs::forward(caller, batch, options, origin)
+        programs::forward(caller, batch, options, origin, writing)
     }
 }
 
@@ -169,6 +173,12 @@ fn check_choice(choice: &Choice) -> Result<(), KvError> {
 
 /// How long a node may take to say whether its disk has room.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// How long after its deadline the answer to a write may begin.
+const ANSWER_TIME: Duration = Duration::from_millis(500);
+
+/// How long one look at the log waits for a read point.
+const POINT_TIME: Duration = Duration::from_millis(200);
 
 /// Pause between two looks for the next leader.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -219,7 +229,11 @@ impl Node {
             Origin { ticket: ticket.as_ref().map_or(0, |it| it.number), term: term.unwrap_or(0), ..origin };
         let channel = self.pool.channel_to(&address);
         let in_flight = self.forwards.begin(leader, &channel);
-        let answers = match T::send(&self.commands_over(channel), batch, options, origin) {
+        let logged = || self.logged_answers(ticket.as_ref()?, batch, origin.term);
+        let writing =
+            Writing { clock: &self.leader_clock, give_up: self.give_up_after(deadline), logged: &logged };
+        let writing = needs.writes.then_some(&writing);
+        let answers = match T::send(&self.commands_over(channel), batch, options, origin, writing) {
             Ok((answers, index)) => {
                 // Relaxed: only the fiber that has the answers depends on it.
                 self.shown_by_leader.fetch_max(index, Ordering::Relaxed);
@@ -235,9 +249,8 @@ impl Node {
         };
         drop(in_flight);
         let is_unknown = answers.iter().any(|answer| matches!(answer, Err(KvError::OutcomeUnknown { .. })));
-        let settled = ticket
-            .filter(|_| is_unknown)
-            .and_then(|it| self.settle::<T>(|| it.receipts(), batch.len(), origin.term, deadline));
+        let settled =
+            ticket.as_ref().filter(|_| is_unknown).and_then(|_| self.settle(logged, origin.term, deadline));
         Ok(settled.unwrap_or(answers))
     }
 
@@ -248,25 +261,59 @@ impl Node {
         (own == Some(leader) && lowest_version(&replica.members()) >= EFFECTS_SINCE).then_some(term)
     }
 
-    /// Waits until the log has all that a leader of `term` has executed of a batch of `length`, and
-    /// returns the answers to that. `None` if it is not known until `deadline`, or that leader
-    /// stays.
-    pub(super) fn settle<T: Routed>(
+    /// See [`Writing::give_up`].
+    pub(super) fn give_up_after(&self, deadline: Instant) -> Instant {
+        deadline + ANSWER_TIME + self.group.round_trip() * 2
+    }
+
+    /// As [`Node::final_answers`], for a batch that this node has forwarded.
+    fn logged_answers<T: Routed>(
+        &self,
+        ticket: &Ticket<'_>,
+        batch: &[T],
+        term: Term,
+    ) -> Option<Vec<Answer<T>>> {
+        // The reads after the last write leave no receipt, and may be repeated.
+        let length = batch.iter().rposition(|operation| operation.needs().writes)? + 1;
+        let answers = self.final_answers::<T>(|| ticket.receipts(), length, term)?;
+        // A receipt is noted before local reads can see its entry.
+        self.shown_by_leader.fetch_max(self.group.store.receipts.last_index(), Ordering::Relaxed);
+        Some(answers)
+    }
+
+    /// Returns the answers in the receipts of a batch, if the leader of `term` can add none: they
+    /// cover its first `length` operations, or the log has all entries of that term.
+    pub(super) fn final_answers<T: Routed>(
         &self,
         receipts: impl Fn() -> Option<Vec<Bytes>>,
         length: usize,
         term: Term,
-        deadline: Instant,
     ) -> Option<Vec<Answer<T>>> {
+        let replica = self.group.replica.get()?;
+        let read = || Some(receipts()?.into_iter().map(T::RECEIPT?).collect::<Option<Vec<_>>>()?.concat());
+        let answers = read()?;
+        if answers.len() >= length {
+            return Some(answers);
+        }
+        let is_over =
+            replica.standing().1 > term && replica.read_point(self.group.call_deadline(POINT_TIME)).is_ok();
+        if is_over { read() } else { None }
+    }
+
+    /// Waits for the [final answers](Node::final_answers) to a batch whose call has failed. `None` if
+    /// they are not known until `deadline`, or the leader of `term` stays.
+    pub(super) fn settle<A>(
+        &self,
+        logged: impl Fn() -> Option<A>,
+        term: Term,
+        deadline: Instant,
+    ) -> Option<A> {
         let (replica, patience) = (self.group.replica.get()?, time::now() + self.group.leader_patience());
         loop {
-            let (_, present, leader) = replica.standing();
-            let is_over = present > term && replica.read_point(deadline).is_ok();
-            let answers = receipts()?.into_iter().map(T::RECEIPT?).collect::<Option<Vec<_>>>()?.concat();
-            // A receipt is noted before local reads can see its entry.
-            if is_over || (answers.len() == length && replica.read_point(deadline).is_ok()) {
+            if let Some(answers) = logged() {
                 return Some(answers);
             }
+            let (_, present, leader) = replica.standing();
             // After a stall this node has not missed a dead leader yet, so the leader must answer.
             let has_stayed = present == term
                 && leader.is_some()
@@ -274,7 +321,7 @@ impl Node {
                 && replica.read_point(deadline.min(time::now() + self.group.leader_patience())).is_ok()
                 && replica.standing().1 == term;
             if has_stayed || self.is_stopping() || time::now() + PAUSE >= deadline {
-                return None;
+                return logged();
             }
             time::sleep(PAUSE);
         }

@@ -25,6 +25,7 @@ use crate::shards::Port;
 use crate::slots::{Elsewhere, ShardId};
 use crate::traces::Traces;
 use crate::wire::proto::{self, ChangeMemberRequest, MemberEntry, TransferRequest};
+use crate::wire::ticks::TickClock;
 
 impl KvService {
     /// The service of `node`, to be given to a server.
@@ -121,6 +122,10 @@ impl Node {
 impl Host for Node {
     fn group(&self) -> &Group {
         &self.group
+    }
+
+    fn tick_clock(&self) -> &TickClock {
+        &self.tick_clock
     }
 
     fn traces(&self) -> Option<&Traces> {

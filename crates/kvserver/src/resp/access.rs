@@ -7,7 +7,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::sync::{Mutex, Spin};
@@ -15,6 +15,7 @@ use fiber_runtime::time;
 
 use super::decode::Limits;
 use super::denials::Denials;
+use super::pipeline::Pipeline;
 use super::server::Door;
 use crate::acl::{Cache, DEFAULT, Denied, Directory, User, record};
 use crate::command::{KvError, Program, ReadMode, Reply};
@@ -132,7 +133,7 @@ impl Login {
     }
 
     /// That of a client with a name and a password; `None` if they are wrong.
-    pub(super) fn find(door: &Door, name: &[u8], password: &[u8]) -> Option<Login> {
+    pub(super) fn find(door: &Door, pipeline: &mut Pipeline, name: &[u8], password: &[u8]) -> Option<Login> {
         let found = |users: Arc<Directory>| {
             let user = Arc::clone(users.log_in(name, password)?);
             let name = Bytes::copy_from_slice(name);
@@ -147,8 +148,12 @@ impl Login {
         // The user may be new, and this node may be behind. Wrong passwords cost the leader one
         // question at a time.
         let _turn = door.backend.knows_users().then(|| door.access.asking.lock());
-        match door.newest_users(LEADER_TIMEOUT) {
-            Ok(newest) => found(newest),
+        let deadline = pipeline.deadline(door).map(|deadline| deadline.min(door.login_deadline()));
+        match deadline.and_then(|deadline| door.newest_users(deadline)) {
+            Ok(newest) => {
+                pipeline.renew();
+                found(newest)
+            }
             Err(_) if door.backend.knows_users() => None,
             Err(_) => found(known).map(|login| Login { is_provisional: true, ..login }),
         }
@@ -234,7 +239,7 @@ impl Door {
             return Err(DENIED);
         }
         // `default` may have got a password that this node does not know yet.
-        match self.newest_users(LEADER_TIMEOUT) {
+        match self.newest_users(self.login_deadline()) {
             Ok(users) if self.access.welcomes(ip, &users) => Ok(()),
             Ok(_) => Err(DENIED),
             Err(_) => Err(NOT_READY),
@@ -272,12 +277,12 @@ impl Door {
     }
 
     /// The users as the leader knows them.
-    pub(super) fn newest_users(&self, timeout: Duration) -> Result<Arc<Directory>, KvError> {
+    pub(super) fn newest_users(&self, deadline: Instant) -> Result<Arc<Directory>, KvError> {
         if !self.backend.takes_programs() {
             // There are no users yet.
             return Ok(self.users());
         }
-        let record = record::read(|program| self.run_for_users(program, timeout))?;
+        let record = record::read(|program| self.run_for_users(program, deadline))?;
         let known = self.backend.users();
         if record == known {
             let users = self.access.users.directory(known, &self.conf_password());
@@ -294,20 +299,23 @@ impl Door {
     /// Changes the users, see [`record::change`].
     pub(super) fn change_users<T>(
         &self,
+        deadline: Instant,
         edit: impl Fn(&Directory) -> Result<(Option<Directory>, T), String>,
     ) -> Result<(Arc<Directory>, T), KvError> {
         self.backend.keeps_users()?;
-        let run = |program| self.run_for_users(program, self.request_timeout());
+        let run = |program| self.run_for_users(program, deadline);
         let (users, result) = record::change(run, &self.conf_password(), edit)?;
         self.access.ahead.note(&users);
         self.access.note_change();
         Ok((users, result))
     }
 
-    fn run_for_users(&self, program: Program, timeout: Duration) -> Result<Reply, KvError> {
-        let far = self.link.as_ref().map_or(Duration::ZERO, |link| link.round_trip() * 6);
-        let answer =
-            self.backend.run(&[program], time::now() + timeout + far, usize::MAX, ReadMode::Configured).pop();
+    fn login_deadline(&self) -> Instant {
+        time::now() + LEADER_TIMEOUT + self.link.as_ref().map_or(Duration::ZERO, |link| link.round_trip() * 6)
+    }
+
+    fn run_for_users(&self, program: Program, deadline: Instant) -> Result<Reply, KvError> {
+        let answer = self.backend.run(&[program], deadline, usize::MAX, ReadMode::Configured).pop();
         answer.expect("each program has an answer")
     }
 

@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
-use fiber_runtime::time;
 use smallvec::SmallVec;
 
 use super::encode::{Output, Version};
@@ -94,14 +94,10 @@ impl Door {
 
     /// Waits until the changes that this node has applied are reported, so that later replies do
     /// not overtake their invalidations.
-    pub(super) fn await_invalidations(&self) {
+    pub(super) fn await_invalidations(&self, deadline: Instant) {
         if let Some(link) = &self.link {
             // They are sent all the same, only later.
-            let _ = self.await_delivery(
-                &self.leases.own,
-                link.notices().published(),
-                time::now() + self.request_timeout(),
-            );
+            let _ = self.await_delivery(&self.leases.own, link.notices().published(), deadline);
         }
     }
 

@@ -10,6 +10,8 @@ mod permit;
 
 mod execute;
 
+mod failure;
+
 mod send;
 
 mod subscribe;
@@ -79,6 +81,7 @@ pub(super) fn serve(door: &Arc<Door>, stream: &Stream, connection: &Connection<C
         barrier: None,
         is_monitoring: false,
     };
+    door.link.iter().for_each(|link| link.add_client(connection.id, stream.share()));
     if let Err(refusal) = door.admit(connection.peer.ip()) {
         client.output.error(refusal);
         client.session.quit = true;
@@ -119,6 +122,7 @@ struct Serving<'a> {
 impl Drop for Serving<'_> {
     fn drop(&mut self) {
         self.session.end_pushes(self.door, self.connection);
+        self.door.link.iter().for_each(|link| link.remove_client(self.connection.id));
     }
 }
 
@@ -193,18 +197,20 @@ impl Serving<'_> {
     /// Waits for input, and takes all that has arrived: each batch costs a commit. A request that
     /// has begun must go on, an idle client may take the configured time.
     fn read(&mut self) -> Result<(), Gone> {
+        self.session.pipeline.renew();
+        let before = self.buffer.len();
         if let Some(backlog) = &self.backlog {
             match backlog.next(&mut self.buffer, BATCH_BYTES) {
                 Ok(backlog::Next::Input) => return Ok(()),
                 Ok(backlog::Next::Drained) => {}
                 Err(end) => return self.give_up(end),
             }
-            let before = self.buffer.len();
             self.backlog.take().expect("it is there").finish(&mut self.buffer);
             self.pause();
-            if self.buffer.len() > before {
-                return Ok(());
-            }
+        }
+        self.end_failure(0);
+        if self.buffer.len() > before {
+            return Ok(());
         }
         let config = &self.door.config;
         let deadline = if self.buffer.is_empty() && !self.decoder.is_in_request() {

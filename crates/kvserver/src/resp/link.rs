@@ -9,6 +9,7 @@ use crate::command::{KvError, Program, ReadMode};
 use crate::keyspace::notices::{Notice, Notices};
 use crate::shards::Port;
 use crate::slots::{Routes, ShardId};
+use crate::stream::Stream;
 use crate::wire::proto::NoticesRequest;
 use crate::wire::shards::Description;
 
@@ -54,11 +55,18 @@ pub(crate) trait Link: Send + Sync {
     /// If a script has run here for `least` or longer: whether it is a function.
     fn slow_script(&self, least: Duration) -> Option<bool>;
 
-    /// As [`Backend::run`](crate::command::Backend::run), for a client of some port. The
-    /// notices of its changes name the connection, if one is given.
+    /// Lets the node see whether a client is still there, until [`Link::remove_client`].
+    fn add_client(&self, client: u64, stream: Stream);
+
+    fn remove_client(&self, client: u64);
+
+    /// Whether a client has closed its connection during a wait that began at `since`.
+    fn has_client_left(&self, client: u64, since: Instant) -> bool;
+
+    /// As [`Backend::run`](crate::command::Backend::run), for a client.
     fn run_as(
         &self,
-        client: (Option<u64>, Port),
+        sender: Sender,
         programs: &[Program],
         deadline: Instant,
         reply_bytes: usize,
@@ -94,6 +102,15 @@ pub(crate) trait Link: Send + Sync {
         deadline: Instant,
         reply_bytes: usize,
     ) -> Option<Vec<Answer>>;
+}
+
+/// The connection that has sent a batch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sender {
+    pub(crate) client: u64,
+    pub(crate) port: Port,
+    /// Whether the notices of its changes name the connection.
+    pub(crate) is_named: bool,
 }
 
 /// What `READONLY STALE` has asked for.

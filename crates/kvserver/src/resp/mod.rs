@@ -22,6 +22,8 @@ pub mod server;
 
 mod connection;
 
+mod pipeline;
+
 mod access;
 
 mod denials;
@@ -68,6 +70,6 @@ pub mod encode;
 
 pub use decode::{Limits, ProtocolError};
 pub use encode::Version;
-pub(crate) use link::{Link, LocalReads};
+pub(crate) use link::{Link, LocalReads, Sender};
 pub use server::{Config, Server, ServerHandle};
 pub(crate) use statistics::{CommandTotals, SlowCommand};

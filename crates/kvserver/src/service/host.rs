@@ -15,10 +15,13 @@ use crate::keyspace::Pin;
 use crate::keyspace::dump::Parts;
 use crate::slots::ShardId;
 use crate::traces::Traces;
+use crate::wire::ticks::TickClock;
 
 /// A node, as far as [`Backend`] does not describe it.
 pub(crate) trait Host: Backend + fmt::Debug {
     fn group(&self) -> &Group;
+
+    fn tick_clock(&self) -> &TickClock;
 
     fn traces(&self) -> Option<&Traces>;
 

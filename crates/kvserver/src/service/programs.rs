@@ -8,8 +8,10 @@ use super::server::{KvService, options, origin};
 use super::{ExecuteOptions, gate};
 use crate::command::program::{decode_programs, encode_answers};
 use crate::command::reply::Types;
+use crate::command::{KvError, Origin, Refusal};
 use crate::redis;
-use crate::wire::programs::TYPED;
+use crate::wire::programs::{START_BY, TYPED};
+use crate::wire::tag;
 
 /// Bytes of replies in one message.
 const PART_BYTES: usize = 512 << 10;
@@ -29,9 +31,18 @@ impl proto::KvProgram for KvService {
         }
         programs.iter().for_each(|program| gate::audit_users(cx, program.calls()));
         let origin = origin(cx);
-        let options =
-            ExecuteOptions { origin: origin.unwrap_or_default(), ..options(&*self.node, cx, &request) };
+        let clock = self.node.tick_clock();
+        let start_by: Option<u64> = tag(cx, START_BY);
+        let deadline = start_by.and_then(|ticks| clock.future(ticks));
+        let options = ExecuteOptions {
+            origin: Origin { deadline, ..origin.unwrap_or_default() },
+            ..options(&*self.node, cx, &request)
+        };
         let answers = self.traced(&request, programs.iter().map(redis::name_of_program), || match origin {
+            Some(_) if start_by.is_some() && deadline.is_none() => {
+                tracing::debug!("a forwarded write may be late, and is refused");
+                vec![Err(KvError::refused(Refusal::DeadlineExceeded))]
+            }
             Some(_) => self.node.execute_programs(&programs, options),
             None => self.node.route_programs(&programs, options),
         });
@@ -39,8 +50,11 @@ impl proto::KvProgram for KvService {
         let mut answers = encode_answers(&answers, types);
         while !answers.is_empty() {
             let part = answers.split_to(answers.len().min(PART_BYTES));
-            let index = origin.filter(|_| answers.is_empty()).map(|_| self.node.shown_index().to_string());
-            replies.send(&ExecuteResponse { answers: part, leader: index.unwrap_or_default() })?;
+            let trailer = origin.filter(|_| answers.is_empty()).map(|_| match start_by {
+                Some(_) => format!("{} {}", self.node.shown_index(), clock.now()),
+                None => self.node.shown_index().to_string(),
+            });
+            replies.send(&ExecuteResponse { answers: part, leader: trailer.unwrap_or_default() })?;
         }
         Ok(())
     }

@@ -57,6 +57,11 @@ pub(crate) trait Host: Sync {
     /// The same for another shard.
     fn run_there(&self, shard: ShardId, batch: &[Program], terms: Terms) -> Vec<Answer<Program>>;
 
+    /// Whether a client of this node has closed its connection during a wait that began at `since`.
+    fn has_client_left(&self, _client: u64, _since: Instant) -> bool {
+        false
+    }
+
     /// Has the leader of another shard [perform](Shards::perform) a chore, once.
     fn perform_there(&self, shard: ShardId, chore: &Chore) -> Result<(), String>;
 }

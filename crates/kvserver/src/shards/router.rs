@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
 
@@ -38,21 +38,35 @@ pub(crate) fn cross_slot_counter(registry: &Registry) -> Arc<Counter> {
 }
 
 /// Pauses that grow, until a deadline.
-pub(crate) struct Backoff(Duration, Terms);
+pub(crate) struct Backoff {
+    next: Duration,
+    terms: Terms,
+    first_pause: Option<Instant>,
+}
 
 impl Backoff {
     pub(crate) fn new(terms: Terms) -> Backoff {
-        Backoff(PAUSES[0], terms)
+        Backoff { next: PAUSES[0], terms, first_pause: None }
     }
 
     /// # Errors
     /// No time is left for another attempt.
     pub(crate) fn pause(&mut self) -> Result<(), KvError> {
-        if time::now() + 2 * self.0 >= self.1.deadline {
+        if time::now() + 2 * self.next >= self.terms.deadline {
             return Err(KvError::refused(Refusal::DeadlineExceeded));
         }
-        time::sleep(self.0);
-        self.0 = (self.0 * 3 / 2).min(PAUSES[1]);
+        time::sleep(self.next);
+        self.next = (self.next * 3 / 2).min(PAUSES[1]);
+        Ok(())
+    }
+
+    /// As [`Backoff::pause`]. It also fails if the client has left.
+    pub(super) fn pause_for_client(&mut self, shards: Shards<'_>) -> Result<(), KvError> {
+        let since = *self.first_pause.get_or_insert_with(time::now);
+        self.pause()?;
+        if shards.0.has_client_left(self.terms.origin.client, since) {
+            return Err(KvError::refused(Refusal::DeadlineExceeded));
+        }
         Ok(())
     }
 }
@@ -68,7 +82,7 @@ impl Shards<'_> {
             if answers.pop_if(|last| Elsewhere::of(last).is_some()).is_none() || !answers.is_empty() {
                 return answers;
             }
-            if let Err(error) = backoff.pause() {
+            if let Err(error) = backoff.pause_for_client(self) {
                 return vec![Err(error)];
             }
         }
@@ -135,7 +149,7 @@ impl Shards<'_> {
                 let message =
                     format!("the replies exceed max_client_backlog_bytes ({limit}): ask for less at a time");
                 work.fail(&KvError::Invalid { message });
-            } else if must_wait && let Err(error) = backoff.pause() {
+            } else if must_wait && let Err(error) = backoff.pause_for_client(self) {
                 work.fail(&error);
             }
         }

@@ -135,7 +135,7 @@ impl Shards<'_> {
             if met.len() == usize::from(SLOTS) && (writes || count == usize::from(SLOTS)) {
                 return Ok(replies);
             }
-            if let Err(error) = failure.map_or_else(|| backoff.pause(), Err) {
+            if let Err(error) = failure.map_or_else(|| backoff.pause_for_client(self), Err) {
                 return Err(if writes && !met.is_empty() { in_part(error) } else { error });
             }
             shards = self.ids(true);

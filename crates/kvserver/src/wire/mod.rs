@@ -5,6 +5,7 @@ pub(crate) mod login;
 pub(crate) mod programs;
 pub(crate) mod requests;
 pub(crate) mod shards;
+pub(crate) mod ticks;
 
 use std::time::{Duration, Instant};
 

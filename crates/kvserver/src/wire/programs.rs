@@ -1,14 +1,16 @@
 //! Has a node execute programs.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_rpc::intercept::{ClientInterceptor, Intercepted};
 use fiber_rpc::{CallError, Caller, ClientStream, Code, Request};
+use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 
 use super::proto::{self, ExecuteRequest, KvProgramClient};
 use super::requests::Options;
+use super::ticks::Reading;
 use super::{TRANSFER, is_refusal};
 use crate::command::program::{decode_answers, encode_programs};
 use crate::command::{KvError, Origin, Program, ReadMode, Refusal, Reply};
@@ -24,13 +26,48 @@ pub(crate) const TYPED: &str = "typed";
 /// answers then has an index that they do not go beyond.
 pub(crate) const ORIGIN: &str = "origin";
 
+/// Name of the metadata with the deadline for the start of a batch, in [ticks](super::ticks). The
+/// index in the field `leader` is then followed by a blank and the present ticks. Nodes up to 0.3.0
+/// ignore it.
+pub(crate) const START_BY: &str = "start-by";
+
+/// While the answers to a write do not come, the log is asked at this interval.
+const LOG_PERIOD: Duration = Duration::from_millis(20);
+
+/// How often a write is sent that the receiver refuses as late. Then that refusal is the answer.
+const MAX_SENDS: usize = 3;
+
+/// What a node needs to forward a batch with a write.
+pub(crate) struct Writing<'a, A> {
+    /// The newest reading of the receiver's clock.
+    pub(crate) clock: &'a Spin<Option<Reading>>,
+    /// If no answer has begun by then, the outcome is unknown.
+    pub(crate) give_up: Instant,
+    /// Returns the answers if a log has them. There may be none: then nothing was executed.
+    pub(crate) logged: &'a dyn Fn() -> Option<Vec<A>>,
+}
+
+/// What a call returns.
+#[derive(Default)]
+struct Answered {
+    answers: Vec<ProgramAnswer>,
+    index: u64,
+    reading: Option<Reading>,
+}
+
 #[derive(Clone)]
-struct AsNode(Origin);
+struct AsNode {
+    origin: Origin,
+    start_by: Option<u64>,
+}
 
 impl ClientInterceptor for AsNode {
     fn open(&self, mut request: Request, next: &dyn Caller) -> Result<ClientStream, CallError> {
         request.options.metadata.push(TYPED, "");
-        request.options.metadata.push(ORIGIN, self.0.to_string());
+        request.options.metadata.push(ORIGIN, self.origin.to_string());
+        if let Some(ticks) = self.start_by {
+            request.options.metadata.push(START_BY, ticks.to_string());
+        }
         next.open(request)
     }
 }
@@ -80,15 +117,37 @@ pub(crate) fn forward<C: Caller + Clone>(
     programs: &[Program],
     Options { deadline, reply_bytes, read_mode, no_forward, .. }: Options,
     origin: Origin,
+    writing: Option<&Writing<'_, ProgramAnswer>>,
 ) -> Result<(Vec<ProgramAnswer>, u64), Failure> {
-    call(
-        &Intercepted::new(caller.clone(), AsNode(origin)),
-        programs,
-        deadline,
-        reply_bytes,
-        read_mode,
-        no_forward,
-    )
+    let send = |start_by| {
+        let caller = Intercepted::new(caller.clone(), AsNode { origin, start_by });
+        call(&caller, programs, deadline, reply_bytes, read_mode, no_forward, writing)
+    };
+    let Some(Writing { clock, .. }) = writing else { return send(None).map(|it| (it.answers, it.index)) };
+    let start_by = origin.start_by(deadline);
+    // The rest of the time is too short for another attempt.
+    let last_send = start_by - start_by.saturating_duration_since(time::now()) / 4;
+    let mut known = clock.lock(|known| *known);
+    for _ in 0..MAX_SENDS {
+        if time::now() >= last_send {
+            break;
+        }
+        let Answered { answers, index, reading } = send(Some(known.map_or(0, |it| it.ticks_at(start_by))))?;
+        if reading.is_some() {
+            known = reading;
+            clock.lock(|known| *known = reading);
+        }
+        if !is_late(&answers) {
+            return Ok((answers, index));
+        }
+    }
+    Ok((vec![Err(KvError::refused(Refusal::DeadlineExceeded))], 0))
+}
+
+/// Whether nothing was executed, because the deadline had passed.
+fn is_late(answers: &[ProgramAnswer]) -> bool {
+    matches!(answers.first(), Some(Err(KvError::NotAppended { reason: Refusal::DeadlineExceeded, .. })))
+        && answers.iter().all(|answer| matches!(answer, Err(KvError::NotAppended { .. })))
 }
 
 /// Has a node execute the first of some programs. If it must not lead, it may send them on to the
@@ -101,7 +160,7 @@ pub(crate) fn run<C: Caller + Clone>(
     read_mode: ReadMode,
     must_lead: bool,
 ) -> Result<Vec<ProgramAnswer>, Failure> {
-    call(caller, programs, deadline, reply_bytes, read_mode, must_lead).map(|(answers, _)| answers)
+    call(caller, programs, deadline, reply_bytes, read_mode, must_lead, None).map(|it| it.answers)
 }
 
 fn call<C: Caller + Clone>(
@@ -111,22 +170,43 @@ fn call<C: Caller + Clone>(
     reply_bytes: usize,
     read_mode: ReadMode,
     must_lead: bool,
-) -> Result<(Vec<ProgramAnswer>, u64), Failure> {
+    writing: Option<&Writing<'_, ProgramAnswer>>,
+) -> Result<Answered, Failure> {
     let request = ExecuteRequest {
         batch: encode_programs(programs),
         no_forward: must_lead,
         reply_bytes: reply_bytes as u64,
-        timeout_ms: deadline.saturating_duration_since(time::now()).as_millis() as u64,
+        timeout_ms: deadline.saturating_duration_since(time::now()).as_millis().max(1) as u64,
         read_mode: proto::ReadMode::from(read_mode).into(),
     };
     let mut parts = KvProgramClient::new(caller.clone()).run(&request, deadline + TRANSFER)?;
-    let (mut answers, mut index) = (Vec::new(), 0);
-    while let Some(part) = parts.recv()? {
+    let mut answers = Vec::new();
+    let mut trailer = String::new();
+    loop {
+        while let Some(writing) = writing
+            && !parts.wait_until(time::now() + LOG_PERIOD)
+        {
+            // A log lacks long replies, which may still come.
+            let is_unknown = |it: &ProgramAnswer| matches!(it, Err(KvError::OutcomeUnknown { .. }));
+            if let Some(answers) = (writing.logged)().filter(|all| !all.iter().any(is_unknown)) {
+                tracing::debug!("a forwarded write is answered from the log");
+                return Ok(Answered { answers, ..Answered::default() });
+            }
+            if answers.is_empty() && time::now() >= writing.give_up {
+                return Err(Failure::Unknown("the deadline passed".to_owned()));
+            }
+        }
+        let Some(part) = parts.recv()? else { break };
         answers.extend_from_slice(&part.answers);
-        index = part.leader.parse().unwrap_or(0);
+        trailer = part.leader;
     }
+    let mut numbers = trailer.split(' ').map_while(|number| number.parse().ok());
+    let index = numbers.next().unwrap_or(0);
+    let reading = numbers.next().map(|ticks| Reading { ticks, at: time::now() });
     match decode_answers(Bytes::from(answers)) {
-        Ok(answers) if (1..=programs.len()).contains(&answers.len()) => Ok((answers, index)),
+        Ok(answers) if (1..=programs.len()).contains(&answers.len()) => {
+            Ok(Answered { answers, index, reading })
+        }
         Ok(answers) => Err(Failure::Unknown(format!("{} answers to {}", answers.len(), programs.len()))),
         Err(error) => Err(Failure::Unknown(format!("the answers cannot be decoded: {error}"))),
     }

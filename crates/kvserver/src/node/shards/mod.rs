@@ -12,7 +12,7 @@ mod service;
 mod wishes;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::Node;
 use crate::command::{Backend as _, Origin, Program};
@@ -52,6 +52,10 @@ impl Host for Member<'_> {
 
     fn run_there(&self, shard: ShardId, batch: &[Program], terms: Terms) -> Vec<Answer<Program>> {
         self.0.run_remote(shard, batch, terms)
+    }
+
+    fn has_client_left(&self, client: u64, since: Instant) -> bool {
+        self.0.has_client_left(client, since)
     }
 
     fn perform_there(&self, shard: ShardId, chore: &Chore) -> Result<(), String> {

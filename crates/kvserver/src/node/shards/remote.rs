@@ -23,10 +23,11 @@ use crate::node::names::target_at;
 use crate::node::routes::common_refusal;
 use crate::shards::{Chore, at_once};
 use crate::slots::{self, Map, ShardId};
-use crate::wire::programs::{self, Failure};
+use crate::wire::programs::{self, Failure, Writing};
 use crate::wire::proto::{KvShardsClient, NoticesRequest, ReceiptsRequest, ShardsRequest};
 use crate::wire::requests::Options;
 use crate::wire::shards::{Description, describe};
+use crate::wire::ticks::Reading;
 
 /// How long the nodes of a shard may take to describe it.
 const DESCRIBE_TIME: Duration = Duration::from_millis(500);
@@ -45,6 +46,7 @@ struct Remote {
     known: Spin<Known>,
     /// One fiber at a time asks.
     asking: Mutex<()>,
+    leader_clock: Spin<Option<Reading>>,
 }
 
 #[derive(Clone, Default)]
@@ -213,24 +215,43 @@ impl Node {
         let cluster = self.group.store.routes().map_or(0, |routes| routes.own.cluster);
         let frame_bytes = self.config.settings.max_frame_bytes;
         let options = Options { no_forward: true, read_mode, reply_bytes, frame_bytes, deadline };
+        let remote = self.remote(shard);
+        let election = self.config.settings.election_ms;
+        let began = time::now();
         let attempt = |channel, term| {
+            if self.has_client_left(origin.client, began) {
+                return Ok(vec![Err(KvError::refused(Refusal::NoLeader))]);
+            }
             let ticket = if writes { self.group.store.receipts.remote_ticket() } else { 0 };
             let (origin, sent) =
                 (Origin { ticket, term, shard: identity(cluster, shard), ..origin }, time::now());
             self.forwarded.increment();
-            let answers = match programs::forward(&self.commands_over(channel), batch, options, origin) {
-                Ok((answers, _)) => common_refusal(&answers).map_or(Ok(answers), |it| Err(it.reason))?,
-                Err(Failure::NotStarted(reason)) => return Err(reason),
-                Err(Failure::Refused(reason)) => {
-                    vec![Err(KvError::Invalid { message: format!("shard {shard}: {reason}") })]
-                }
-                Err(Failure::Unknown(reason)) if writes => failed(
-                    batch,
-                    &KvError::OutcomeUnknown { reason },
-                    KvError::refused(Refusal::LeaderUnreachable),
-                ),
-                Err(_) => return Err(Refusal::LeaderUnreachable),
+            let logged = || {
+                let is_slow = time::now() >= sent + election;
+                let is_replaced =
+                    is_slow && self.known(shard, election).leader.is_some_and(|(_, new)| new > term);
+                is_replaced.then(|| self.remote_receipts(shard, origin, batch.len(), sent, deadline))?
             };
+            let writing = Writing {
+                clock: &remote.leader_clock,
+                give_up: self.give_up_after(deadline),
+                logged: &logged,
+            };
+            let writing = writes.then_some(&writing);
+            let answers =
+                match programs::forward(&self.commands_over(channel), batch, options, origin, writing) {
+                    Ok((answers, _)) => common_refusal(&answers).map_or(Ok(answers), |it| Err(it.reason))?,
+                    Err(Failure::NotStarted(reason)) => return Err(reason),
+                    Err(Failure::Refused(reason)) => {
+                        vec![Err(KvError::Invalid { message: format!("shard {shard}: {reason}") })]
+                    }
+                    Err(Failure::Unknown(reason)) if writes => failed(
+                        batch,
+                        &KvError::OutcomeUnknown { reason },
+                        KvError::refused(Refusal::LeaderUnreachable),
+                    ),
+                    Err(_) => return Err(Refusal::LeaderUnreachable),
+                };
             if !answers.iter().any(|answer| matches!(answer, Err(KvError::OutcomeUnknown { .. }))) {
                 return Ok(answers);
             }
@@ -260,7 +281,9 @@ impl Node {
         let description = remote.known.lock(|known| known.former.clone())?;
         let mut members = description.members.clone();
         members.sort_by_key(|member| {
-            description.down.contains(&member.id) || Some(member.id) == description.leader
+            let leads = Some(member.id) == description.leader;
+            // The leader of a later term comes first, and that of the batch last.
+            description.down.contains(&member.id) || leads != (description.term > term)
         });
         members.iter().filter_map(|member| self.pooled_channel(&member.rpc)).find_map(|channel| {
             let age = time::now().saturating_duration_since(sent);

@@ -135,7 +135,7 @@ impl Node {
         let origin = Origin { shard: identity(routes.own.cluster, shard), ..Origin::default() };
         self.at_remote_leader(shard, deadline, |channel, term| {
             self.forwarded.increment();
-            match Request::send(&self.commands_over(channel), batch, options, origin) {
+            match Request::send(&self.commands_over(channel), batch, options, origin, None) {
                 Ok((mut answers, _)) => match common_refusal(&answers) {
                     Some(trouble) => Err(trouble.reason),
                     None => Ok(answers.remove(0)),

@@ -82,7 +82,7 @@ impl KvShards for ShardsService {
         let age = Duration::from_millis(age_ms) + TRANSIT + node.group.round_trip() * 6;
         let answers = time::now().checked_sub(age).and_then(|sent| {
             let receipts = || node.group.store.receipts.of_remote(ticket, sent);
-            node.settle::<Program>(receipts, length as usize, term, deadline(cx))
+            node.settle(|| node.final_answers::<Program>(receipts, length as usize, term), term, deadline(cx))
         });
         Ok(ReceiptsResponse {
             answers: answers.map(|it| encode_answers(&it, Types::All)).unwrap_or_default(),

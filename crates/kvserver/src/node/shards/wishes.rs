@@ -226,6 +226,7 @@ impl Node {
             &[command("shardjoin", [word(cluster), word(id)])],
             options,
             Origin::default(),
+            None,
         );
         let refusal = |why: &str| {
             Status::invalid_argument(format!(

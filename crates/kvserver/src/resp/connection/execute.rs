@@ -16,6 +16,7 @@ use crate::legacy;
 use crate::redis::monitor::Line;
 use crate::redis::spec::{BLOCKING, CUT, LOOKUP, NOT_QUEUED};
 use crate::redis::{self, Local, Route, Run, Spec, blocking};
+use crate::resp::Sender;
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::encode::{Output, Version};
 use crate::resp::local::{self, Context, Replies, Taken};
@@ -29,6 +30,9 @@ const SEND_BYTES: usize = 1024 * 1024;
 /// The node is asked for about so many bytes of replies at a time; the rest of the batch is
 /// executed when these are on their way.
 const REPLY_BYTES: usize = 4 * 1024 * 1024;
+
+/// If answers have taken so long, the next requests start only if the client is still there.
+const STALL: Duration = Duration::from_secs(1);
 
 /// What the reply to one request will be made of.
 enum Step {
@@ -108,8 +112,10 @@ impl Serving<'_> {
         self.connection.data.note_input(batch.input_bytes());
         let mut planned = Planned::with_capacity(batch.len());
         let mut request = 0;
-        if self.session.tracking.is_some() {
-            self.door.await_invalidations();
+        if self.session.tracking.is_some()
+            && let Ok(deadline) = self.session.pipeline.deadline(self.door)
+        {
+            self.door.await_invalidations(deadline);
         }
         self.hold_pushes(self.session.tracking.is_some());
         while request < batch.len() && !self.session.quit {
@@ -127,7 +133,7 @@ impl Serving<'_> {
                 self.execute_planned(batch, std::mem::take(&mut planned), read_mode)?;
             }
             let had_tracking = self.session.tracking.is_some();
-            let next = self.plan(batch, request, &mut planned);
+            let mut next = self.plan(batch, request, &mut planned);
             if self.session.tracking.is_some() && !had_tracking {
                 self.feed()?;
                 self.hold_pushes(true);
@@ -143,6 +149,12 @@ impl Serving<'_> {
                 self.session.note_leaders_reply();
             }
             let words = batch.request(request);
+            if matches!(next, Next::Block(..) | Next::Subscribe(..))
+                && let Some(error) = self.session.pipeline.failure()
+            {
+                self.output.error(&self.error_line(words, error));
+                next = Next::Request;
+            }
             match next {
                 Next::Request | Next::Reply => {}
                 Next::Watch(spec) => self.counted(spec, words, |it| it.watch(words))?,
@@ -164,6 +176,7 @@ impl Serving<'_> {
         }
         self.end_subscribing();
         self.execute_planned(batch, planned, self.session.read_mode)?;
+        self.end_failure(batch.input_bytes());
         self.send()?;
         self.hold_pushes(false);
         Ok(())
@@ -183,10 +196,12 @@ impl Serving<'_> {
         Ok(())
     }
 
-    /// Whether a request may change how those before it are executed, if they are not by then.
+    /// Whether a request may change how those before it are executed, if they are not by then, or
+    /// asks the cluster while it is planned.
     fn changes_execution(&self, words: Arguments<'_>) -> bool {
         let is = |name: &[u8]| words.len() > 0 && words.get(0).eq_ignore_ascii_case(name);
-        is(b"readonly") || is(b"cluster") || (self.session.tracking.is_some() && is(b"client"))
+        let asks_cluster = !self.has_newest_users || is(b"cluster") || is(b"config") || is(b"acl");
+        asks_cluster || is(b"readonly") || (self.session.tracking.is_some() && is(b"client"))
     }
 
     /// Has the node execute the first of some programs.
@@ -207,9 +222,10 @@ impl Serving<'_> {
     }
 
     fn run_programs(&self, programs: &[Program], deadline: Instant, mode: ReadMode) -> Vec<Answer> {
-        let author = self.session.tracking.as_ref().filter(|it| it.no_loop).map(|_| self.connection.id);
+        let is_named = self.session.tracking.as_ref().is_some_and(|it| it.no_loop);
+        let sender = Sender { client: self.connection.id, port: self.port(), is_named };
         match &self.door.link {
-            Some(link) => link.run_as((author, self.port()), programs, deadline, REPLY_BYTES, mode),
+            Some(link) => link.run_as(sender, programs, deadline, REPLY_BYTES, mode),
             None => self.door.backend.run(programs, deadline, REPLY_BYTES, mode),
         }
     }
@@ -225,7 +241,10 @@ impl Serving<'_> {
         while !left.is_empty() {
             self.wait_for_turn()?;
             let start = time::now();
-            let mut answers = self.run_some(left, start + self.door.request_timeout(), mode);
+            let mut answers = match self.session.pipeline.deadline(self.door) {
+                Ok(deadline) => self.run_some(left, deadline, mode),
+                Err(error) => vec![Err(error); left.len()],
+            };
             let took = time::now().saturating_duration_since(start);
             self.door.metrics.duration.observe_many(took, answers.len() as u64);
             assert!(
@@ -236,6 +255,11 @@ impl Serving<'_> {
             );
             for (program, answer) in left.iter().zip(&mut answers) {
                 answer.iter_mut().for_each(|reply| legacy::restore_types(program, reply));
+                self.session.pipeline.note(answer.as_ref().err());
+            }
+            let has_stalled = took >= STALL && !left[..answers.len()].iter().any(redis::runs_scripts);
+            if has_stalled && self.has_left_since(start) {
+                self.session.pipeline.fail();
             }
             left = &left[answers.len()..];
             self.encode(batch, &mut steps, answers, took)?;
@@ -244,15 +268,15 @@ impl Serving<'_> {
     }
 
     /// Has the node execute one program.
-    fn run_one(&self, program: Program) -> Result<Reply, KvError> {
+    fn run_one(&mut self, program: Program) -> Result<Reply, KvError> {
         let start = time::now();
-        let deadline = start + self.door.request_timeout();
-        let answer = self.run_programs(&[program], deadline, self.session.read_mode).pop();
+        let answer = self.session.pipeline.deadline(self.door).and_then(|deadline| {
+            self.run_programs(&[program], deadline, self.session.read_mode)
+                .pop()
+                .expect("each program has an answer")
+        });
         self.door.metrics.duration.observe_many(time::now().saturating_duration_since(start), 1);
-        let answer = answer.expect("each program has an answer");
-        if let Err(error) = &answer {
-            self.door.metrics.note_error(error);
-        }
+        self.session.pipeline.note(answer.as_ref().err());
         answer
     }
 
@@ -276,10 +300,7 @@ impl Serving<'_> {
                 return Ok(());
             }
             Ok(reply) => self.output.reply(&reply, self.session.version),
-            Err(error) => {
-                let moved = self.moved(words, &error);
-                self.output.error(&moved.unwrap_or_else(|| reply::error_text(&error)));
-            }
+            Err(error) => self.output.error(&self.error_line(words, &error)),
         }
         self.session.watched.fail();
         Ok(())

@@ -1,14 +1,19 @@
 //! Whether a client may make a request: the command, its words, and the rights of the user.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use fiber_runtime::time;
+
 use super::{Gone, Serving};
+use crate::acl::Directory;
+use crate::command::{KvError, Refusal};
 use crate::redis::spec::{ALLOW_BUSY, DIAGNOSTIC, INTERNAL, NO_AUTH, READONLY, SKIP_MONITOR, WRITE};
 use crate::redis::{self, Local, Run, Spec};
 use crate::resp::decode::Arguments;
 use crate::resp::server::Door;
 use crate::resp::settings::Setting;
-use crate::resp::{access, local, reply};
+use crate::resp::{access, local};
 
 impl Serving<'_> {
     /// Takes over what has changed about the users.
@@ -42,19 +47,18 @@ impl Serving<'_> {
         if self.is_stranger() {
             return Err(access::NO_AUTH.to_owned());
         }
-        if !self.has_newest_users && self.needs_newest_users(spec) {
-            // This node does not have all changes of the users yet.
-            match self.door.newest_users(self.door.request_timeout()) {
-                Ok(users) if self.session.login.follow(&users, true) && !self.is_stranger() => {
-                    self.has_newest_users = true;
-                }
-                Ok(_) => return Err(access::NO_AUTH.to_owned()),
-                Err(error) => {
-                    self.door.metrics.requests[spec.command_id].increment();
-                    self.door.metrics.note_error(&error);
-                    return Err(self.moved(words, &error).unwrap_or_else(|| reply::error_text(&error)));
-                }
+        let is_ready = self.has_newest_users && self.session.pipeline.failure().is_none();
+        if !is_ready && self.needs_newest_users(spec) {
+            let users = self.await_users().map_err(|error| {
+                self.session.pipeline.note(Some(&error));
+                self.door.metrics.requests[spec.command_id].increment();
+                self.error_line(words, &error)
+            })?;
+            let is_there = self.session.login.follow(&users, true);
+            if !is_there || self.is_stranger() {
+                return Err(access::NO_AUTH.to_owned());
             }
+            self.has_newest_users = true;
         }
         self.check_busy(spec)?;
         spec.check_reserved(self.session.database, &words)?;
@@ -72,6 +76,14 @@ impl Serving<'_> {
             return Err("ERR Replica can't interact with the keyspace".to_owned());
         }
         Ok(())
+    }
+
+    /// Asks the leader for the users, because this node may lack changes of them. The request itself
+    /// gets what is left of the deadline.
+    fn await_users(&mut self) -> Result<Arc<Directory>, KvError> {
+        let began = time::now();
+        let users = self.door.newest_users(self.session.pipeline.deadline(self.door)?)?;
+        if self.has_left_since(began) { Err(KvError::refused(Refusal::NoLeader)) } else { Ok(users) }
     }
 
     /// Refuses a request while a script runs beyond `busy-reply-threshold`.

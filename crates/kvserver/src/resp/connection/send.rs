@@ -107,6 +107,7 @@ impl Serving<'_> {
     pub(super) fn wait_for_turn(&mut self) -> Result<(), Gone> {
         let Some(backlog) = &self.backlog else { return Ok(()) };
         let turn = backlog.wait_for_turn();
+        self.session.pipeline.renew();
         turn.or_else(|end| self.give_up(end))
     }
 

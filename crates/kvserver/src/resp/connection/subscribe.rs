@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_runtime::time;
@@ -31,16 +32,24 @@ pub(super) fn shares_barrier(words: Arguments<'_>) -> bool {
 impl Serving<'_> {
     /// Returns the barrier of the series, which may begin with this request.
     fn barrier(&mut self, words: Arguments<'_>) -> Barrier {
-        let barrier = self.barrier.take().unwrap_or_else(|| self.await_earlier_messages(words));
+        if let Some(barrier) = &self.barrier {
+            return barrier.clone();
+        }
+        let deadline =
+            self.session.pipeline.deadline(self.door).map_err(|error| self.error_line(words, &error));
+        let barrier = deadline.and_then(|deadline| self.await_earlier_messages(words, deadline));
+        match &barrier {
+            Err(error) if !error.starts_with("ERR ") => self.session.pipeline.fail(),
+            _ => self.session.pipeline.renew(),
+        }
         self.barrier.insert(barrier).clone()
     }
 
-    fn await_earlier_messages(&self, words: Arguments<'_>) -> Barrier {
+    fn await_earlier_messages(&self, words: Arguments<'_>, deadline: Instant) -> Barrier {
         let door = self.door;
         let text = |error: &_| self.moved(words, error).unwrap_or_else(|| reply::error_text(error));
         door.check_forwarding().map_err(|error| text(&error))?;
         door.await_current_log()?;
-        let deadline = time::now() + door.request_timeout();
         loop {
             let indices = door.in_all_shards(deadline, |lease, deadline| {
                 let index = door.renew(lease, deadline)?;

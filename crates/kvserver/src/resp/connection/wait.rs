@@ -123,6 +123,7 @@ impl Serving<'_> {
             Err(End::Error) => Ok(Reply::Error("UNBLOCKED client unblocked via CLIENT UNBLOCK".into())),
             Err(End::Stopping | End::Gone) => return Err(Gone),
         };
+        self.session.pipeline.note(answer.as_ref().err());
         if reply::is_refusal(&answer) {
             self.door.latencies.count_rejected(spec);
         } else {
@@ -173,7 +174,9 @@ impl Serving<'_> {
         self.send()?;
         self.door.blocked.count.fetch_add(1, Ordering::Relaxed);
         let _paused = Paused(&self.door.blocked.count);
+        let began = time::now();
         self.door.pause.wait(writes);
-        Ok(())
+        self.session.pipeline.renew();
+        if self.has_left_since(began) { Err(Gone) } else { Ok(()) }
     }
 }

@@ -41,7 +41,7 @@ fn fail(context: &mut Context<'_>, words: Arguments<'_>, error: &KvError) {
 
 /// `ACL USERS`, and `ACL LIST` with rules.
 fn list(context: &mut Context<'_>, words: Arguments<'_>, has_rules: bool) {
-    match context.door.newest_users(context.door.config.request_timeout) {
+    match context.ask_cluster(Door::newest_users) {
         Ok(users) => {
             context.out.array(users.users().len());
             for (name, user) in users.users() {
@@ -55,7 +55,7 @@ fn list(context: &mut Context<'_>, words: Arguments<'_>, has_rules: bool) {
 /// `ACL GETUSER username`
 fn get_user(context: &mut Context<'_>, words: Arguments<'_>) {
     let version = context.session.version;
-    let users = match context.door.newest_users(context.door.config.request_timeout) {
+    let users = match context.ask_cluster(Door::newest_users) {
         Ok(users) => users,
         Err(error) => return fail(context, words, &error),
     };
@@ -90,7 +90,9 @@ fn get_user(context: &mut Context<'_>, words: Arguments<'_>) {
 fn set_user(context: &mut Context<'_>, words: Arguments<'_>) {
     let rules: Vec<Vec<u8>> = words.tail(3).map(<[u8]>::to_vec).collect();
     let name = words.get(2);
-    match context.door.change_users(|users| Ok((Some(users.change(name, &rules)?), ()))) {
+    match context.ask_cluster(|door, deadline| {
+        door.change_users(deadline, |users| Ok((Some(users.change(name, &rules)?), ())))
+    }) {
         Ok((users, ())) => {
             tracing::info!(user = %String::from_utf8_lossy(name), by = %by(context), "user changed");
             context.door.end_gone(&users, Some(context.connection.id));
@@ -105,9 +107,11 @@ fn set_user(context: &mut Context<'_>, words: Arguments<'_>) {
 /// `ACL DELUSER username [username ...]`
 fn delete_users(context: &mut Context<'_>, words: Arguments<'_>) {
     let names: Vec<Vec<u8>> = words.tail(2).map(<[u8]>::to_vec).collect();
-    let removed = context.door.change_users(|users| {
-        let (changed, count) = users.remove(&names)?;
-        Ok(((count > 0).then_some(changed), count))
+    let removed = context.ask_cluster(|door, deadline| {
+        door.change_users(deadline, |users| {
+            let (changed, count) = users.remove(&names)?;
+            Ok(((count > 0).then_some(changed), count))
+        })
     });
     match removed {
         Ok((users, count)) => {
@@ -146,7 +150,7 @@ fn generate(context: &mut Context<'_>, words: Arguments<'_>) {
 
 /// `ACL DRYRUN username command [argument ...]`
 fn dry_run(context: &mut Context<'_>, words: Arguments<'_>) {
-    let users = match context.door.newest_users(context.door.config.request_timeout) {
+    let users = match context.ask_cluster(Door::newest_users) {
         Ok(users) => users,
         Err(error) => return fail(context, words, &error),
     };

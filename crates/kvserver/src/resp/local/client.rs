@@ -44,7 +44,7 @@ pub(super) fn auth(context: &mut Context<'_>, words: Arguments<'_>) {
 /// Lets the client act for a user. False if the password is wrong: then the client stays who it
 /// was.
 fn log_in(context: &mut Context<'_>, name: &[u8], password: &[u8]) -> bool {
-    match Login::find(context.door, name, password) {
+    match Login::find(context.door, &mut context.session.pipeline, name, password) {
         Some(login) => {
             context.connection.data.note_login(&login);
             context.session.login = login;
@@ -69,7 +69,8 @@ pub(super) fn quit(context: &mut Context<'_>) {
 pub(super) fn reset(context: &mut Context<'_>) {
     context.door.monitors.remove(context.connection.id);
     context.session.end_pushes(context.door, context.connection);
-    *context.session = Session::new(Login::new(context.door));
+    let pipeline = std::mem::take(&mut context.session.pipeline);
+    *context.session = Session { pipeline, ..Session::new(Login::new(context.door)) };
     context.connection.data.note_login(&context.session.login);
     context.connection.data.shown.lock(|shown| {
         shown.name = Bytes::new();

@@ -184,18 +184,20 @@ fn keys_in_slot(context: &mut Context<'_>, words: Arguments<'_>) {
         database: context.session.database,
         words: vec!["shardkeys".into(), word(slot), word(count.unwrap_or(0))],
     };
-    let deadline = time::now() + door.request_timeout();
-    let answer = loop {
-        let answer = door.link().and_then(|link| link.run_in(shard, Program::Single(call.clone()), deadline));
-        match Elsewhere::of(&answer).map(|elsewhere| elsewhere.owner) {
-            Some(Some(_)) if !is_plain => {
-                break Ok(Reply::Array(vec![Reply::Integer(0), Reply::Array(Vec::new())]));
+    let answer = context.ask_cluster(|door, deadline| {
+        loop {
+            let answer =
+                door.link().and_then(|link| link.run_in(shard, Program::Single(call.clone()), deadline));
+            match Elsewhere::of(&answer).map(|elsewhere| elsewhere.owner) {
+                Some(Some(_)) if !is_plain => {
+                    break Ok(Reply::Array(vec![Reply::Integer(0), Reply::Array(Vec::new())]));
+                }
+                Some(owner) if time::now() < deadline => shard = owner.or(shard),
+                _ => break answer,
             }
-            Some(owner) if time::now() < deadline => shard = owner.or(shard),
-            _ => break answer,
+            time::sleep(FROZEN_PAUSE);
         }
-        time::sleep(FROZEN_PAUSE);
-    };
+    });
     match answer {
         Ok(Reply::Array(parts)) if parts.len() == 2 => {
             context.out.reply(&parts[usize::from(count.is_some())], context.session.version);

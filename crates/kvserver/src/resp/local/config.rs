@@ -5,8 +5,6 @@
 
 use std::sync::atomic::Ordering;
 
-use fiber_runtime::time;
-
 use super::integer;
 use super::{Context, lower};
 use crate::command::events::{EVENTS_SETTING, Events};
@@ -109,7 +107,7 @@ fn get(context: &mut Context<'_>, words: Arguments<'_>) {
 }
 
 /// Changes all settings of a command, or none.
-fn set(context: &Context<'_>, words: Arguments<'_>) -> Result<(), String> {
+fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
     let known = all(context);
     let mut names: Vec<&str> = Vec::new();
     let mut changes = Vec::new();
@@ -146,21 +144,21 @@ fn set(context: &Context<'_>, words: Arguments<'_>) -> Result<(), String> {
         };
         changes.extend(value.map(|value| (kept_as, value)));
     }
+    keep(context, changes)?;
     let latencies = &context.door.latencies;
-    keep(context.door, changes)?;
     is_tracking.into_iter().for_each(|is_on| latencies.is_tracking.store(is_on, Ordering::Relaxed));
     percentiles.into_iter().for_each(|new| latencies.percentiles.lock(|own| *own = new));
     Ok(())
 }
 
 /// Changes settings on all nodes if they can be kept with the data, and else on this one.
-fn keep(door: &Door, changes: Vec<(&str, i64)>) -> Result<(), String> {
+fn keep(context: &mut Context<'_>, changes: Vec<(&str, i64)>) -> Result<(), String> {
     if changes.is_empty() {
         return Ok(());
     }
-    let is_kept = door
-        .backend
-        .keep_settings(&changes, time::now() + door.request_timeout())
+    let door = context.door;
+    let is_kept = context
+        .ask_cluster(|door, deadline| door.backend.keep_settings(&changes, deadline))
         .map_err(|error| reply::error_text(&error))?;
     if is_kept {
         door.follow_settings();

@@ -28,6 +28,7 @@ mod transaction;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
@@ -37,9 +38,10 @@ use super::access::Login;
 use super::caches::Tracking;
 use super::decode::Arguments;
 use super::encode::{Output, Version};
+use super::pipeline::Pipeline;
 use super::server::Door;
-use crate::command::ReadMode;
 use crate::command::events::Topic;
+use crate::command::{KvError, ReadMode};
 use crate::front::Connection;
 use crate::redis::{Failure, Local, Run, Spec, Words};
 
@@ -187,6 +189,7 @@ pub(super) struct Session {
     transaction: Option<transaction::Transaction>,
     /// Keys that must not have changed when EXEC comes.
     pub(super) watched: transaction::Watching,
+    pub(super) pipeline: Pipeline,
 }
 
 impl Session {
@@ -206,6 +209,7 @@ impl Session {
             has_opted: false,
             transaction: None,
             watched: transaction::Watching::default(),
+            pipeline: Pipeline::Ready,
         }
     }
 
@@ -244,6 +248,14 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
+    /// See [`Pipeline::run`].
+    fn ask_cluster<T>(
+        &mut self,
+        request: impl FnOnce(&Door, Instant) -> Result<T, KvError>,
+    ) -> Result<T, KvError> {
+        self.session.pipeline.run(self.door, |deadline| request(self.door, deadline))
+    }
+
     fn fail(&mut self, failure: Failure) {
         self.out.error(&failure.0);
     }
