@@ -250,6 +250,16 @@ impl<T: Send + Sync + 'static> Front<T> {
         self.connections.lock(|connections| connections.get(&id).is_some_and(|it| !it.has_left()))
     }
 
+    /// Gives the next connection this ID, and counts on from there.
+    pub(crate) fn number_from(&self, id: u64) {
+        self.next_id.store(id, Ordering::Relaxed);
+    }
+
+    /// The ID of the next connection.
+    pub(crate) fn next_id(&self) -> u64 {
+        self.next_id.load(Ordering::Relaxed)
+    }
+
     /// The connections, oldest first.
     pub(crate) fn list(&self) -> Vec<Arc<Connection<T>>> {
         let mut list: Vec<_> = self.connections.lock(|connections| connections.values().cloned().collect());

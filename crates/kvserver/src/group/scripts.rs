@@ -74,6 +74,7 @@ impl Scripts {
         let until = began + context.deadline.saturating_duration_since(began) * 9 / 10;
         let session = Session {
             patience: Patience { until, killed: Arc::clone(&killed) },
+            means_all_shards: context.means_all_shards,
             keeps: context.version >= RESERVED_SINCE,
             surroundings: Arc::clone(&self.surroundings),
             rights: if let Program::Limited { user, .. } = program { Some(self.rights(user)) } else { None },

@@ -241,7 +241,7 @@ impl Node {
     }
 
     /// Asks the leader which members are up, through another member if this node does not hear it.
-    fn ask_for_health(&self, leader: Option<NodeId>) -> Option<Vec<MemberHealth>> {
+    pub(super) fn ask_for_health(&self, leader: Option<NodeId>) -> Option<Vec<MemberHealth>> {
         let asked = self.leader_now(leader).or_else(|| self.detour().map(|hop| hop.to))?;
         let channel = Intercepted::new(self.pool.channel_to(&self.target(asked)?), self.calls.clone());
         match ask_health(channel, self.group.call_deadline(PERIOD)) {

@@ -11,7 +11,7 @@ use crate::command::{KvError, Origin, Program, ReadMode};
 use crate::keyspace::notices::{Notice, Notices};
 use crate::resp::{Link, LocalReads, Sender};
 use crate::service::{ExecuteOptions, Forwarding};
-use crate::shards::{Host as _, Shards, terms_until};
+use crate::shards::{Host as _, Port, Shards, terms_until};
 use crate::slots::{Routes, ShardId};
 use crate::stream::Stream;
 use crate::wire::programs::ProgramAnswer;
@@ -64,6 +64,19 @@ impl Link for Node {
         self.group.understands(TYPES_SINCE)
     }
 
+    fn shown_index(&self) -> u64 {
+        self.newest_shown()
+    }
+
+    fn members_with(&self, index: u64) -> usize {
+        let members = if self.group.leads() {
+            self.health_now().members
+        } else {
+            self.ask_for_health(self.group.replica.get().and_then(|it| it.standing().2)).unwrap_or_default()
+        };
+        members.iter().filter(|member| member.match_index >= index).count()
+    }
+
     fn evicted_keys(&self) -> u64 {
         self.group.evicted.load(Ordering::Relaxed)
     }
@@ -102,7 +115,7 @@ impl Link for Node {
         mode: ReadMode,
     ) -> Vec<ProgramAnswer> {
         let author = if is_named { self.group.store.receipts.author(client) } else { 0 };
-        let origin = Origin { author, client, ..Origin::default() };
+        let origin = Origin { author, client, means_all_shards: port == Port::Plain, ..Origin::default() };
         let options = ExecuteOptions::new(deadline, reply_bytes, mode, self.forwarding());
         self.route_programs(programs, ExecuteOptions { origin, ..options }, port)
     }

@@ -65,7 +65,7 @@ pub(super) fn rows() -> Vec<Spec> {
         client("client|unpause", Client::Unpause).flags(ADMIN).doc("Ends CLIENT PAUSE."),
         plain("client|no-evict (ON|OFF)", on_or_off).flags(OWN | ADMIN).doc("Accepted: no client is evicted."),
         plain("client|no-touch (ON|OFF)", on_or_off).flags(OWN).doc("Accepted, without effect.")
-            .differs("As in Redis 7.2."),
+            .differs("The client's reads still count for eviction."),
     ])
 }
 

@@ -130,8 +130,8 @@ pub(super) fn rows() -> Vec<Spec> {
     ]);
     let wait = family("generic", "connection", 2, [
         local("wait replicas timeout", Local::Wait).flags(NOSCRIPT)
-            .doc("Returns how many other nodes hold every acknowledged write at least.")
-            .differs("Returns at once: an acknowledged write is on a majority. Members that are down do not count."),
+            .doc("Waits until so many other nodes have the acknowledged writes, and counts them.")
+            .differs("Waits at most `request_timeout_ms`, and not for members that are down. With shards, the plain port counts only a majority of the node's shard."),
     ]);
     let subcommand = |line, variant| local(line, Local::Sentinel(variant)).flags(OWN | DIAGNOSTIC);
     let sentinel = family("cluster", "", 2, [

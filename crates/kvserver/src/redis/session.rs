@@ -45,6 +45,8 @@ pub(crate) struct Session {
     pub(crate) patience: Patience,
     /// Whether all nodes understand the keys of functions.
     pub(crate) keeps: bool,
+    /// See [`Origin`](crate::command::Origin).
+    pub(crate) means_all_shards: bool,
     pub(crate) surroundings: Arc<Surroundings>,
     /// The rights of the client's user; `None` if it may do everything.
     pub(crate) rights: Option<FindPermit>,

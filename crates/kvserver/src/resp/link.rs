@@ -44,6 +44,12 @@ pub(crate) trait Link: Send + Sync {
     /// Whether all members have the commands that need this link.
     fn has_types(&self) -> bool;
 
+    /// An index that no answer of this node has gone beyond so far.
+    fn shown_index(&self) -> u64;
+
+    /// How many members are known to have an entry on disk. A follower waits for the leader's report.
+    fn members_with(&self, index: u64) -> usize;
+
     fn evicted_keys(&self) -> u64;
 
     /// The memory of the end of the log, and of the changes that are kept for watches.

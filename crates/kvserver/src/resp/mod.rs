@@ -24,6 +24,8 @@ mod connection;
 
 mod pipeline;
 
+mod client_ids;
+
 mod access;
 
 mod denials;

@@ -119,6 +119,7 @@ pub(super) struct Door {
     pub(super) traces: Option<Traces>,
     /// There if the backend is a node.
     pub(super) link: Option<Arc<dyn Link>>,
+    pub(super) first_client_id: u64,
     /// A client has asked for the master.
     pub(super) is_sentinel: AtomicBool,
     /// The memory that the process had taken before it had data or clients.
@@ -390,6 +391,7 @@ impl Server {
             errors: Errors::default(),
             traces: None,
             link: None,
+            first_client_id: 1,
             is_sentinel: AtomicBool::new(false),
             run_id: fiber_runtime::random(),
             startup_bytes: crate::metrics::process::kernel_bytes("/proc/self/status", "RssAnon:"),
@@ -426,7 +428,10 @@ impl Server {
 
     /// Serves blocking commands, pub/sub and client-side caching. Called before [`Server::handle`].
     pub(crate) fn link(mut self, link: Arc<dyn Link>) -> Server {
-        Arc::get_mut(&mut self.door).expect("nothing shares the server yet").link = Some(link);
+        let door = Arc::get_mut(&mut self.door).expect("nothing shares the server yet");
+        door.first_client_id = super::client_ids::first(link.node());
+        door.front.number_from(door.first_client_id);
+        door.link = Some(link);
         self
     }
 

@@ -229,7 +229,7 @@ fn unblock(context: &mut Context<'_>, words: Arguments<'_>) {
         Some("error") => End::Error,
         _ => return context.out.error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
     };
-    match super::integer(words.get(2)) {
+    match super::integer(words.get(2)).and_then(|id| context.door.check_client_id(id as u64).map(|()| id)) {
         Ok(id) => context.out.integer(context.door.blocked.unblock(Some(id as u64), end).into()),
         Err(error) => context.out.error(&error),
     }
@@ -320,6 +320,9 @@ fn list(context: &mut Context<'_>, words: Arguments<'_>) {
         }
         _ => return context.out.error("ERR syntax error"),
     };
+    if let Err(error) = ids.iter().flatten().try_for_each(|id| context.door.check_client_id(*id)) {
+        return context.out.error(&error);
+    }
     let mut text = String::new();
     for connection in context.door.front.list() {
         if !connection.has_left() && ids.as_ref().is_none_or(|ids| ids.contains(&connection.id)) {
@@ -342,6 +345,9 @@ fn kill(context: &mut Context<'_>, words: Arguments<'_>) {
         Ok(filter) => filter,
         Err(error) => return context.out.error(&error),
     };
+    if let Some(Err(error)) = filter.id.map(|id| context.door.check_client_id(id)) {
+        return context.out.error(&error);
+    }
     let own = context.connection.id;
     let mut killed = 0;
     for connection in context.door.front.list() {

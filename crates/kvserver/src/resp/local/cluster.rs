@@ -2,6 +2,7 @@
 //! [layout](super::layout). Which nodes are up comes from [`Health`].
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use fiber_runtime::time;
 
@@ -17,8 +18,7 @@ use crate::resp::ticket::FROZEN_PAUSE;
 use crate::shards::{Port, word};
 use crate::slots::{Elsewhere, FIRST_SHARD, SLOTS, slot};
 
-/// `WAIT replicas timeout`: an acknowledged write is on a majority, so there is nothing to wait
-/// for. Of that majority, no more nodes count than are up.
+/// `WAIT replicas timeout`
 pub(super) fn wait(context: &mut Context<'_>, words: Arguments<'_>) {
     let integer = super::integer;
     let timeout = integer(words.get(2));
@@ -26,12 +26,38 @@ pub(super) fn wait(context: &mut Context<'_>, words: Arguments<'_>) {
         (Err(error), _) => context.out.error(&error),
         (_, Err(_)) => context.out.error("ERR timeout is not an integer or out of range"),
         (_, Ok(..0)) => context.out.error("ERR timeout is negative"),
-        _ => {
-            let (id, health) = (context.door.backend.status().id, context.door.backend.health());
-            let voters = health.members.iter().filter(|member| member.votes).count();
-            let up = health.up_except(id).filter(|member| member.votes).count();
-            context.out.count(up.min(voters / 2) as u64);
+        (Ok(wanted), Ok(timeout)) => {
+            let timeout = (timeout > 0).then(|| Duration::from_millis(timeout as u64));
+            let count = await_replicas(context, usize::try_from(wanted).unwrap_or(0), timeout);
+            context.out.count(count as u64);
         }
+    }
+}
+
+/// Returns how many members beside the first have every write that this node has acknowledged. A
+/// majority has them, so it waits only if more are `wanted`, and only for members that are up.
+fn await_replicas(context: &mut Context<'_>, wanted: usize, timeout: Option<Duration>) -> usize {
+    const PAUSE: Duration = Duration::from_millis(2);
+    let door = context.door;
+    let id = door.backend.status().id;
+    let health = door.backend.health();
+    let voters = health.members.iter().filter(|member| member.votes).count();
+    let mut count = health.up_except(id).filter(|member| member.votes).count().min(voters / 2);
+    let wanted = wanted.min(health.up_except(id).count());
+    // The members of this shard say nothing about a write to another one.
+    let is_of_one_shard =
+        door.routes().is_none() || door.port_of(context.connection.local.port()) == Port::Cluster;
+    let Some(link) = door.link.as_ref().filter(|_| is_of_one_shard && count < wanted) else { return count };
+    let Ok(deadline) = context.session.pipeline.deadline(door) else { return count };
+    let end = timeout.and_then(|it| time::now().checked_add(it)).map_or(deadline, |end| end.min(deadline));
+    let index = link.shown_index();
+    loop {
+        count = count.max(link.members_with(index).saturating_sub(1));
+        if count >= wanted || time::now() >= end {
+            context.session.pipeline.renew();
+            return count;
+        }
+        time::sleep(PAUSE);
     }
 }
 

@@ -54,8 +54,9 @@ fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>,
                 return Err("ERR A client can only redirect to a single other client".into());
             }
             "redirect" => {
-                let id = Some(integer(words.get(places.next().ok_or(SYNTAX)?))? as u64)
-                    .filter(|id| context.door.front.has(*id));
+                let id = integer(words.get(places.next().ok_or(SYNTAX)?))? as u64;
+                context.door.check_client_id(id)?;
+                let id = Some(id).filter(|id| context.door.front.has(*id));
                 new.redirect = Some(id.ok_or("ERR The client ID you want redirect to does not exist")?);
             }
             "prefix" => prefixes.push(Bytes::copy_from_slice(words.get(places.next().ok_or(SYNTAX)?))),
