@@ -7,6 +7,7 @@ mod resp_access;
 mod resp_commands;
 mod resp_expiry;
 mod resp_monitor;
+mod resp_pipelines;
 mod resp_tools;
 mod resp_transactions;
 mod resp_users;
