@@ -1,6 +1,8 @@
 //! Scenarios: one fault at a chosen moment, on virtual time. So they may assert durations.
 
 mod blocked;
+mod deadlines;
+mod differences;
 mod scripts;
 mod subscribers;
 

@@ -1,0 +1,150 @@
+//! How long a pipeline waits, and how late a write can start.
+
+use std::time::Duration;
+
+use fiber_runtime::sim::network;
+use fiber_runtime::time;
+
+use super::scenario;
+use crate::client::Value;
+use crate::cluster::{Cluster, Layout};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn layout(shards: usize, settings: &str) -> Layout {
+    Layout { shards, settings: settings.to_owned(), ..Layout::default() }
+}
+
+/// Puts the key `k` into the last shard, and returns that.
+fn shard_of_k(cluster: &Cluster) -> usize {
+    let shard = cluster.layout.shards - 1;
+    if shard > 0 {
+        cluster.move_slot("k", shard).unwrap();
+        cluster.await_moves();
+    }
+    shard
+}
+
+#[test]
+fn a_pipeline_of_any_kind_waits_for_a_leader_once() {
+    scenario(layout(1, "request_timeout_ms=2000"), |cluster| {
+        let alone = &cluster.followers(0)[0];
+        cluster.isolate(alone);
+        time::sleep(3 * SECOND);
+        for request in [
+            "SET k 1",
+            "GET k",
+            "MULTI\nSET k 1\nEXEC",
+            "EVAL return 0",
+            "AUTH ada secret",
+            "WATCH k",
+            "SUBSCRIBE c",
+            "BLPOP k 0",
+            "CONFIG SET slowlog-max-len 5",
+            "ACL SETUSER ada",
+            "ACL LIST",
+            "CLUSTER COUNTKEYSINSLOT 1",
+        ] {
+            let began = time::now();
+            let last = alone.connect().call(&[request; 20].join("\n"));
+            let took = time::now() - began;
+            assert!(last.error_code().is_some(), "{request}: {last:?}");
+            assert!(took < 2 * SECOND + SECOND / 10, "{request}: {took:?}");
+        }
+    });
+}
+
+#[test]
+fn a_pipeline_of_many_reads_has_no_hole_when_the_leader_comes_back() {
+    const COMMANDS: usize = 3000;
+    scenario(Layout::default(), |cluster| {
+        let alone = &cluster.followers(0)[0];
+        cluster.isolate(alone);
+        time::sleep(3 * SECOND);
+        let mut client = alone.connect();
+        client.send("RPUSH log first");
+        time::sleep(SECOND / 10);
+        client.send(&"RPUSH log x\n".repeat(COMMANDS));
+        assert_eq!(client.reply().error_code(), Some("CLUSTERDOWN"));
+        cluster.reconnect(alone);
+        (0..COMMANDS).for_each(|_| assert_eq!(client.reply().error_code(), Some("TRYAGAIN")));
+        cluster.await_health();
+        assert_eq!(client.call("RPUSH log retry"), Value::Integer(1));
+    });
+}
+
+#[test]
+fn no_write_starts_for_a_client_that_has_left_during_an_election() {
+    for shards in [1, 2] {
+        scenario(layout(shards, "election_ms=2000 request_timeout_ms=20000"), move |cluster| {
+            let shard = shard_of_k(cluster);
+            let node = &cluster.followers(0)[0];
+            let others = cluster.members(shard).into_iter().filter(|it| (it.shard, it.id) != (0, node.id));
+            let stopped: Vec<_> = others.inspect(|it| it.kill()).collect();
+            // The node misses its leader only after some of these.
+            for _ in 0..10 {
+                node.connect().send("INCRBY k 100");
+                time::sleep(SECOND / 4);
+            }
+            let mut patient = node.connect();
+            patient.send("INCR k");
+            time::sleep(SECOND / 2);
+            stopped.iter().for_each(|it| cluster.boot(it));
+            assert_eq!(patient.reply(), Value::Integer(1));
+            time::sleep(SECOND);
+            assert_eq!(patient.call("GET k").number(), 1);
+        });
+    }
+}
+
+#[test]
+fn a_healthy_cluster_serves_a_client_that_sends_and_closes() {
+    scenario(layout(2, ""), |cluster| {
+        shard_of_k(cluster);
+        cluster.machines().iter().for_each(|machine| machine.connect().send("INCR k"));
+        time::sleep(SECOND);
+        assert_eq!(cluster.leader(0).connect().call("GET k").number(), 6);
+    });
+}
+
+#[test]
+fn a_forwarded_write_that_arrives_late_is_not_executed() {
+    for shards in [1, 2] {
+        scenario(layout(shards, "election_ms=3000 request_timeout_ms=1000"), |cluster| {
+            let leader = cluster.leader(shard_of_k(cluster));
+            let node = &cluster.followers(0)[0];
+            let mut client = node.connect();
+            assert_eq!(client.call("SET k first").text(), "OK");
+            network::cut(&node.host, &leader.host);
+            client.send("SET k old");
+            time::sleep(SECOND / 10);
+            // So it cannot cancel the call.
+            node.freeze();
+            time::sleep(SECOND);
+            assert_eq!(leader.connect().call("SET k new").text(), "OK");
+            network::heal_all();
+            time::sleep(SECOND);
+            node.thaw();
+            assert!(client.reply().error_code().is_some());
+            assert_eq!(client.call("GET k").text(), "new");
+        });
+    }
+}
+
+#[test]
+fn a_forwarded_pipeline_is_answered_from_the_log_when_the_leaders_disk_hangs() {
+    for (shards, last) in [(1, "GET k"), (1, "SET k 5 NX GET"), (2, "GET k")] {
+        scenario(layout(shards, "request_timeout_ms=25000"), move |cluster| {
+            let leader = cluster.leader(shard_of_k(cluster));
+            let mut client = cluster.followers(0)[0].connect();
+            assert_eq!(client.call("INCR k"), Value::Integer(1));
+            leader.disk().set_hanging(true);
+            let began = time::now();
+            client.send(&format!("INCR k\n{last}"));
+            assert_eq!([client.reply(), client.reply()], [Value::Integer(2), Value::Text("2".into())]);
+            let took = time::now() - began;
+            assert!(took < 10 * SECOND, "{last}: {took:?}");
+            leader.repair_disk();
+        });
+    }
+}
