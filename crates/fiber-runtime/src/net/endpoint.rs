@@ -200,9 +200,10 @@ impl Endpoint {
         self.socket().shutdown(how)
     }
 
+    #[inline]
     pub(crate) fn recv(&self, buffer: &mut [u8], flags: c_int) -> io::Result<usize> {
         if let Some(socket) = self.simulated() {
-            return socket.recv(buffer, flags, self.find_deadline(&self.read_limit));
+            return socket.recv(buffer, flags, || self.find_deadline(&self.read_limit));
         }
         let raw = (buffer.as_mut_ptr().cast(), buffer.len());
         let find_deadline = || self.find_deadline(&self.read_limit);
@@ -218,7 +219,7 @@ impl Endpoint {
     pub(crate) fn recv_append(&self, buffer: &mut Vec<u8>, max: usize, rest: &mut [u8]) -> io::Result<usize> {
         buffer.reserve(max);
         if let Some(socket) = self.simulated() {
-            return socket.recv_append(buffer, max, rest, self.find_deadline(&self.read_limit));
+            return socket.recv_append(buffer, max, rest, || self.find_deadline(&self.read_limit));
         }
         let spare = buffer.spare_capacity_mut();
         let mut parts = [
@@ -249,9 +250,10 @@ impl Endpoint {
         }
     }
 
+    #[inline]
     pub(crate) fn send(&self, buffer: &[u8]) -> io::Result<usize> {
         if let Some(socket) = self.simulated() {
-            return socket.send(&[IoSlice::new(buffer)], self.find_deadline(&self.write_limit));
+            return socket.send(buffer, || self.find_deadline(&self.write_limit));
         }
         let raw = (buffer.as_ptr().cast(), buffer.len());
         let find_deadline = || self.find_deadline(&self.write_limit);
@@ -270,7 +272,7 @@ impl Endpoint {
 
     pub(crate) fn recv_vectored(&self, buffers: &mut [IoSliceMut<'_>]) -> io::Result<usize> {
         if let Some(socket) = self.simulated() {
-            return socket.recv_vectored(buffers, self.find_deadline(&self.read_limit));
+            return socket.recv_vectored(buffers, || self.find_deadline(&self.read_limit));
         }
         let count = buffers.len().min(MAX_BUFFERS);
         let mut message = op::plain_message(buffers.as_mut_ptr().cast::<iovec>(), count);
@@ -282,7 +284,7 @@ impl Endpoint {
 
     pub(crate) fn send_vectored(&self, buffers: &[IoSlice<'_>]) -> io::Result<usize> {
         if let Some(socket) = self.simulated() {
-            return socket.send(buffers, self.find_deadline(&self.write_limit));
+            return socket.send_vectored(buffers, || self.find_deadline(&self.write_limit));
         }
         let count = buffers.len().min(MAX_BUFFERS);
         let message = op::plain_message(buffers.as_ptr().cast::<iovec>().cast_mut(), count);
@@ -295,7 +297,7 @@ impl Endpoint {
     /// As [`send_vectored`](Self::send_vectored), without waiting.
     pub(crate) fn try_send_vectored(&self, buffers: &[IoSlice<'_>]) -> io::Result<usize> {
         if let Some(socket) = self.simulated() {
-            return socket.send(buffers, Err(Stop::Errno(libc::EAGAIN)));
+            return socket.send_vectored(buffers, || Err(Stop::Errno(libc::EAGAIN)));
         }
         let count = buffers.len().min(MAX_BUFFERS);
         let message = op::plain_message(buffers.as_ptr().cast::<iovec>().cast_mut(), count);
@@ -307,7 +309,7 @@ impl Endpoint {
     /// Accepts a connection on a non-blocking listener.
     pub(crate) fn accept(&self) -> io::Result<(Self, SockAddr)> {
         if let Some(socket) = self.simulated() {
-            let (accepted, address) = socket.accept(self.find_deadline(&self.read_limit))?;
+            let (accepted, address) = socket.accept(|| self.find_deadline(&self.read_limit))?;
             return Ok((Self::backed_by(Backing::Simulated(Box::new(accepted))), address.into()));
         }
         let find_deadline = || self.find_deadline(&self.read_limit);

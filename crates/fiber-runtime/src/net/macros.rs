@@ -4,6 +4,7 @@
 macro_rules! impl_read {
     ($stream:ty) => {
         impl std::io::Read for &$stream {
+            #[inline]
             fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
                 // The kernel would wait for a byte to put nowhere.
                 if buffer.is_empty() {
@@ -18,6 +19,7 @@ macro_rules! impl_read {
         }
 
         impl std::io::Read for $stream {
+            #[inline]
             fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
                 (&*self).read(buffer)
             }
@@ -33,6 +35,7 @@ macro_rules! impl_read {
 macro_rules! impl_write {
     ($stream:ty) => {
         impl std::io::Write for &$stream {
+            #[inline]
             fn write(&mut self, buffer: &[u8]) -> std::io::Result<usize> {
                 self.endpoint.send(buffer)
             }
@@ -47,6 +50,7 @@ macro_rules! impl_write {
         }
 
         impl std::io::Write for $stream {
+            #[inline]
             fn write(&mut self, buffer: &[u8]) -> std::io::Result<usize> {
                 (&*self).write(buffer)
             }

@@ -11,7 +11,7 @@ use libc::c_int;
 use socket2::Domain;
 
 use super::endpoint::native;
-use super::op::Stop;
+use super::op::{FindDeadline, Stop};
 use crate::engine::fiber::{self, cancel, group, park};
 use crate::engine::network::Network;
 use crate::engine::network::socket::{GONE, SocketId};
@@ -19,10 +19,8 @@ use crate::engine::reactor::Interest;
 use crate::engine::scheduler::simulated::{RunId, SimState};
 use crate::engine::waiter::{self, Woken};
 
-/// The deadline of a call, or why the call must not wait.
-pub(super) type MayWait = Result<Option<Instant>, Stop>;
-
-/// Owns a socket of the simulated network.
+/// Owns a socket of the simulated network. Its calls are not inlined, so that they do not weigh on
+/// those of the kernel's sockets.
 pub(super) struct SimSocket {
     run: RunId,
     id: SocketId,
@@ -47,6 +45,7 @@ impl SimSocket {
 
     /// Makes a call that never waits.
     #[cold]
+    #[inline(never)]
     pub(super) fn call<T>(
         &self,
         call: impl FnOnce(&mut Network, SocketId) -> Result<T, c_int>,
@@ -59,39 +58,51 @@ impl SimSocket {
             return Err(stop.into());
         }
         self.call(|network, id| network.connect(id, address))?;
-        self.drive(Interest::Write, "simulated connect", Ok(deadline), |network, id| {
-            let socket = network.socket(id)?;
-            if socket.is_ready(Interest::Write) {
-                socket.error.take().map_or(Ok(()), Err)
-            } else {
-                Err(libc::EAGAIN)
-            }
-        })
+        self.drive(
+            Interest::Write,
+            "simulated connect",
+            || Ok(deadline),
+            |network, id| {
+                let socket = network.socket(id)?;
+                if socket.is_ready(Interest::Write) {
+                    socket.error.take().map_or(Ok(()), Err)
+                } else {
+                    Err(libc::EAGAIN)
+                }
+            },
+        )
     }
 
-    pub(super) fn accept(&self, limit: MayWait) -> io::Result<(Self, SocketAddr)> {
-        self.drive(Interest::Read, "simulated accept", limit, |network, id| {
+    pub(super) fn accept(&self, find_deadline: impl FindDeadline) -> io::Result<(Self, SocketAddr)> {
+        self.drive(Interest::Read, "simulated accept", find_deadline, |network, id| {
             network.accept(id).map(|(id, address)| (SimSocket { run: self.run, id }, address))
         })
     }
 
     #[cold]
-    pub(super) fn recv(&self, buffer: &mut [u8], flags: c_int, limit: MayWait) -> io::Result<usize> {
+    #[inline(never)]
+    pub(super) fn recv(
+        &self,
+        buffer: &mut [u8],
+        flags: c_int,
+        find_deadline: impl FindDeadline,
+    ) -> io::Result<usize> {
         let call = if flags & libc::MSG_PEEK == 0 { Network::read } else { Network::peek };
-        self.drive(Interest::Read, "simulated read", limit, |network, id| {
+        self.drive(Interest::Read, "simulated read", find_deadline, |network, id| {
             call(network, id, buffer.len(), &mut |bytes| buffer[..bytes.len()].copy_from_slice(bytes))
         })
     }
 
     #[cold]
+    #[inline(never)]
     pub(super) fn recv_append(
         &self,
         buffer: &mut Vec<u8>,
         max: usize,
         rest: &mut [u8],
-        limit: MayWait,
+        find_deadline: impl FindDeadline,
     ) -> io::Result<usize> {
-        self.drive(Interest::Read, "simulated read", limit, |network, id| {
+        self.drive(Interest::Read, "simulated read", find_deadline, |network, id| {
             network.read(id, max + rest.len(), &mut |bytes| {
                 let (first, second) = bytes.split_at(bytes.len().min(max));
                 buffer.extend_from_slice(first);
@@ -101,16 +112,34 @@ impl SimSocket {
     }
 
     #[cold]
-    pub(super) fn recv_vectored(&self, buffers: &mut [IoSliceMut<'_>], limit: MayWait) -> io::Result<usize> {
+    #[inline(never)]
+    pub(super) fn recv_vectored(
+        &self,
+        buffers: &mut [IoSliceMut<'_>],
+        find_deadline: impl FindDeadline,
+    ) -> io::Result<usize> {
         let room = buffers.iter().map(|buffer| buffer.len()).sum();
-        self.drive(Interest::Read, "simulated read", limit, |network, id| {
+        self.drive(Interest::Read, "simulated read", find_deadline, |network, id| {
             network.read(id, room, &mut |mut bytes| drop(bytes.read_vectored(buffers)))
         })
     }
 
     #[cold]
-    pub(super) fn send(&self, buffers: &[IoSlice<'_>], limit: MayWait) -> io::Result<usize> {
-        self.drive(Interest::Write, "simulated write", limit, |network, id| network.write(id, buffers))
+    #[inline(never)]
+    pub(super) fn send(&self, buffer: &[u8], find_deadline: impl FindDeadline) -> io::Result<usize> {
+        self.send_vectored(&[IoSlice::new(buffer)], find_deadline)
+    }
+
+    #[cold]
+    #[inline(never)]
+    pub(super) fn send_vectored(
+        &self,
+        buffers: &[IoSlice<'_>],
+        find_deadline: impl FindDeadline,
+    ) -> io::Result<usize> {
+        self.drive(Interest::Write, "simulated write", find_deadline, |network, id| {
+            network.write(id, buffers)
+        })
     }
 
     pub(super) fn as_fd(&self) -> BorrowedFd<'_> {
@@ -122,14 +151,14 @@ impl SimSocket {
     }
 
     /// Repeats `call` until it does something other than "would block".
-    #[inline(never)]
     fn drive<T>(
         &self,
         interest: Interest,
         label: &'static str,
-        limit: MayWait,
+        find_deadline: impl FindDeadline,
         mut call: impl FnMut(&mut Network, SocketId) -> Result<T, c_int>,
     ) -> io::Result<T> {
+        let limit = find_deadline();
         // As with the kernel's sockets, a write that may not wait neither yields nor unwinds.
         if interest == Interest::Write && limit.is_err() {
             return self.call(call);

@@ -119,7 +119,7 @@ impl Host {
     /// the stream, or a reset if input was unread.
     ///
     /// The fibers unwind, and have ended when this returns. Their destructors and
-    /// [shielded](crate::shielded) sections run, but cannot use the network. A caller on this host
+    /// [`shielded`] sections run, but cannot use the network. A caller on this host
     /// does not return, but unwinds.
     ///
     /// # Panics

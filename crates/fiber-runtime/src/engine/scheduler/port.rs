@@ -276,6 +276,7 @@ impl Port {
     }
 
     /// Takes the control messages; called by the port's worker only.
+    #[inline]
     pub(crate) fn take_control(&self, mut each: impl FnMut(Control)) {
         if self.control.load(Ordering::Relaxed).is_null() {
             return;

@@ -205,3 +205,8 @@ fn random_follows_the_seed_only_in_a_simulation() {
     let [one, other] = [(); 2].map(|()| std::thread::spawn(random).join().unwrap());
     assert_ne!(one, other);
 }
+
+#[test]
+fn simulation_has_a_stop_token() {
+    assert!(!Sim::new(1).run(|| Handle::current().stop_token().is_cancelled()));
+}
