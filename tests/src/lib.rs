@@ -29,4 +29,6 @@ mod documents {
     struct Fibers;
     #[doc = include_str!("../../docs/raft.md")]
     struct Raft;
+    #[doc = include_str!("../../docs/simulation.md")]
+    struct Simulation;
 }
