@@ -51,6 +51,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn addresses_decide_nothing_in_a_simulation() {
+        let page = [0; PAGE];
+        let placement = |start: usize| (padding(0, &page[start..]), gap_before_payload(&page[start..]));
+        let is_uniform = || (0..PAGE).all(|start| placement(start) == placement(0));
+        assert!(!is_uniform());
+        assert!(fiber_runtime::sim::Sim::new(1).run(is_uniform));
+    }
+
+    #[test]
     fn payload_is_moved_from_just_behind_its_own_place_and_from_nowhere_else() {
         for from in 0..PAGE {
             for position in 0..PAGE {
