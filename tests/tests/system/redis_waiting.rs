@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use moon_tests::cluster::{Cluster, Options, PATIENCE};
 use moon_tests::resp::{Client, Reply};
@@ -37,48 +37,6 @@ fn blocked(cluster: &Cluster, node: usize, command: &str) -> Client {
     client.send(&command.split(' ').collect::<Vec<_>>()).unwrap();
     wait_until("a blocked client", PATIENCE, || count() != before);
     client
-}
-
-#[test]
-fn blocked_clients_of_all_nodes_are_served_in_their_order() {
-    let cluster = Cluster::start(&Options::nodes(3));
-    let mut writer = cluster.client(0);
-    let mut clients = [2, 0, 1, 2].map(|node| blocked(&cluster, node, "BLPOP other jobs 0"));
-    assert_eq!(call(&mut writer, "RPUSH jobs 0 1 2 3 4"), "5");
-    for (place, client) in clients.iter_mut().enumerate() {
-        assert_eq!(next(client), format!("jobs {place}"));
-    }
-    assert_eq!(call(&mut writer, "LRANGE jobs 0 -1"), "4");
-
-    // One that is served serves the next.
-    let mut mover = blocked(&cluster, 1, "BLMOVE from to LEFT LEFT 0");
-    let mut taker = blocked(&cluster, 2, "BRPOP to 0");
-    call(&mut writer, "LPUSH from job");
-    assert_eq!((next(&mut mover), next(&mut taker)), ("job".to_owned(), "to job".to_owned()));
-
-    call(&mut writer, "XGROUP CREATE stream group $ MKSTREAM");
-    let mut reader = blocked(&cluster, 1, "XREAD BLOCK 0 STREAMS stream $");
-    let mut consumer = blocked(&cluster, 2, "XREADGROUP GROUP group a BLOCK 0 STREAMS stream >");
-    let mut least = blocked(&cluster, 0, "BZPOPMIN scores 0");
-    for command in ["MULTI", "XADD stream 1-1 f v", "ZADD scores 2 b 1 a", "EXEC"] {
-        call(&mut writer, command);
-    }
-    assert_eq!([next(&mut reader), next(&mut consumer)], ["stream 1-1 f v"; 2]);
-    assert_eq!(next(&mut least), "scores a 1");
-}
-
-#[test]
-fn a_client_that_has_stopped_waiting_takes_no_element() {
-    let mut cluster = Cluster::start(&Options::nodes(3));
-    let follower = (cluster.wait_for_leader() + 1) % 3;
-    let (mut client, began) = (cluster.client(follower), Instant::now());
-    assert_eq!(call(&mut client, "BLPOP jobs 0.2"), "nil");
-    assert!(began.elapsed() >= Duration::from_millis(200));
-
-    drop(blocked(&cluster, follower, "BLPOP jobs 0"));
-    wait_until("the end of the wait", PATIENCE, || call(&mut client, "INFO").contains("blocked_clients:0"));
-    assert_eq!(call(&mut client, "RPUSH jobs job"), "1");
-    assert_eq!(call(&mut client, "LLEN jobs"), "1");
 }
 
 #[test]

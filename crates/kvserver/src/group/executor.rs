@@ -374,7 +374,7 @@ impl Round<'_> {
     fn serve_clients(&mut self, forwarded: u64) {
         while self.presence.has_ready() && self.output.has_room_for(1, SERVING_BYTES) {
             self.draft.begin(self.output.next_index());
-            self.presence.serve_some(&mut self.draft, forwarded, |draft| {
+            self.presence.serve_some(&mut self.draft, forwarded, &self.group.sockets, |draft| {
                 let is_too_long = draft.entry().is_some_and(|entry| entry.len() > self.entry_bytes);
                 !is_too_long && (self.full_disk.is_none() || !draft.adds_data())
             });

@@ -69,6 +69,7 @@ use load::Load;
 pub(crate) use memory::MEMORY_SETTING;
 use operation::Chore;
 pub(crate) use operation::{Answer, Operation};
+pub(crate) use presence::Sockets;
 pub(crate) use scripts::Scripts;
 
 /// Batches that wait for the executor. Beyond it clients wait for room.
@@ -139,6 +140,7 @@ pub(crate) struct Group {
     /// Keys that this node has evicted as the leader.
     pub(crate) evicted: AtomicU64,
     pub(crate) load: Load,
+    pub(crate) sockets: Arc<Sockets>,
     /// See [`Group::round_trip`], in microseconds.
     round_trip_us: AtomicU64,
     /// A round has failed, so the clients that it has served are not served.
@@ -167,6 +169,7 @@ impl Group {
             usage: OnceLock::new(),
             evicted: AtomicU64::new(0),
             load: Load::new(),
+            sockets: Arc::default(),
             round_trip_us: AtomicU64::new(0),
             has_failed: Arc::default(),
             presence: Spin::default(),

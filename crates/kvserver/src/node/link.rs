@@ -8,6 +8,7 @@ use super::Node;
 use super::shards::Member;
 use crate::command::since::TYPES_SINCE;
 use crate::command::{KvError, Origin, Program, ReadMode};
+use crate::group::Sockets;
 use crate::keyspace::notices::{Notice, Notices};
 use crate::resp::{Link, LocalReads, Sender};
 use crate::service::{ExecuteOptions, Forwarding};
@@ -41,6 +42,10 @@ impl Link for Node {
 
     fn ticket_base(&self) -> u64 {
         self.group.store.receipts.base()
+    }
+
+    fn sockets(&self) -> Arc<Sockets> {
+        Arc::clone(&self.group.sockets)
     }
 
     fn cluster_name(&self) -> &str {

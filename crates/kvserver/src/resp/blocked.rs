@@ -4,8 +4,8 @@
 //! [`Ticket`] at the leader, and gives back what the ticket has taken.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,9 +14,11 @@ use fiber_runtime::{FiberBuilder, time};
 
 use super::reply::Answer;
 use super::server::Door;
-use super::ticket::{Client, Ticket};
+use super::ticket::Ticket;
 use crate::command::{Call, Reply, random};
+use crate::group::Sockets;
 use crate::shards::Port;
+use crate::stream::Stream;
 
 /// Why a client stops waiting without a reply. A later variant replaces an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +34,7 @@ pub(super) enum End {
 
 pub(super) struct Blocked {
     mailboxes: Spin<BTreeMap<u64, Arc<Mailbox>>>,
+    pub(super) sockets: Arc<Sockets>,
     /// It begins at random, so the tickets of all nodes and all their starts differ.
     next: AtomicU64,
     /// Clients that the leader has confirmed as blocked, and those that `CLIENT PAUSE` holds.
@@ -44,6 +47,7 @@ pub(super) struct Blocked {
 /// What happens to one client while it waits.
 #[derive(Default)]
 pub(super) struct Mailbox {
+    socket: Weak<Stream>,
     pub(super) mail: Spin<Mail>,
     pub(super) news: Notify,
 }
@@ -74,6 +78,7 @@ impl Default for Blocked {
     fn default() -> Blocked {
         Blocked {
             mailboxes: Spin::default(),
+            sockets: Arc::default(),
             next: AtomicU64::new(random::any() >> 2),
             count: AtomicUsize::new(0),
             orphans: Spin::default(),
@@ -87,10 +92,12 @@ impl Blocked {
     pub(super) fn register(&self, mailbox: &Arc<Mailbox>) -> u64 {
         let ticket = self.next.fetch_add(1, Ordering::Relaxed);
         self.mailboxes.lock(|all| all.insert(ticket, Arc::clone(mailbox)));
+        self.sockets.insert(ticket, mailbox.socket.clone());
         ticket
     }
 
     pub(super) fn unregister(&self, ticket: u64) {
+        self.sockets.remove(ticket);
         let removed = self.mailboxes.lock(|all| all.remove(&ticket));
         assert!(removed.is_some(), "ticket {ticket} is not registered");
     }
@@ -142,10 +149,11 @@ impl Wait {
     pub(super) fn new(
         door: &Arc<Door>,
         (connection, port): (u64, Port),
+        socket: &Arc<Stream>,
         slot: Option<u16>,
         call: Call,
     ) -> Wait {
-        let mailbox = Arc::<Mailbox>::default();
+        let mailbox = Arc::new(Mailbox { socket: Arc::downgrade(socket), ..Mailbox::default() });
         mailbox.mail.lock(|mail| mail.connection = Some(connection));
         let ticket = Ticket::new(door, Arc::clone(&mailbox), port, slot, call);
         if door.front.is_stopping() {
@@ -159,12 +167,13 @@ impl Wait {
     }
 
     /// Waits for the reply, through any number of failovers. A `timeout` of zero is for ever.
+    /// `idle` is called before it sleeps.
     ///
     /// # Errors
     /// It has ended without a reply.
-    pub(super) fn run(&mut self, timeout: Duration, client: &mut dyn Client) -> Result<Answer, End> {
+    pub(super) fn run(&mut self, timeout: Duration, idle: &mut dyn FnMut()) -> Result<Answer, End> {
         let until = (!timeout.is_zero()).then(|| time::now() + timeout);
-        let outcome = self.ticket().run(until, client);
+        let outcome = self.ticket().run(until, idle);
         self.mailbox.mail.lock(|mail| mail.connection = None);
         outcome
     }

@@ -137,7 +137,7 @@ impl Feed {
             {
                 return Some(true);
             }
-            // A block ends with the reply of a blocking command, so that it shows whether that is sent.
+            // A block ends with the reply of a blocking command, to show whether that is sent.
             let may_extend =
                 waiting.waits.last_key_value().is_none_or(|(last, _)| last + 1 < waiting.blocks.len());
             let blocks = waiting.held.as_mut().filter(|_| kind == Kind::Push).unwrap_or(&mut waiting.blocks);

@@ -400,7 +400,7 @@ impl Door {
         }
     }
 
-    /// Renews a lease, confirms replies, and wakes the clients whose notices the log does not bring.
+    /// Renews a lease, confirms replies, and wakes the clients whose notices are overdue.
     /// They have those up to the entry `known`. Returns the next such index.
     fn poll(&self, lease: &Lease, known: u64, deadline: Instant) -> Result<u64, KvError> {
         let grant = self.open(lease, deadline)?;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::reply::Answer;
 use crate::command::{KvError, Program, ReadMode};
+use crate::group::Sockets;
 use crate::keyspace::notices::{Notice, Notices};
 use crate::shards::Port;
 use crate::slots::{Routes, ShardId};
@@ -29,6 +30,8 @@ pub(crate) trait Link: Send + Sync {
 
     /// See [`Receipts::base`](crate::keyspace::receipts::Receipts::base).
     fn ticket_base(&self) -> u64;
+
+    fn sockets(&self) -> Arc<Sockets>;
 
     /// What `SENTINEL` calls the master.
     fn cluster_name(&self) -> &str;

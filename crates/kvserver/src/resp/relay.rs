@@ -53,8 +53,8 @@ impl Door {
 
     /// Delivers the notices of another shard, from its first lease on.
     ///
-    /// While the shard is not reached, caches are emptied again and again. Subscribers are sent away
-    /// once, and may return: a shard that is down must not end pub/sub in all others.
+    /// While the shard is not reached, caches are emptied again and again. Subscribers are sent
+    /// away once, and may return: a shard that is down must not end pub/sub in all others.
     pub(super) fn follow_relay(&self, lease: &Lease) {
         let Some(link) = &self.link else { return };
         let mut failing_since = None;

@@ -431,6 +431,7 @@ impl Server {
         let door = Arc::get_mut(&mut self.door).expect("nothing shares the server yet");
         door.first_client_id = super::client_ids::first(link.node());
         door.front.number_from(door.first_client_id);
+        door.blocked.sockets = link.sockets();
         door.link = Some(link);
         self
     }

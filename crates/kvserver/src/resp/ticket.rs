@@ -31,25 +31,6 @@ const MAX_PAUSE: Duration = Duration::from_millis(64);
 /// Pause between two attempts to give something back to a leader whose disk is full.
 const FULL_PAUSE: Duration = Duration::from_millis(500);
 
-/// The connection of a ticket.
-pub(super) trait Client {
-    /// Called before the ticket sleeps.
-    fn note_idle(&mut self);
-
-    fn has_left(&self) -> bool;
-}
-
-/// Stands in for the connection of an orphan.
-struct Nobody;
-
-impl Client for Nobody {
-    fn note_idle(&mut self) {}
-
-    fn has_left(&self) -> bool {
-        false
-    }
-}
-
 /// What the leader knows of a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
@@ -150,7 +131,7 @@ impl Ticket {
     ///
     /// # Errors
     /// It has ended without one.
-    pub(super) fn run(&mut self, until: Option<Instant>, client: &mut dyn Client) -> Result<Answer, End> {
+    pub(super) fn run(&mut self, until: Option<Instant>, idle: &mut dyn FnMut()) -> Result<Answer, End> {
         if self.purpose == Purpose::Wait
             && self.lease.shard.is_none()
             && let Err(error) = self.door.check_forwarding()
@@ -164,7 +145,7 @@ impl Ticket {
             if let Some(reply) = self.read_notice() {
                 return Ok(Ok(reply));
             }
-            if self.door.leases.stop.has_begun() || (self.writes() && client.has_left()) {
+            if self.door.leases.stop.has_begun() {
                 return Err(End::Gone);
             }
             let end = self.end(until);
@@ -184,7 +165,7 @@ impl Ticket {
                 }
             }
             let wake_at = if end.is_some() { Some(deadline) } else { until };
-            match self.step(end, deadline, wake_at, client) {
+            match self.step(end, deadline, wake_at, idle) {
                 Ok(Some(reply)) => return Ok(Ok(reply)),
                 Ok(None) => {}
                 Err(error) => {
@@ -194,7 +175,7 @@ impl Ticket {
                     if let KvError::NotAppended { .. } = error {
                         refusal = error;
                     }
-                    client.note_idle();
+                    idle();
                     time::sleep(pause);
                     pause = (pause * 2).min(MAX_PAUSE);
                 }
@@ -206,7 +187,7 @@ impl Ticket {
     pub(super) fn abandon(&mut self) {
         self.purpose = Purpose::Cancel;
         // No client waits for the outcome, and `taken` has what matters of it.
-        let _ = self.run(None, &mut Nobody);
+        let _ = self.run(None, &mut || {});
     }
 
     /// Gives back what it has taken, in the shard that has its slot by now.
@@ -216,7 +197,7 @@ impl Ticket {
         self.turn_to(self.lease.shard);
         loop {
             let stopped = Err(KvError::refused(Refusal::Stopping));
-            let answer = match self.run(None, &mut Nobody).unwrap_or(stopped) {
+            let answer = match self.run(None, &mut || {}).unwrap_or(stopped) {
                 Ok(Reply::Error(error)) if error.starts_with("ERR unknown command") => self.push_back(reply),
                 answer => answer,
             };
@@ -241,6 +222,9 @@ impl Ticket {
 
     fn end(&self, until: Option<Instant>) -> Option<End> {
         match self.purpose {
+            Purpose::Wait if self.writes() && self.door.blocked.sockets.has_left(self.number) => {
+                Some(End::Gone)
+            }
             Purpose::Wait => {
                 let has_timed_out = until.is_some_and(|until| time::now() >= until);
                 self.mailbox.mail.lock(|mail| mail.end).or(has_timed_out.then_some(End::Timeout))
@@ -307,7 +291,7 @@ impl Ticket {
         end: Option<End>,
         deadline: Instant,
         wake_at: Option<Instant>,
-        client: &mut dyn Client,
+        idle: &mut dyn FnMut(),
     ) -> Result<Option<Reply>, KvError> {
         let Some(grant) = self.lease.grant() else {
             // That may take long, so the caller looks at the client again.
@@ -324,7 +308,7 @@ impl Ticket {
         if end.is_some() && self.state != State::Served(grant) {
             return self.cancel(grant, deadline);
         }
-        client.note_idle();
+        idle();
         match wake_at {
             Some(wake_at) => drop(self.mailbox.news.wait_until(wake_at)),
             None => self.mailbox.news.wait(),

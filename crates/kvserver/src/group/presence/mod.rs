@@ -26,6 +26,7 @@
 mod leases;
 mod queues;
 mod serving;
+mod sockets;
 
 use std::time::Duration;
 
@@ -44,6 +45,7 @@ use crate::redis::{self, Words, give_back};
 use leases::Leases;
 pub(crate) use leases::{Counts, count_ticks};
 use queues::{QueueName, Queues, State, Waiter};
+pub(crate) use sockets::Sockets;
 
 /// A reply that its node never confirms expires after this time.
 const REPLY_TTL: Duration = Duration::from_secs(7 * 24 * 3600);

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::queues::{Queue, QueueName, State};
-use super::{Presence, attempt};
+use super::{Presence, Sockets, attempt};
 use crate::command::effect::Effect;
 use crate::keyspace::Draft;
 use crate::redis::blocking::{Supply, encode_reply};
@@ -52,6 +52,7 @@ impl Presence {
         &mut self,
         draft: &mut Draft<'_>,
         forwarded: u64,
+        sockets: &Sockets,
         fits: impl Fn(&Draft<'_>) -> bool,
     ) {
         while draft.effect_bytes() < SHARED_ENTRY_BYTES
@@ -67,6 +68,7 @@ impl Presence {
             let tick = self.leases.now();
             match step {
                 Step::Take if draft.effect_bytes() > 0 => return,
+                Step::Take if sockets.has_left(ticket) => self.dismiss(draft, ticket),
                 Step::Take => return self.take(draft, ticket, fits),
                 Step::Read(readers) => self.read(draft, ticket, readers),
                 Step::Offer => {

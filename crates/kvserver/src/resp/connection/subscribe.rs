@@ -1,8 +1,8 @@
 //! `SUBSCRIBE` and its relatives. A subscription gets exactly the messages that are published after
 //! it, and the leader counts it before its client sees the confirmation.
 //!
-//! A series of such requests in one batch asks the leaders twice: for a [`Barrier`] before the first
-//! request, and with the new counts after the last one. The client's output waits until then.
+//! A series of such requests in one batch asks the leaders twice: for a [`Barrier`] before the
+//! first one, and with the new counts after the last one. The client's output waits until then.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

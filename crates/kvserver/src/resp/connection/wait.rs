@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fiber_runtime::{FiberBuilder, JoinHandle, time};
 
@@ -15,7 +15,6 @@ use crate::redis::{self, CROSS_SLOT, Route, Run, Spec};
 use crate::resp::blocked::{End, Mailbox, Wait};
 use crate::resp::decode::Arguments;
 use crate::resp::local::Replies;
-use crate::resp::ticket::Client;
 use crate::resp::{local, reply};
 use crate::shards::Port;
 use crate::stream::Stream;
@@ -57,26 +56,6 @@ impl Drop for Reader {
     }
 }
 
-/// The connection while its blocking command runs.
-struct BlockedClient<'a> {
-    stream: &'a Stream,
-    mailbox: Arc<Mailbox>,
-    /// Both are there from when it first sleeps.
-    reader: Option<Reader>,
-    blocked_at: Option<Instant>,
-}
-
-impl Client for BlockedClient<'_> {
-    fn note_idle(&mut self) {
-        self.blocked_at.get_or_insert_with(time::now);
-        self.reader.get_or_insert_with(|| Reader::start(self.stream, Arc::clone(&self.mailbox)));
-    }
-
-    fn has_left(&self) -> bool {
-        self.stream.is_peer_closed()
-    }
-}
-
 /// Counts a paused client until it is dropped.
 struct Paused<'a>(&'a AtomicUsize);
 
@@ -107,15 +86,20 @@ impl Serving<'_> {
             _ => None,
         };
         self.connection.data.note_blocked(Some(call.words.clone()));
-        let mut wait = Wait::new(self.door, (self.connection.id, self.port()), slot, call);
+        let socket = Arc::new(self.stream.share());
+        let mut wait = Wait::new(self.door, (self.connection.id, self.port()), &socket, slot, call);
         let mailbox = Arc::clone(&wait.mailbox);
-        let mut client = BlockedClient { stream: self.stream, mailbox, reader: None, blocked_at: None };
+        let mut reader = None;
+        let mut blocked_at = None;
         let start = time::now();
-        let outcome = wait.run(patience, &mut client);
+        let outcome = wait.run(patience, &mut || {
+            blocked_at.get_or_insert_with(time::now);
+            reader.get_or_insert_with(|| Reader::start(&socket, Arc::clone(&mailbox)));
+        });
         // As in Redis, the time that the client is blocked does not count.
-        let took = client.blocked_at.unwrap_or_else(time::now).saturating_duration_since(start);
+        let took = blocked_at.unwrap_or_else(time::now).saturating_duration_since(start);
         self.connection.data.note_blocked(None);
-        self.buffer.extend_from_slice(&client.reader.map(Reader::finish).unwrap_or_default());
+        self.buffer.extend_from_slice(&reader.map(Reader::finish).unwrap_or_default());
         self.hold_pushes(self.session.tracking.is_some());
         let answer = match outcome {
             Ok(answer) => answer,
@@ -138,7 +122,7 @@ impl Serving<'_> {
         if wait.has_taken() { self.send_taken(wait) } else { Ok(()) }
     }
 
-    /// Sends a reply that has taken something. That is given back unless the socket takes all of it.
+    /// Sends a reply that has taken something. That is given back unless all of it is sent.
     fn send_taken(&mut self, wait: Wait) -> Result<(), Gone> {
         if self.stream.is_peer_closed() {
             return Err(Gone);

@@ -79,6 +79,26 @@ fn take_unheard(cluster: &Cluster, node: &Arc<Machine>, command: &str) -> Client
 }
 
 #[test]
+fn clients_of_all_nodes_are_served_in_their_order_until_their_timeout() {
+    scenario(Layout::default(), |cluster| {
+        let nodes = cluster.members(0);
+        let mut producer = nodes[0].connect();
+        for node in &nodes {
+            assert_eq!(block(node, "BLPOP jobs 0.15").receive(MOMENT), Ok(Value::Null));
+        }
+        let clients = [2, 0, 1, 2].map(|node| block(&nodes[node], "BLPOP other jobs 0"));
+        assert_eq!(producer.call("RPUSH jobs 0 1 2 3 4").number(), 5);
+        assert_eq!(clients.map(|mut client| client.reply().items()[1].number()), [0, 1, 2, 3]);
+        assert_eq!(producer.call("LRANGE jobs 0 -1").texts(), ["4"]);
+
+        // One that is served serves the next.
+        let mut chain = [block(&nodes[1], "BLMOVE from to LEFT LEFT 0"), block(&nodes[2], "BRPOP to 0")];
+        producer.call("LPUSH from job");
+        chain.iter_mut().for_each(|client| assert_job(client, MOMENT));
+    });
+}
+
+#[test]
 fn a_job_that_is_pushed_after_a_node_fell_silent_goes_to_another_worker() {
     scenario(Layout::default(), |cluster| {
         let followers = cluster.followers(0);
@@ -105,6 +125,7 @@ fn a_job_that_is_pushed_after_a_worker_left_goes_to_the_next_one() {
                 producer.call(push);
                 assert_job(&mut send(&node, pop), MOMENT);
             }
+            assert_eq!(node.metric("kv_undelivered_replies_total"), 0.0, "nothing was taken for them");
         }
         await_idle(cluster);
     });
