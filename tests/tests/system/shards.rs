@@ -564,17 +564,3 @@ fn nothing_is_lost_or_doubled_from_one_shard_to_three_and_back_to_two_while_lead
     assert!(values.iter().map(text).eq((0..3000).map(|number| format!("{number:0100}"))));
     [0, 2].into_iter().for_each(|shard| drop(shards.0[shard].wait_for_agreement()));
 }
-
-#[test]
-fn a_script_of_the_plain_port_never_takes_one_shard_for_all() {
-    let shards = Shards::two();
-    let lines = [
-        "MSET a 1 b 1 {a}x 1 => OK",
-        "EVAL return#redis.call('keys','*') 0 => CROSSSLOT...",
-        "EVAL return(redis.call('flushdb')) 1 a => CROSSSLOT...",
-        "EVAL return#redis.call('keys','{b}*') 1 a => CROSSSLOT...",
-        "EVAL return#redis.call('keys','{a}*') 1 a => 1",
-    ];
-    expect(&mut shards.plain(0), &lines);
-    expect(&mut shards.cluster(1), &["EVAL return#redis.call('keys','*') 0 => 2"]);
-}

@@ -145,8 +145,8 @@ impl StreamReceiver {
         received
     }
 
-    /// Waits until [`recv`](StreamReceiver::recv) would not wait. Returns false at `until`; the call
-    /// then goes on.
+    /// Waits until [`recv`](StreamReceiver::recv) would not wait. Returns false at `until`; the
+    /// call then goes on.
     pub fn wait_until(&self, until: Instant) -> bool {
         self.open.call.core.wait_readable(until.min(self.open.deadline)) || until >= self.open.deadline
     }

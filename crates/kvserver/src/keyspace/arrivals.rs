@@ -1,5 +1,5 @@
 //! `Arrivals`: the last moves that have brought slots to this shard. A key of such a slot may have
-//! changed in another shard, so a `WATCH` from before the move cannot be judged. All other keys can.
+//! changed in another shard, so a `WATCH` from before the move cannot be judged.
 
 use std::collections::VecDeque;
 

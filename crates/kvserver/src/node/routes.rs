@@ -300,8 +300,8 @@ impl Node {
         if is_over { read() } else { None }
     }
 
-    /// Waits for the [final answers](Node::final_answers) to a batch whose call has failed. `None` if
-    /// they are not known until `deadline`, or the leader of `term` stays.
+    /// Waits for the [final answers](Node::final_answers) to a batch whose call has failed. `None`
+    /// if they are not known until `deadline`, or the leader of `term` stays.
     pub(super) fn settle<A>(
         &self,
         logged: impl Fn() -> Option<A>,

@@ -50,7 +50,7 @@ pub(crate) trait Link: Send + Sync {
     /// An index that no answer of this node has gone beyond so far.
     fn shown_index(&self) -> u64;
 
-    /// How many members are known to have an entry on disk. A follower waits for the leader's report.
+    /// How many members are known to have an entry on disk. A follower waits for the leader.
     fn members_with(&self, index: u64) -> usize;
 
     fn evicted_keys(&self) -> u64;

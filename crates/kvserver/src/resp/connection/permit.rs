@@ -78,7 +78,7 @@ impl Serving<'_> {
         Ok(())
     }
 
-    /// Asks the leader for the users, because this node may lack changes of them. The request itself
+    /// Asks the leader for the users, because this node may lack changes of them. The request
     /// gets what is left of the deadline.
     fn await_users(&mut self) -> Result<Arc<Directory>, KvError> {
         let began = time::now();
