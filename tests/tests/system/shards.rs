@@ -336,7 +336,7 @@ fn all_types_move_with_their_expiry_while_large_values_change() {
     shards.kvctl("move 15495 --to 0");
     expect(&mut shards.plain(0), &["SET {a}none 1 => OK", "DEL {a}none => 1"]);
     shards.kvctl("move 15495 --to 1");
-    expect(&mut client, &["MULTI => OK", "GET {a}none => QUEUED", "EXEC => nil"]);
+    expect(&mut client, &["MULTI => OK", "GET {a}none => QUEUED", "EXEC => EXECABORT..."]);
 }
 
 #[test]
