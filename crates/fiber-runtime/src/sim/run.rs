@@ -6,19 +6,20 @@ use std::sync::Arc;
 
 use crossbeam_deque::Worker as Deque;
 
-use crate::engine::config::Config;
+use crate::engine::config::{Config, DEFAULT_STACK};
 use crate::engine::fiber::{JoinError, Placement, SpawnOptions, Spawner, spawn_unchecked};
 use crate::engine::scheduler::port::Port;
 use crate::engine::scheduler::shared::Shared;
 use crate::engine::scheduler::simulated::SimState;
 use crate::engine::scheduler::worker::Worker;
-use crate::engine::stack::overflow;
+use crate::engine::stack::{self, overflow};
 use crate::spawning::CancelToken;
 
 /// One simulation, reproducible from its seed. See the [module's documentation](super).
 #[derive(Debug)]
 pub struct Sim {
     seed: u64,
+    stack_class: u8,
     trace: Cell<u64>,
     steps: Cell<u64>,
 }
@@ -27,7 +28,14 @@ impl Sim {
     /// A simulation in which everything random follows from `seed`.
     pub fn new(seed: u64) -> Self {
         crate::hook::link();
-        Sim { seed, trace: Cell::new(0), steps: Cell::new(0) }
+        Sim { seed, stack_class: stack::class_of(DEFAULT_STACK), trace: Cell::new(0), steps: Cell::new(0) }
+    }
+
+    /// Sets the bytes of each fiber's stack, as [`Builder::stack_size`](crate::Builder::stack_size)
+    /// does for a runtime.
+    #[must_use]
+    pub fn stack_size(self, bytes: usize) -> Self {
+        Sim { stack_class: stack::class_of(bytes), ..self }
     }
 
     /// Runs `body` as the first fiber until it returns. Fibers that are left then are cancelled and
@@ -46,7 +54,7 @@ impl Sim {
     {
         overflow::install();
         crate::panic_hook::install();
-        let config = Config::for_simulation();
+        let config = Config { stack_class: self.stack_class, ..Config::for_simulation() };
         crate::profile::warn(&config);
         let port = Port::acquire();
         let fresh = Deque::new_fifo();

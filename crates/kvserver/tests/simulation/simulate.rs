@@ -6,6 +6,7 @@ use std::time::Duration;
 use fiber_runtime::sim::{Sim, network};
 use fiber_runtime::sync::channel::{Sender, bounded};
 use fiber_runtime::{JoinError, scope, spawn, time};
+use kvserver::config::Settings;
 
 use crate::trace::{self, Trace};
 
@@ -20,7 +21,7 @@ pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(60);
 pub(crate) fn simulate(seed: u64, body: impl FnOnce() + Send) -> Trace {
     trace::install();
     let run = move || {
-        let sim = Sim::new(seed);
+        let sim = Sim::new(seed).stack_size(Settings::default().stack_bytes);
         kvserver::node::sim::shrink_limits(0);
         sim.run(|| {
             trace::start_clock();
