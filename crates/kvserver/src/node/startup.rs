@@ -50,6 +50,8 @@ const FRAME_OVERHEAD: usize = 64 << 10;
 const SMALLEST_SEGMENT: Tunable = Tunable::new(4 << 20, &[32 << 10]);
 /// Alignment of the batches of the log.
 const BLOCK_BYTES: Tunable = Tunable::new(4096, &[512]);
+/// A snapshot is due after so many entries, however small they are.
+const SNAPSHOT_ENTRIES: Tunable = Tunable::new(1_000_000, &[1_000_000, 50]);
 /// Size of the parts in which a snapshot is sent.
 const CHUNK_BYTES: Tunable = Tunable::new(1 << 20, &[1 << 20, 2 << 10]);
 
@@ -333,6 +335,7 @@ pub(super) fn replica_config(
     let mut replica = ReplicaConfig::new(id, voters, path);
     replica.tick = settings.tick_ms;
     replica.snapshot_log_bytes = settings.snapshot_log_bytes as u64;
+    replica.snapshot_entries = SNAPSHOT_ENTRIES.get() as u64;
     // Whole segments are removed, so several must fit into what is kept.
     let smallest = SMALLEST_SEGMENT.get() as u64;
     replica.segment_bytes = (replica.snapshot_log_bytes / 4).clamp(smallest, replica.segment_bytes);

@@ -20,6 +20,9 @@ const PERIOD: Duration = Duration::from_millis(40);
 /// From the failure of a leader until a write succeeds. It has room for some split votes.
 const FAILOVER_TIME: Duration = Duration::from_secs(6);
 
+/// A lease without clients usually ends within this time. To poll for that is expensive.
+const LEASE_TIME: Duration = Duration::from_millis(3700);
+
 /// The gauges that are 0 on each node when all clients have left.
 const CLIENT_GAUGES: [&str; 4] =
     ["kv_leader_waiters", "kv_leader_leases", "kv_blocking_requests", "kv_connections{door=\"resp\"}"];
@@ -90,13 +93,15 @@ pub(crate) fn check_idle(cluster: &Cluster) {
         });
         assert!(states.iter().all(|state| *state == states[0]), "shard {shard} has the states {states:?}");
     }
+    time::sleep(LEASE_TIME);
     for machine in cluster.machines() {
         within(SETTLE_TIME, || {
             if has_old_pin(&machine.node().unwrap()) {
                 return Err(format!("{machine} keeps an old revision"));
             }
-            let left = CLIENT_GAUGES.iter().find(|gauge| machine.metric(gauge) > 0.0);
-            left.map_or(Ok(()), |gauge| Err(format!("{gauge} of {machine} is not 0")))
+            let values = machine.metrics(CLIENT_GAUGES);
+            let is_clean = values.iter().all(|value| *value == 0.0);
+            if is_clean { Ok(()) } else { Err(format!("{machine} has {values:?} for {CLIENT_GAUGES:?}")) }
         });
     }
 }

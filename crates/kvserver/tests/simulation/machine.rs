@@ -208,15 +208,23 @@ impl Machine {
     /// The sum of the samples of `/metrics` that begin with `name`.
     #[track_caller]
     pub(crate) fn metric(&self, name: &str) -> f64 {
+        self.metrics([name])[0]
+    }
+
+    /// The same for several names, from one scrape.
+    #[track_caller]
+    pub(crate) fn metrics<const N: usize>(&self, names: [&str; N]) -> [f64; N] {
         let scrape = |node: &Node| {
             let mut page = String::new();
             node.metrics(&mut page);
             page
         };
         let page = self.ask(scrape).expect("the node runs");
-        let samples = page.lines().filter(|line| line.starts_with(name));
-        let values = samples.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap());
-        values.reduce(|sum, value| sum + value).unwrap_or_else(|| panic!("{self} has no metric {name}"))
+        names.map(|name| {
+            let samples = page.lines().filter(|line| line.starts_with(name));
+            let values = samples.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap());
+            values.reduce(|sum, value| sum + value).unwrap_or_else(|| panic!("{self} has no metric {name}"))
+        })
     }
 
     #[track_caller]

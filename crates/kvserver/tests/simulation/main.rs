@@ -22,3 +22,7 @@ mod seeds;
 mod simulate;
 mod trace;
 mod workloads;
+
+/// The allocator of the program `kvserver`.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

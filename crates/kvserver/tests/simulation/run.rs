@@ -14,7 +14,7 @@ use kvserver::node::sim::shrink_limits;
 use crate::cluster::{Cluster, Layout};
 use crate::draw::{below, one_in, pick};
 use crate::simulate::{SETTLE_TIME, concurrently, simulate, within};
-use crate::trace::Trace;
+use crate::trace::{self, Trace};
 use crate::workloads::WORKLOADS;
 use crate::{faults, invariants};
 
@@ -30,13 +30,17 @@ pub(crate) struct Run {
     pub(crate) request_timeout: Duration,
     /// Whether keys with a TTL may be evicted.
     pub(crate) evicts: bool,
-    is_on: Spin<bool>,
+    ended: Spin<Option<Duration>>,
 }
 
 impl Run {
     /// Whether clients are to go on. After that the cluster is healthy, and stays so.
     pub(crate) fn is_on(&self) -> bool {
-        self.is_on.lock(|is_on| *is_on)
+        self.ended().is_none()
+    }
+
+    pub(crate) fn ended(&self) -> Option<Duration> {
+        self.ended.lock(|ended| *ended)
     }
 }
 
@@ -53,7 +57,7 @@ pub(crate) fn run(seed: u64) -> Trace {
                 run.cluster.await_health();
                 run.cluster.await_moves();
                 time::sleep(CALM_TIME);
-                run.is_on.lock(|is_on| *is_on = false);
+                run.ended.lock(|ended| *ended = Some(trace::now()));
             }
             1 => invariants::observe(&run),
             _ => {
@@ -94,5 +98,5 @@ fn start() -> Run {
     for (index, tag) in TAGS.iter().enumerate().filter(|(index, _)| index % shards > 0) {
         within(SETTLE_TIME, || cluster.move_slot(tag, index % shards));
     }
-    Run { cluster, request_timeout, evicts: shards == 1 && one_in(4), is_on: Spin::new(true) }
+    Run { cluster, request_timeout, evicts: shards == 1 && one_in(4), ended: Spin::new(None) }
 }

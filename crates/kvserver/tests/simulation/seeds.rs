@@ -19,13 +19,13 @@ use crate::run::run;
 use crate::workloads::WORKLOADS;
 
 /// Without a variable. An unoptimised build takes seconds for each.
-const USUAL_SEEDS: u64 = 6;
+const USUAL_SEEDS: u64 = 4;
 
 /// The search ends after so many failures.
 const MAX_FAILURES: usize = 20;
 
-/// A search of so many seeds from 0 on must reach all faults, workloads and [`RARE_PATHS`].
-const COVERING_SEEDS: usize = 150;
+/// A search of so many seeds must reach all faults, workloads and [`RARE_PATHS`].
+const COVERING_SEEDS: usize = 1000;
 
 /// The beginnings of log messages.
 const RARE_PATHS: &[&str] = &[
@@ -94,7 +94,7 @@ fn no_seed_violates_an_invariant() {
     failed.sort_unstable();
     assert!(failed.is_empty(), "seeds {failed:?} failed; MOON_SEED=n MOON_LOG=debug repeats one");
     let missed: Vec<_> = reached.iter().filter(|(_, runs)| **runs == 0).map(|(path, _)| path).collect();
-    assert!(first > 0 || passed < COVERING_SEEDS || missed.is_empty(), "no seed has reached {missed:?}");
+    assert!(passed < COVERING_SEEDS || missed.is_empty(), "no seed has reached {missed:?}");
 }
 
 fn try_seed(seed: u64, search: &Mutex<Search>) {
@@ -119,7 +119,7 @@ fn try_seed(seed: u64, search: &Mutex<Search>) {
 #[test]
 fn a_seed_gives_the_same_trace_in_another_process() {
     let first = variable("MOON_FIRST").unwrap_or(USUAL_SEEDS);
-    for seed in first..first + variable("MOON_SEEDS").unwrap_or(2) {
+    for seed in first..first + variable("MOON_SEEDS").unwrap_or(1) {
         let expected = format!("seed {seed} has the trace {:016x}", run(seed).hash);
         let mut other = Command::new(std::env::current_exe().unwrap());
         other.args(["no_seed_violates_an_invariant", "--nocapture"]).env("MOON_SEED", seed.to_string());

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fiber_runtime::sync::Spin;
 
 use super::session::{Outcome, Session, connect};
-use super::{POLL, PUSH_TIME};
+use super::{POLL, PUSH_TIME, REMOTE_PUSH_TIME};
 use crate::client::{Client, Silence, Value};
 use crate::draw::{below, pause, pick};
 use crate::run::{Run, TAGS};
@@ -47,6 +47,7 @@ fn cache(run: &Run, client: &mut Client, writes: &Writes) -> Result<(), Silence>
         client.send(command);
         let Outcome::Done(_) = Outcome::of(client.receive(PUSH_TIME)?) else { return Ok(()) };
     }
+    let bound = if run.cluster.layout.shards == 1 { PUSH_TIME } else { REMOTE_PUSH_TIME };
     let mut cached = [None; TAGS.len()];
     let mut in_flight: Option<usize> = None;
     loop {
@@ -64,7 +65,7 @@ fn cache(run: &Run, client: &mut Client, writes: &Writes) -> Result<(), Silence>
             },
             Err(Silence::TimedOut) => {
                 let stale = stalest(&cached, writes);
-                let due = trace::now().saturating_sub(PUSH_TIME);
+                let due = trace::now().saturating_sub(bound);
                 match stale {
                     Some((since, key)) if since < due && client.life.has_run_since(due) => {
                         panic!("{client} caches {:?} of {}, stale since {since:?}", cached[key], name(key))

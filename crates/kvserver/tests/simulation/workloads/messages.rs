@@ -70,15 +70,18 @@ fn subscribe(run: &Run, mut client: Client, messages: &Spin<Vec<Message>>) -> Op
                 subscription.received.push(message.items().last().unwrap().number())
             }
             Err(Silence::TimedOut) => {
-                let missing =
-                    messages.lock(|all| subscription.missing(all).first().map(|it| (*it, all[*it].ended)));
+                let missing = messages.lock(|all| subscription.missing(all));
+                if missing.is_empty() && !run.is_on() {
+                    return Some(subscription);
+                }
                 let due = trace::now().saturating_sub(PUSH_TIME);
-                match missing {
-                    Some((number, ended)) if ended < due && client.life.has_run_since(due) => {
-                        panic!("{client} is connected, and lacks message {number} of {ended:?}")
-                    }
-                    None if !run.is_on() => return Some(subscription),
-                    _ => {}
+                for number in missing {
+                    let (shard, ended) = messages.lock(|all| (all[number].shard, all[number].ended));
+                    // The messages of a shard that is not reached come when it is back.
+                    let is_reached =
+                        shard == client.machine.shard || run.ended().is_some_and(|end| end < due);
+                    let is_late = is_reached && ended < due && client.life.has_run_since(due);
+                    assert!(!is_late, "{client} is connected, and lacks message {number} of {ended:?}");
                 }
             }
             _ => {

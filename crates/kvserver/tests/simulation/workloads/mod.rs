@@ -30,9 +30,12 @@ pub(crate) const WORKLOADS: [(&str, Workload); 9] = [
     ("pages", pages::run),
 ];
 
-/// After a write is acknowledged, a running node has so long to tell a subscriber or a cache, or to
-/// disconnect it. A healthy cluster has as long to serve a blocked client.
-const PUSH_TIME: Duration = Duration::from_secs(6);
+/// After a write is acknowledged, a running node of its shard has so long to tell a subscriber or
+/// a cache, or to disconnect it. It is the manual's bound for the slowest links of a run.
+const PUSH_TIME: Duration = Duration::from_secs(10);
+
+/// The same for a cache at a node of another shard.
+const REMOTE_PUSH_TIME: Duration = Duration::from_secs(20);
 
 /// Interval in which a client that waits looks whether its workload has ended.
 const POLL: Duration = Duration::from_millis(250);

@@ -138,7 +138,7 @@ impl Queue<'_> {
         }
         let mut left = self.list(self.kind.waiting);
         while !left.is_empty() {
-            left = within(2 * PUSH_TIME, || {
+            left = within(PUSH_TIME, || {
                 let waiting = self.list(self.kind.waiting);
                 let problem = || format!("consumers wait beside the jobs {left:?} of {}", self.key);
                 (waiting != left).then_some(waiting).ok_or_else(problem)

@@ -22,7 +22,7 @@ pub(super) fn run(run: &Run) {
                 pause(1..600);
             }
             let entries = ask_healthy(run, &format!("XRANGE {key} - +")).items().to_vec();
-            return end.lock(|end| *end = Some((entries, trace::now() + 2 * PUSH_TIME)));
+            return end.lock(|end| *end = Some((entries, trace::now() + PUSH_TIME)));
         }
         follow(run, &key, |seen| {
             let Some((entries, deadline)) = end.lock(|end| end.clone()) else { return false };

@@ -46,7 +46,7 @@ fn watch(run: &Run, key: &str, acknowledged: &Spin<usize>) {
         if last.is_none_or(|last| last >= acknowledged.lock(|highest| *highest)) {
             return ControlFlow::Break(());
         }
-        let deadline = *deadline.get_or_insert(trace::now() + 2 * PUSH_TIME);
+        let deadline = *deadline.get_or_insert(trace::now() + PUSH_TIME);
         assert!(trace::now() < deadline, "a watch of {key} reports nothing after {last:?}");
         ControlFlow::Continue(())
     };
