@@ -1,16 +1,13 @@
 //! A cluster of real `kvserver` processes on this machine, in a temporary folder, on free ports.
 //!
-//! Three clusters run at a time, because most of them wait for an election or a timeout. More
-//! clusters would affect each other's measurements: lock files make the tests that start one wait
-//! for the others, in this process and in other ones. When a test fails, the ends of the nodes'
-//! logs are printed.
+//! A cluster waits for its [turn](crate::turn). When a test fails, the ends of the nodes' logs are
+//! printed.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, TryLockError};
+use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
@@ -18,16 +15,14 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::http;
-use crate::process::{Process, program, program_folder};
+use crate::process::{Process, program};
 use crate::proxy::Proxy;
 use crate::resp::Client;
+use crate::turn::take_turn;
 use crate::wait::{wait_for, wait_until};
 
 /// Time limit for every step of a healthy cluster on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(30);
-
-/// The number of clusters that run at the same time.
-const CLUSTERS_AT_A_TIME: usize = 3;
 
 /// The `cluster_port_offset` of [`Cluster::start_shards`].
 pub const CLUSTER_PORT_OFFSET: u16 = 1;
@@ -115,7 +110,6 @@ pub struct Cluster {
     /// The proxy from the first node to the second.
     proxies: BTreeMap<(usize, usize), Proxy>,
     folder: TempDir,
-    _turn: Arc<File>,
 }
 
 impl Cluster {
@@ -132,19 +126,14 @@ impl Cluster {
         cluster
     }
 
-    /// Starts the nodes of several clusters that can be shards. They take one turn together.
+    /// Starts the nodes of several clusters that can be shards.
     ///
     /// # Panics
     /// As [`Cluster::prepare`].
     pub fn start_shards(count: usize, options: &Options) -> Vec<Cluster> {
-        program("kvserver"); // Built before the turn begins.
-        let turn = Arc::new(take_turn());
         let start = |shard| {
             let options = options.clone().set("cluster", format!("shard{shard}"));
-            let mut cluster = Cluster::prepare_in(
-                &options.set("cluster_port_offset", CLUSTER_PORT_OFFSET),
-                Arc::clone(&turn),
-            );
+            let mut cluster = Cluster::prepare(&options.set("cluster_port_offset", CLUSTER_PORT_OFFSET));
             (0..cluster.len()).for_each(|node| cluster.start_node(node));
             cluster
         };
@@ -157,10 +146,7 @@ impl Cluster {
     /// If there is no temporary folder or no free port.
     pub fn prepare(options: &Options) -> Cluster {
         program("kvserver"); // Built before the turn begins.
-        Cluster::prepare_in(options, Arc::new(take_turn()))
-    }
-
-    fn prepare_in(options: &Options, turn: Arc<File>) -> Cluster {
+        take_turn();
         let with_cluster_port = || loop {
             let (plain, next) = (free_address(), free_address());
             if next.port() == plain.port() + CLUSTER_PORT_OFFSET {
@@ -182,7 +168,7 @@ impl Cluster {
         }
         let conf = folder.path().join("cluster.conf");
         let processes = addresses.iter().map(|_| None).collect();
-        let cluster = Cluster { addresses, processes, conf, proxies, folder, _turn: turn };
+        let cluster = Cluster { addresses, processes, conf, proxies, folder };
         let write = |path: &Path, text: String| fs::write(path, text).expect("a conf file can be written");
         write(&cluster.conf, cluster.conf_text(options, None));
         for node in 0..options.nodes {
@@ -408,26 +394,6 @@ impl Drop for Cluster {
                 eprintln!("--- end of the log of node {node}\n{log}");
             }
         }
-    }
-}
-
-/// Waits until fewer than [`CLUSTERS_AT_A_TIME`] other clusters run. The lock is released when the
-/// file is closed.
-fn take_turn() -> File {
-    let files = (0..CLUSTERS_AT_A_TIME).map(|turn| {
-        let path = program_folder().join(format!("moon-cluster-{turn}.lock"));
-        File::create(&path).unwrap_or_else(|error| panic!("cannot create {}: {error}", path.display()))
-    });
-    let mut files: Vec<File> = files.collect();
-    loop {
-        for turn in 0..files.len() {
-            match files[turn].try_lock() {
-                Ok(()) => return files.swap_remove(turn),
-                Err(TryLockError::WouldBlock) => {}
-                Err(TryLockError::Error(error)) => panic!("cannot lock the file of turn {turn}: {error}"),
-            }
-        }
-        std::thread::sleep(Duration::from_millis(10));
     }
 }
 

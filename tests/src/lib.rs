@@ -6,6 +6,7 @@
 //! - [`proxy`]: a TCP proxy with faults on request.
 //! - [`history`], [`models`], [`linearizability`]: the replies that clients got, the allowed ones,
 //!   and the check.
+//! - [`turn`]: the cap on tests that start nodes.
 //! - [`wait`]: waits for a state, with a deadline.
 #![forbid(unsafe_code)]
 
@@ -17,6 +18,7 @@ pub mod models;
 pub mod process;
 pub mod proxy;
 pub mod resp;
+pub mod turn;
 pub mod wait;
 pub mod workload;
 

@@ -16,6 +16,7 @@ thread_local! {
 
 /// Waits until the calling test may start nodes. Call it on the test's own thread, which keeps the
 /// turn until it ends. So a test with several clusters takes one turn, and cannot wait for itself.
+#[allow(unreachable_pub, reason = "the module is private where it is included")]
 pub fn take_turn() {
     TURN.with(|turn| {
         turn.get_or_init(lock_a_file);

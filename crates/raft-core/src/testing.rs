@@ -1,11 +1,15 @@
 //! The runtimes of unit tests.
 
+#[path = "../../../tests/src/turn.rs"]
+mod turn;
+
 use std::io;
 
 use fiber_runtime::{Builder, Runtime};
 
-/// Starts a runtime.
+/// Starts a runtime for replicas on the real clock, when it is the test's turn.
 pub(crate) fn start(builder: Builder) -> io::Result<Runtime> {
+    turn::take_turn();
     // SAFETY: no fiber waits while it uses a thread-local.
     unsafe { builder.start() }
 }

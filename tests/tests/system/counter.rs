@@ -22,6 +22,7 @@ fn free_ports() -> u16 {
 fn counter_example_keeps_its_sum_when_its_leader_is_killed() {
     let program = program_folder().join("examples/counter");
     assert!(program.is_file(), "build it: cargo build -p raft-core --example counter");
+    moon_tests::turn::take_turn();
     let (folder, port) = (tempfile::tempdir().unwrap(), free_ports());
     let start = |node: u16| {
         let mut command = Command::new(&program);

@@ -18,6 +18,8 @@ mod monitoring;
 mod operator;
 mod prompt;
 mod shards;
+#[path = "../../../../tests/src/turn.rs"]
+mod turn;
 
 use std::io::{BufRead, BufReader, Read, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -39,6 +41,8 @@ struct Place {
 /// such a port before a node listens there.
 fn free_listeners(count: usize) -> Vec<TcpListener> {
     static NEXT: AtomicU16 = AtomicU16::new(0);
+    // Every test with nodes comes here first.
+    turn::take_turn();
     let first = std::process::id() as u16 % 1000 * 20;
     let ports = std::iter::repeat_with(|| 12_000 + (first + NEXT.fetch_add(1, Ordering::Relaxed)) % 20_000);
     ports.filter_map(|port| TcpListener::bind(("127.0.0.1", port)).ok()).take(count).collect()
