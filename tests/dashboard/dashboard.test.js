@@ -12,14 +12,14 @@ const SECRET = "confidential";
 let cluster, browser, page, leader, watched, other;
 const answers = [], complaints = [];
 
-const text = (selector, timeout = 30000) => page.locator(selector).innerText({ timeout });
+const text = selector => page.locator(selector).innerText({ timeout: 1000 });
 const tile = title => `.tile:has(h2:text-is("${title}"))`;
 const row = node => `#members tr:has-text("Node ${node.id}")`;
 const history = async node => (await fetch(`${node.url}history`)).json();
 
 function shows(selector, pattern) {
   return waitFor(`${pattern} in ${selector}`, async () => {
-    assert.match(await text(selector, 1000), pattern);
+    assert.match(await text(selector), pattern);
     return true;
   });
 }

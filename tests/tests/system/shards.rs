@@ -24,8 +24,7 @@ impl Shards {
         let mut all = Cluster::start_shards(count, &options);
         for cluster in &mut all {
             let leader = cluster.wait_for_leader();
-            let mut client = Client::new(cluster.addresses(leader).resp, PATIENCE);
-            wait_until("an empty cluster", PATIENCE, || call(&mut client, "FLUSHALL") == "OK");
+            assert_eq!(call(&mut cluster.client(leader), "FLUSHALL"), "OK");
         }
         Shards(all)
     }
@@ -319,10 +318,8 @@ fn all_types_move_with_their_expiry_while_large_values_change() {
         });
         let done = Done(&is_done);
         for to in [1, 0, 1] {
-            shards.kvctl(&format!("move 15495 --to {to}"));
-            // A report has no count for a shard that answers late.
-            let count = || shards.kvctl("list")["shards"][1 - to]["keys"].as_u64();
-            assert_eq!(wait_for("a count", PATIENCE, count), 0);
+            let report = shards.kvctl(&format!("move 15495 --to {to}"));
+            assert_eq!(report["shards"][1 - to]["keys"], 0, "{report}");
             assert_eq!(pipeline(&mut client, questions.map(str::to_owned)), before);
         }
         drop(done);
@@ -469,7 +466,7 @@ fn the_retry_of_a_shared_change_is_not_acknowledged_before_all_shards_have_it() 
 fn a_node_that_has_lost_its_disk_does_not_take_its_shard_for_the_cluster() {
     let mut shards = Shards::joined(2, Options::nodes(3));
     shards.kvctl("move 15495 --to 1");
-    wait_until("both keys", PATIENCE, || call(&mut shards.plain(0), "MSET a 1 b 2") == "OK");
+    expect(&mut shards.plain(0), &["MSET a 1 b 2 => OK"]);
     let cluster = &mut shards.0[1];
     let node = (wait_for("a leader", PATIENCE, || cluster.leader()) + 1) % 3;
     cluster.kill(node);
@@ -501,16 +498,13 @@ fn a_full_target_keeps_the_slots_at_their_source_and_says_why() {
 #[test]
 fn nothing_is_lost_or_doubled_from_one_shard_to_three_and_back_to_two_while_leaders_die() {
     const KEYS: u64 = 64;
-    // A request waits for some elections. These must not fail because the machine is busy.
-    let mut shards = Shards::start(4, Options::nodes(3).set("election_ms", 1000));
+    let mut shards = Shards::start(4, Options::nodes(3));
     // No node of the last shard is killed: a client of a killed node gets no
     // reply.
     let address = shards.0[3].addresses(0).resp;
     let mut client = shards.plain(0);
-    wait_until("the keys", PATIENCE, || {
-        let writes = (0..3000).map(|number| format!("SET key{number} {number:0100}"));
-        pipeline(&mut client, writes).iter().all(|reply| text(reply) == "OK")
-    });
+    let writes = (0..3000).map(|number| format!("SET key{number} {number:0100}"));
+    assert!(pipeline(&mut client, writes).iter().all(Reply::is_ok));
     shards.kvctl("enable");
     (1..4).for_each(|shard| drop(shards.add(shard)));
     let (is_done, written) = (AtomicBool::new(false), AtomicU64::new(0));

@@ -55,18 +55,6 @@ fn reported(place: &Place, arguments: &str) -> Value {
     serde_json::from_str(&printed(place, &format!("{arguments} --json"))).unwrap()
 }
 
-/// The output of a command that fails while a node answers late.
-fn once_healthy(place: &Place, arguments: &str) -> String {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let output = place.kvctl(&Vec::from_iter(arguments.split(' ')));
-        if output.status.success() {
-            return String::from_utf8(output.stdout).unwrap();
-        }
-        assert!(Instant::now() < deadline, "{arguments}: {}", text(&output));
-    }
-}
-
 fn column(report: &Value, name: &str) -> Value {
     report["shards"].as_array().unwrap().iter().map(|shard| shard[name].clone()).collect()
 }
@@ -107,12 +95,8 @@ fn a_cluster_gets_a_shard_and_loses_it_again() {
 
     let report = reported(&second, "shard rebalance");
     assert_eq!(column(&report, "slots"), json!(["0-8191", "8192-16383"]));
-    // A report has no count for a shard that answers late.
-    wait_until("all counts", || {
-        let keys = column(&reported(&second, "shard list"), "keys");
-        let sum: Option<u64> = keys.as_array().unwrap().iter().map(Value::as_u64).sum();
-        sum.inspect(|sum| assert_eq!(*sum, 100)).is_some()
-    });
+    let keys: Option<u64> = column(&report, "keys").as_array().unwrap().iter().map(Value::as_u64).sum();
+    assert_eq!(keys, Some(100), "{report}");
     let report = reported(&first, "shard move 0-9,20 --to 1");
     assert_eq!(column(&report, "slots"), json!(["10-19,21-8191", "0-9,20,8192-16383"]));
 
@@ -121,7 +105,7 @@ fn a_cluster_gets_a_shard_and_loses_it_again() {
     assert_fails(&first.kvctl(&["shard", "move", "", "--to", "1"]), 2, "names no slot");
     assert_fails(&first.kvctl(&["shard", "remove", "0"]), 1, "cannot be removed");
     let nobody = format!("{host}:11009");
-    assert_fails(&first.kvctl(&["shard", "add", &nobody, "--timeout-ms", "4000"]), 1, "does not answer");
+    assert_fails(&first.kvctl(&["shard", "add", &nobody, "--timeout-ms", "300"]), 1, "does not answer");
 
     // The shard that leaves may be the one that is asked.
     for place in [&second, &first] {
@@ -187,7 +171,7 @@ fn a_rebalance_outlasts_kvctl_and_the_nodes() {
 #[test]
 fn one_command_starts_all_shards_and_starts_them_again() {
     let host = own_host();
-    let place = place_at(&host, 2, "election_ms=1000\nrequest_timeout_ms=20000\n");
+    let place = place_at(&host, 2, "");
     let (cluster, rows) = start_all(&place, &["--shards", "2"]);
     assert_eq!(rows.len(), 4, "{rows:?}");
     assert_eq!(rows[3][..2], ["1", "1"]);
@@ -198,10 +182,9 @@ fn one_command_starts_all_shards_and_starts_them_again() {
     assert!(ask(&rows[3][5], "INFO cluster").contains("cluster_enabled:1"));
 
     for command in ["status", "top --count 1 --interval 10ms"] {
-        let table = once_healthy(&place, command);
+        let table = printed(&place, command);
         assert!(table.contains("shard 1 (moon-1), slots: 8192") && table.contains(&rows[3][3]), "{table}");
-        let report: Value =
-            serde_json::from_str(&once_healthy(&place, &format!("{command} --json"))).unwrap();
+        let report = reported(&place, command);
         assert_eq!(column(&report, "id"), json!([0, 1]));
         assert_eq!(report["shards"][1]["nodes"][1]["address"], rows[3][3]);
         assert_eq!(report["nodes"][1]["address"], rows[1][3]);
