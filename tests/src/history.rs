@@ -162,6 +162,11 @@ impl<I, O> Recorder<I, O> {
         self.lock().len()
     }
 
+    /// How the operations have ended so far.
+    pub fn tally(&self) -> Tally {
+        self.lock().tally()
+    }
+
     /// Whether none was.
     pub fn is_empty(&self) -> bool {
         self.lock().is_empty()

@@ -190,22 +190,6 @@ impl Process {
         number.unwrap_or_else(|| panic!("no {name} of process {}", self.pid()))
     }
 
-    /// Returns how often its threads have gone to sleep so far. This equals the number of their
-    /// wake-ups.
-    ///
-    /// # Panics
-    /// If the process is gone.
-    #[track_caller]
-    pub fn sleeps(&self) -> u64 {
-        let threads = fs::read_dir(format!("/proc/{}/task", self.pid())).expect("the process runs");
-        let sleeps = threads.flatten().filter_map(|thread| {
-            let text = fs::read_to_string(thread.path().join("status")).ok()?;
-            let line = text.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?;
-            line.trim().parse::<u64>().ok()
-        });
-        sleeps.sum()
-    }
-
     fn end(&mut self) {
         // Errors do not matter here: the process is a child of this one, or has ended already.
         let _ = self.child.kill();

@@ -193,6 +193,11 @@ impl Recorded {
         self.recorder.len()
     }
 
+    /// Operations that have got their reply so far.
+    pub fn returned(&self) -> usize {
+        self.recorder.tally().returned
+    }
+
     /// Whether none was.
     pub fn is_empty(&self) -> bool {
         self.len() == 0

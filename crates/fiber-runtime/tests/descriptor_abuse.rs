@@ -265,9 +265,8 @@ fn a_server_without_descriptors_waits_and_recovers() {
     if let Some(role) = role() {
         return serve(&role);
     }
-    // Attempts in half a second: pauses grow from 5 ms to 500 in an acceptor, and are a millisecond
-    // where accept itself is called again and again. Without a pause there are a hundred thousand.
-    for (role, most) in [("acceptor", 100), ("native", 1000), ("hooked", 1000)] {
+    // The shortest pause between two attempts. A slow machine only makes it longer.
+    for (role, pause_us) in [("acceptor", 5000), ("native", 500), ("hooked", 500)] {
         let (mut server, address) = Server::start(role);
         let mut clients: Vec<_> = (0..100)
             .map(|_| {
@@ -288,10 +287,12 @@ fn a_server_without_descriptors_waits_and_recovers() {
             std::thread::sleep(Duration::from_millis(10));
         }
         assert!((20..64).contains(&count), "{role}: {count} of 100 connections with 64 descriptors");
+        let began = Instant::now();
         let before = server.report();
         std::thread::sleep(Duration::from_millis(500));
         let after = server.report();
-        assert!(after.0 - before.0 <= most, "{role}: {} attempts in half a second", after.0 - before.0);
+        let pauses = Duration::from_micros(pause_us) * u32::try_from(after.0 - before.0).unwrap();
+        assert!(began.elapsed() >= pauses, "{role}: {} attempts without a pause", after.0 - before.0);
         assert!(after.1 > before.1, "{role}: the other fiber does not run");
         // Those that are served go, a few at a time, and the others take their places.
         let patience = Instant::now() + PATIENCE;

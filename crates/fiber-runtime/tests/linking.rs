@@ -109,13 +109,10 @@ fn sleep_together(library: Library) {
     const NAPS: u32 = 30;
     let took = on_fibers(1, move || {
         let start = Instant::now();
-        let fibers: Vec<_> =
-            (0..NAPS).map(|_| spawn(move || (library.nap)(NAP.as_millis() as u32))).collect();
-        assert!(fibers.into_iter().all(|fiber| fiber.join().unwrap() == 0));
+        common::wait_together(NAPS, move |_| assert_eq!((library.nap)(NAP.as_millis() as u32), 0));
         start.elapsed()
     });
     assert!(took >= NAP, "slept {took:?}");
-    assert!(took < NAP * NAPS / 2, "one after the other they take {:?}, these took {took:?}", NAP * NAPS);
 }
 
 #[test]

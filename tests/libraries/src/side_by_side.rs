@@ -6,6 +6,7 @@
 use std::fmt;
 use std::panic::resume_unwind;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -67,6 +68,30 @@ impl Fibers {
             let report = runtime.stop(PATIENCE);
             assert!(report.is_clean(), "{report}");
         });
+        figures
+    }
+
+    /// As [`Fibers::run`], for pieces that wait.
+    ///
+    /// # Panics
+    /// If each worker has had only one piece in progress. As a benchmark, with `MOON_BENCH` set,
+    /// also if all pieces together take `target` or longer.
+    #[track_caller]
+    pub fn run_together(self, count: usize, target: Duration, work: impl Work) -> Figures {
+        let in_progress = AtomicUsize::new(0);
+        let most = Arc::new(AtomicUsize::new(0));
+        let seen = Arc::clone(&most);
+        let figures = self.run(count, move |number| {
+            let others = in_progress.fetch_add(1, Ordering::SeqCst);
+            seen.fetch_max(others + 1, Ordering::SeqCst);
+            let result = work(number);
+            in_progress.fetch_sub(1, Ordering::SeqCst);
+            result
+        });
+        assert!(most.load(Ordering::SeqCst) > self.workers, "one after the other: {figures:?}");
+        if std::env::var_os("MOON_BENCH").is_some() {
+            assert!(figures.elapsed < target, "the target is {target:?}: {figures:?}");
+        }
         figures
     }
 }

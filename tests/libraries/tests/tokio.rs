@@ -7,7 +7,7 @@ use std::io::{Read, Write};
 use std::mem::ManuallyDrop;
 use std::net::TcpListener;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::task::Poll;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -47,6 +47,14 @@ fn is_in_tokio() -> bool {
     Handle::try_current().is_ok()
 }
 
+/// Sleeps until `all` callers have arrived. It hangs if a sleep blocks their worker.
+async fn meet(arrived: &AtomicU32, all: u32) {
+    arrived.fetch_add(1, Ordering::SeqCst);
+    while arrived.load(Ordering::SeqCst) < all {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
 #[test]
 fn all_thread_locals_of_the_tokio_that_is_linked_have_been_looked_at() {
     let found = hook::private_thread_locals().unwrap();
@@ -67,6 +75,7 @@ fn a_hundred_fibers_of_a_worker_each_drive_a_runtime_of_their_own_at_once() {
     const PAUSE: Duration = Duration::from_millis(200);
     let elapsed = on_fibers(1, || {
         let began = Instant::now();
+        static ARRIVED: AtomicU32 = AtomicU32::new(0);
         let fibers: Vec<_> = (0..FIBERS)
             .map(|number| {
                 spawn(move || {
@@ -75,6 +84,7 @@ fn a_hundred_fibers_of_a_worker_each_drive_a_runtime_of_their_own_at_once() {
                             tokio::time::sleep(Duration::from_millis(1)).await;
                         }
                         tokio::time::sleep(PAUSE).await;
+                        meet(&ARRIVED, FIBERS).await;
                         let joined = tokio::spawn(async move { number }).await.unwrap();
                         assert_eq!(joined, number);
                     });
@@ -86,7 +96,6 @@ fn a_hundred_fibers_of_a_worker_each_drive_a_runtime_of_their_own_at_once() {
         began.elapsed()
     });
     assert!(elapsed >= PAUSE);
-    assert!(elapsed < PAUSE * FIBERS / 4, "one after the other: {elapsed:?}");
 }
 
 /// Sends back one line of each connection, in threads.
@@ -172,13 +181,13 @@ fn a_fiber_waits_for_a_runtime_of_threads_without_its_worker() {
     let threads = Arc::new(Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap());
     let shared = threads.clone();
     on_fibers(1, move || {
-        let began = Instant::now();
+        static ARRIVED: AtomicU32 = AtomicU32::new(0);
         let fibers: Vec<_> = (0..30)
             .map(|number| {
                 let threads = shared.clone();
                 spawn(move || {
                     let got = threads.block_on(async move {
-                        tokio::time::sleep(Duration::from_millis(100)).await;
+                        meet(&ARRIVED, 30).await;
                         tokio::spawn(async move { number }).await.unwrap()
                     });
                     assert_eq!(got, number);
@@ -186,8 +195,6 @@ fn a_fiber_waits_for_a_runtime_of_threads_without_its_worker() {
             })
             .collect();
         fibers.into_iter().for_each(|fiber| fiber.join().unwrap());
-        let elapsed = began.elapsed();
-        assert!(elapsed < Duration::from_millis(100 * 30 / 3), "one after the other: {elapsed:?}");
     });
     drop(threads);
 }

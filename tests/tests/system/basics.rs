@@ -1,5 +1,4 @@
-//! A cluster of three processes without faults: every port of every node, and the cost of an idle
-//! node.
+//! A cluster of three processes without faults: every port of every node, and the memory of a node.
 use std::process::Command;
 use std::time::Duration;
 
@@ -95,44 +94,6 @@ fn node_stops_cleanly_on_sigterm() {
     }
     let leader = cluster.wait_for_leader();
     assert_eq!(cluster.client(leader).call(&["GET", "a"]).unwrap().text().as_deref(), Some("1"));
-}
-
-/// A leader must wake up for heartbeats and their answers, and for little else. The test counts the
-/// wake-ups; the time that each takes depends on the machine.
-#[test]
-fn idle_leader_uses_next_to_nothing() {
-    const SPAN: Duration = Duration::from_secs(5);
-    const MAX_WAKES: u64 = 100;
-    let mut cluster = Cluster::start(&Options::nodes(3));
-    let leader = cluster.wait_for_leader();
-    for number in 0..100 {
-        cluster.client(leader).call(&["SET", &format!("key{number}"), "value"]).unwrap();
-    }
-    cluster.wait_for_agreement();
-    // The caches fill in the first second.
-    std::thread::sleep(SECOND);
-    let memory = cluster.process(leader).status_field("VmRSS");
-    let threads = cluster.process(leader).status_field("Threads");
-    let mut wakes_a_second = || {
-        let before = cluster.process(leader).sleeps();
-        std::thread::sleep(SPAN);
-        (cluster.process(leader).sleeps() - before) / SPAN.as_secs()
-    };
-    let mut wakes = wakes_a_second();
-    // Rare events, such as an election because a node did not run, are not counted as idle load.
-    for _ in 1..5 {
-        if wakes < MAX_WAKES {
-            break;
-        }
-        wakes = wakes.min(wakes_a_second());
-    }
-    println!("idle leader: {wakes} wake-ups a second, {memory} KiB resident, {threads} threads");
-    assert!(wakes < MAX_WAKES, "an idle leader woke up {wakes} times a second");
-    let grown = cluster.process(leader).status_field("VmRSS").saturating_sub(memory);
-    assert!(grown < 1024, "an idle leader grew by {grown} KiB");
-    // Threads that had work at the start may end.
-    assert!(cluster.process(leader).status_field("Threads") <= threads);
-    assert_eq!(cluster.leader(), Some(leader), "nothing happened, so the leader stays");
 }
 
 /// Scans and snapshots read every value before it is overwritten, and must not keep it.

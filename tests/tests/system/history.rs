@@ -41,10 +41,10 @@ fn history_under_kills_and_pauses_is_linearizable() {
         }
         wait_until("operations after the fault", PATIENCE, || clients.len() > so_far + 100);
     }
+    wait_until("enough replies", PATIENCE, || clients.returned() > 500);
     let history = clients.stop();
     let tally = history.tally();
     println!("{tally:?} in {:?}", started.elapsed());
-    assert!(tally.returned > 500, "{tally:?}");
     check::<Kv>(&history, Limits::default()).assert_linearizable();
     cluster.wait_for_leader();
     cluster.wait_for_agreement();
@@ -64,10 +64,10 @@ fn history_under_partitions_is_linearizable() {
         cluster.heal();
         wait_until("operations after the partition", PATIENCE, || clients.len() > so_far + 100);
     }
+    wait_until("enough replies", PATIENCE, || clients.returned() > 300);
     let history = clients.stop();
     let tally = history.tally();
     println!("{tally:?}");
-    assert!(tally.returned > 300, "{tally:?}");
     check::<Kv>(&history, Limits::default()).assert_linearizable();
     cluster.wait_for_leader();
     cluster.wait_for_agreement();

@@ -171,7 +171,7 @@ fn no_call_fails_while_a_peer_leaves_and_returns() {
 
 #[test]
 fn hedge_hides_a_peer_that_hangs() {
-    run(2, || {
+    simulate(|| {
         let (nodes, servers) = start(2);
         let addresses = servers.iter().map(ServerHandle::local_addr);
         let config = BalanceConfig { policy: Policy::RoundRobin, ..BalanceConfig::default() };

@@ -75,7 +75,7 @@ fn finished_call_says_so_and_a_wait_that_is_too_short_leaves_it_going_on() {
 
 #[test]
 fn dropped_call_ends_on_both_sides() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let channel = channel(&server);
         for name in ["in a fiber", "queued"] {

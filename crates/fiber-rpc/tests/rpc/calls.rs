@@ -206,7 +206,7 @@ fn deadline_that_has_passed_sends_nothing() {
 
 #[test]
 fn service_sees_the_callers_deadline() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let channel = channel(&server);
         let reply =
@@ -477,7 +477,7 @@ fn time_that_long_arguments_take_to_arrive_counts_for_the_deadline() {
 
 #[test]
 fn connect_timeout_holds_for_a_greeting_that_does_not_end() {
-    run(1, || {
+    simulate(|| {
         let listener = TcpListener::bind(any_address()).unwrap();
         let config = ChannelConfig { connect_timeout: millis(200), ..patient() };
         let channel = Channel::new(listener.local_addr().unwrap(), config);
@@ -489,7 +489,7 @@ fn connect_timeout_holds_for_a_greeting_that_does_not_end() {
         let begin = time::now();
         let error = channel.call(ANY, "echo", Bytes::new(), soon()).unwrap_err();
         assert!(error.is_not_sent() && !error.is_deadline(), "{error}");
-        assert!(begin.elapsed() < millis(5000), "{:?}", begin.elapsed());
+        assert!(time::now() - begin < millis(5000), "{:?}", time::now() - begin);
         channel.close();
         peer.join().unwrap();
     });

@@ -111,14 +111,14 @@ fn reset_ends_calls_as_unknown() {
 
 #[test]
 fn stalled_peer_is_never_healthy_and_gone_after_its_probes() {
-    run(1, || {
+    simulate(|| {
         let (listener, address) = listen();
         let channel = Channel::new(address, quick());
         // The peer greets, and answers no calls.
         let _peer = greet_and_stop(&listener);
         let begin = time::now();
         let error = channel.call(ANY, "echo", Bytes::new(), soon()).unwrap_err();
-        let took = begin.elapsed();
+        let took = time::now() - begin;
         assert!(
             matches!(&error, CallError::OutcomeUnknown { reason: Unknown::ConnectionLost { cause }, .. }
                 if cause.contains("3 pings")),
@@ -136,7 +136,7 @@ fn stalled_peer_is_never_healthy_and_gone_after_its_probes() {
 
 #[test]
 fn peer_that_stops_answering_goes_from_healthy_over_probing_to_disconnected() {
-    run(1, || {
+    simulate(|| {
         let (listener, address) = listen();
         let silent = Arc::new(AtomicBool::new(false));
         let peer = spawn({
@@ -162,7 +162,7 @@ fn peer_that_stops_answering_goes_from_healthy_over_probing_to_disconnected() {
             Some(ChannelState::Disconnected)
         );
         // Heartbeat of 60 ms, then three pings of 50 ms each.
-        assert!(begin.elapsed() < millis(5000), "{:?}", begin.elapsed());
+        assert!(time::now() - begin < millis(5000), "{:?}", time::now() - begin);
         channel.close();
         peer.join().unwrap();
     });
@@ -185,7 +185,7 @@ fn idle_connection_is_kept_by_pings() {
 
 #[test]
 fn refused_connect_fails_calls_at_once_and_a_restarted_server_is_found() {
-    run(1, || {
+    simulate(|| {
         let (listener, address) = listen();
         drop(listener);
         let channel = Channel::new(address, patient());
@@ -193,7 +193,7 @@ fn refused_connect_fails_calls_at_once_and_a_restarted_server_is_found() {
         let error = channel.call(ANY, "echo", Bytes::new(), soon()).unwrap_err();
         assert!(matches!(&error, CallError::NotSent { reason: NotSent::Disconnected { .. }, .. }), "{error}");
         assert!(error.to_string().contains("connect failed"), "{error}");
-        assert!(begin.elapsed() < millis(2000));
+        assert!(time::now() - begin < millis(2000));
         eventually("it goes on trying", || channel.stats().connect_failures >= 5);
         let server = serve_again(address);
         assert!(channel.wait_state(ChannelState::Healthy, soon()));
@@ -278,7 +278,7 @@ fn stream_given_up_while_the_outbox_is_full_is_cancelled_all_the_same() {
 
 #[test]
 fn calls_to_a_stopped_peer_end_by_their_deadline_and_say_whether_they_were_sent() {
-    run(2, || {
+    simulate(|| {
         let (listener, address) = listen();
         let _peer = greet_and_stop(&listener);
         let channel = Channel::new(address, patient());
@@ -294,7 +294,7 @@ fn calls_to_a_stopped_peer_end_by_their_deadline_and_say_whether_they_were_sent(
             })
             .collect();
         let errors: Vec<_> = callers.into_iter().map(|caller| caller.join().unwrap()).collect();
-        let took = begin.elapsed();
+        let took = time::now() - begin;
         assert!(took >= millis(300) && took < millis(5000), "{took:?}");
         let unsent = errors.iter().filter(|error| error.is_not_sent()).count();
         assert!(unsent > 0, "40 MB fit in no socket");
@@ -465,10 +465,8 @@ fn channel_whose_runtime_has_stopped_before_its_first_use_fails_at_once() {
     let own = crate::support::start(Runtime::builder().workers(1)).unwrap();
     let channel = own.block_on(|| Channel::new(any_address(), patient()));
     drop(own);
-    let began = std::time::Instant::now();
-    let error = channel.call(ANY, "echo", Bytes::new(), began + Duration::from_secs(30)).unwrap_err();
+    let error = channel.call(ANY, "echo", Bytes::new(), soon()).unwrap_err();
     assert!(matches!(&error, CallError::NotSent { reason: NotSent::Disconnected { .. }, .. }), "{error}");
-    assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
 }
 
 #[test]
@@ -490,7 +488,7 @@ fn channel_that_is_dropped_while_it_connects_leaves_no_fiber_behind() {
 
 #[test]
 fn ping_takes_the_time_of_the_way_and_needs_no_service() {
-    run(2, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let channel = channel(&server);
         for _ in 0..3 {
@@ -506,7 +504,7 @@ fn ping_takes_the_time_of_the_way_and_needs_no_service() {
 
 #[test]
 fn ping_of_a_peer_that_does_not_answer_ends_at_its_deadline() {
-    run(1, || {
+    simulate(|| {
         // The peer accepts the connection and sends nothing.
         let listener = TcpListener::bind(any_address()).unwrap();
         let channel = Channel::new(listener.local_addr().unwrap(), patient());

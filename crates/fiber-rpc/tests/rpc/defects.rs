@@ -71,7 +71,7 @@ fn split_and_coalesced_requests_are_all_answered() {
 /// client waits for ever.
 #[test]
 fn every_bad_request_is_answered_and_every_wait_has_an_end() {
-    run(1, || {
+    simulate(|| {
         let typed = echo::EchoServer::new(Typed);
         let server =
             Server::builder().service(Any::default()).service(typed).bind(any_address()).unwrap().spawn();
@@ -89,7 +89,7 @@ fn every_bad_request_is_answered_and_every_wait_has_an_end() {
         let begin = time::now();
         let error = channel.call(ANY, "sleep", Bytes::from("60000"), begin + millis(50)).unwrap_err();
         assert!(error.is_deadline());
-        assert!(begin.elapsed() < millis(5000));
+        assert!(time::now() - begin < millis(5000));
         server.shutdown(time::now());
     });
 }

@@ -127,7 +127,7 @@ fn generated_service_describes_its_methods_and_schema() {
 
 #[test]
 fn calls_that_were_started_together_take_as_long_as_one() {
-    run(1, || {
+    simulate(|| {
         let server = Server::builder().service(EchoServer::new(Echo)).bind(any_address()).unwrap().spawn();
         let client = EchoClient::new(channel(&server));
         let begin = fiber_runtime::time::now();
@@ -140,7 +140,7 @@ fn calls_that_were_started_together_take_as_long_as_one() {
         for (n, call) in pending.into_iter().enumerate() {
             assert_eq!(call.wait().unwrap().payload[..], [n as u8], "each reply is that of its call");
         }
-        let took = begin.elapsed();
+        let took = fiber_runtime::time::now() - begin;
         assert!(took < millis(15_000), "one after the other would have taken 20 s: {took:?}");
         client.channel().close();
         server.shutdown(soon());

@@ -20,8 +20,8 @@ use fiber_runtime::{spawn, time};
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(300);
 const FAILURES: u32 = 3;
-/// Tolerance for timers on a busy machine.
-const SLACK: Duration = Duration::from_millis(1500);
+/// For the latency of the simulated network, and the rounding of timers.
+const SLACK: Duration = Duration::from_millis(20);
 /// If set, the test program acts as a peer that listens on this address.
 const PEER_ADDRESS: &str = "FIBER_RPC_TEST_PEER_ADDRESS";
 
@@ -54,13 +54,19 @@ fn healthy_channel(address: SocketAddr) -> (Channel, StateChanges) {
     (channel, changes)
 }
 
-/// Waits for the change to disconnected, and checks that it was in time.
+/// As [`noticed`], and checks on virtual time that it was in time.
 fn noticed_in_time(changes: &mut StateChanges, since: Instant) -> StateChange {
+    let change = noticed(changes);
+    let took = change.at.saturating_duration_since(since);
+    assert!(took <= PROBE_INTERVAL * FAILURES + SLACK, "noticed after {took:?}: {change:?}");
+    change
+}
+
+/// Waits for the change to disconnected.
+fn noticed(changes: &mut StateChanges) -> StateChange {
     loop {
         let change = changes.next(Some(soon())).expect("the loss of the peer was never noticed");
         if change.to == ChannelState::Disconnected {
-            let took = change.at.saturating_duration_since(since);
-            assert!(took <= PROBE_INTERVAL * FAILURES + SLACK, "noticed after {took:?}: {change:?}");
             return change;
         }
         assert_eq!(change.to, ChannelState::Probing, "{change:?}");
@@ -194,7 +200,7 @@ fn pair() -> (ServerHandle, Channel, StateChanges) {
 
 #[test]
 fn peer_that_shuts_down_is_noticed_at_once_and_found_again() {
-    run(1, || {
+    simulate(|| {
         let (server, channel, mut changes) = pair();
         let address = server.local_addr();
         let begin = time::now();
@@ -232,7 +238,7 @@ fn peer_that_leaves(
 
 #[test]
 fn fin_without_a_word_before_is_noticed_at_once() {
-    run(1, || {
+    simulate(|| {
         let (address, leaving, peer) =
             peer_that_leaves(|peer| peer.stream.shutdown(Shutdown::Write).unwrap());
         let (channel, mut changes) = healthy_channel(address);
@@ -249,7 +255,7 @@ fn fin_without_a_word_before_is_noticed_at_once() {
 
 #[test]
 fn reset_is_noticed_at_once() {
-    run(1, || {
+    simulate(|| {
         // Closing drops unsent bytes, which causes a reset.
         let (address, leaving, peer) =
             peer_that_leaves(|peer| peer.stream.set_linger(Some(Duration::ZERO)).unwrap());
@@ -278,9 +284,8 @@ fn killed_process_is_noticed_at_once_and_found_again_when_it_is_back() {
         eventually("the call is on its way", || {
             channel.in_flight() == 1 && channel.stats().outbox_frames == 0
         });
-        let begin = time::now();
         peer.child.kill().unwrap();
-        noticed_in_time(&mut changes, begin);
+        noticed(&mut changes);
         let error = caller.join().unwrap().unwrap_err();
         assert!(matches!(error, CallError::OutcomeUnknown { .. }), "{error}");
         peer.child.wait().unwrap();
@@ -303,11 +308,10 @@ fn stopped_process_is_noticed_by_its_silence_and_found_again_when_it_goes_on() {
         eventually("the call is on its way", || {
             channel.in_flight() == 1 && channel.stats().outbox_frames == 0
         });
-        let begin = time::now();
         peer.signal("-STOP");
         // The kernel of a stopped process still accepts connections, so only unanswered pings show
         // the loss.
-        let change = noticed_in_time(&mut changes, begin);
+        let change = noticed(&mut changes);
         assert_eq!(change.from, ChannelState::Probing, "{change:?}");
         assert!(change.cause.as_ref().unwrap().contains("3 pings in a row were not answered"), "{change:?}");
         let error = caller.join().unwrap().unwrap_err();
@@ -320,7 +324,7 @@ fn stopped_process_is_noticed_by_its_silence_and_found_again_when_it_goes_on() {
 
 #[test]
 fn silent_link_is_noticed_and_used_again_when_it_is_mended() {
-    run(2, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let link = Link::to(server.local_addr());
         let (channel, mut changes) = healthy_channel(link.address);
@@ -345,7 +349,7 @@ fn silent_link_is_noticed_and_used_again_when_it_is_mended() {
 
 #[test]
 fn silent_link_is_noticed_while_calls_are_written_to_it() {
-    run(2, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let link = Link::to(server.local_addr());
         let (channel, mut changes) = healthy_channel(link.address);

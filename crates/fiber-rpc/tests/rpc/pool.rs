@@ -110,7 +110,7 @@ fn dropped_pool_closes_its_channels() {
 
 #[test]
 fn dead_peer_gets_one_channel_and_calls_fail_at_once() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let address = server.local_addr();
         server.shutdown(soon());
@@ -121,7 +121,7 @@ fn dead_peer_gets_one_channel_and_calls_fail_at_once() {
         for _ in 0..50 {
             assert!(pool.channel(address).call(ANY, "echo", Bytes::new(), soon()).unwrap_err().is_not_sent());
         }
-        assert!(begin.elapsed() < millis(5000));
+        assert!(time::now() - begin < millis(5000));
         assert_eq!(pool.stats().created, 1);
     });
 }
@@ -146,7 +146,7 @@ fn not_sent(error: &CallError) -> &NotSent {
 
 #[test]
 fn thousand_calls_with_leases_never_exceed_connections_nor_calls_per_connection() {
-    run(2, || {
+    simulate(|| {
         let service = Any::default();
         let most_running = Arc::clone(&service.most_sleeping);
         let server = Server::builder().service(service).bind(any_address()).unwrap().spawn();
@@ -251,7 +251,7 @@ fn waiting_callers_come_first_when_a_peer_that_has_answered_gets_another_connect
 
 #[test]
 fn wait_ends_at_its_deadline_and_a_full_line_refuses_at_once() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let address = server.local_addr();
         let pool = Pool::new(narrow(1, 2));
@@ -439,7 +439,7 @@ fn channels_that_do_not_reconnect_are_given_up_while_others_work() {
 
 #[test]
 fn server_that_drains_does_not_hold_up_calls_to_its_successor() {
-    run(2, || {
+    simulate(|| {
         let old = serve(ServerLimits::default());
         let address = old.local_addr();
         let pool = Pool::new(PoolConfig { channel: patient(), ..narrow(10, 10) });

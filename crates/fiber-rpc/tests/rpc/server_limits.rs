@@ -67,7 +67,7 @@ fn no_single_flipped_bit_harms_the_server() {
 
 #[test]
 fn frame_that_trickles_in_is_cut_off() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits { frame_timeout: millis(80), ..limits() });
         let mut peer = RawPeer::connect(server.local_addr());
         peer.send(&request(1, "inline_echo", b"quick"));
@@ -76,7 +76,7 @@ fn frame_that_trickles_in_is_cut_off() {
         let slow = request(2, "inline_echo", b"slow");
         peer.send(&slow[..slow.len() - 2]);
         assert_eq!(peer.receive(), None);
-        let took = begin.elapsed();
+        let took = time::now() - begin;
         assert!(took >= millis(75) && took < millis(5000), "{took:?}");
         server.shutdown(soon());
     });
@@ -101,12 +101,12 @@ fn large_frame_has_the_time_its_size_needs() {
 
 #[test]
 fn connection_without_a_first_frame_is_closed() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits { handshake_timeout: millis(80), ..limits() });
         let begin = time::now();
         let mut peer = RawPeer::silent(TcpStream::connect(server.local_addr()).unwrap());
         assert_eq!(peer.receive(), None);
-        let took = begin.elapsed();
+        let took = time::now() - begin;
         assert!(took >= millis(75) && took < millis(5000), "{took:?}");
         server.shutdown(soon());
     });
@@ -205,13 +205,13 @@ fn half_closed_peer_still_gets_its_replies() {
 
 #[test]
 fn greeting_that_does_not_end_gets_no_more_time_than_one_that_does_not_come() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits { handshake_timeout: millis(80), ..limits() });
         let begin = time::now();
         let mut peer = RawPeer::silent(TcpStream::connect(server.local_addr()).unwrap());
         peer.send(&hello()[..5]);
         assert_eq!(peer.receive(), None);
-        let took = begin.elapsed();
+        let took = time::now() - begin;
         assert!(took >= millis(75) && took < millis(5000), "{took:?}");
         server.shutdown(soon());
     });

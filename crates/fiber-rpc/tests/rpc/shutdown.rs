@@ -17,7 +17,7 @@ const CLEAN: ShutdownReport = ShutdownReport { abandoned_calls: 0, cut_connectio
 
 #[test]
 fn running_calls_are_finished_and_answered() {
-    run(2, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let channel = channel(&server);
         let caller = spawn({
@@ -27,7 +27,7 @@ fn running_calls_are_finished_and_answered() {
         eventually("the call runs", || server.stats().calls_running == 1);
         let begin = time::now();
         assert_eq!(server.shutdown(soon()), CLEAN);
-        assert!(begin.elapsed() < millis(5000), "{:?}", begin.elapsed());
+        assert!(time::now() - begin < millis(5000), "{:?}", time::now() - begin);
         assert_eq!(caller.join().unwrap().unwrap(), "200");
         let error = channel.call(ANY, "echo", Bytes::new(), soon()).unwrap_err();
         assert!(error.is_not_sent(), "{error}");
@@ -37,13 +37,13 @@ fn running_calls_are_finished_and_answered() {
 
 #[test]
 fn idle_channels_let_go_at_once() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let channel = channel(&server);
         channel.call(ANY, "echo", Bytes::new(), soon()).unwrap();
         let begin = time::now();
         assert_eq!(server.shutdown(soon()), CLEAN);
-        assert!(begin.elapsed() < millis(900), "{:?}", begin.elapsed());
+        assert!(time::now() - begin < millis(900), "{:?}", time::now() - begin);
         assert!(channel.wait_state(ChannelState::Disconnected, soon()));
         channel.close();
     });
@@ -68,7 +68,7 @@ fn serve_returns_after_shutdown_and_the_address_is_free() {
 
 #[test]
 fn calls_that_do_not_end_are_abandoned_at_the_deadline() {
-    run(2, || {
+    simulate(|| {
         let (server, release) = serve_waiting(ServerLimits::default());
         let channel = channel(&server);
         let caller = spawn({
@@ -78,7 +78,7 @@ fn calls_that_do_not_end_are_abandoned_at_the_deadline() {
         eventually("the call runs", || server.stats().calls_running == 1);
         let begin = time::now();
         let report = server.shutdown(begin + millis(100));
-        assert!(begin.elapsed() < millis(5000), "{:?}", begin.elapsed());
+        assert!(time::now() - begin < millis(5000), "{:?}", time::now() - begin);
         assert_eq!(report, ShutdownReport { abandoned_calls: 1, cut_connections: 1 });
         assert!(!caller.join().unwrap().unwrap_err().is_not_sent());
         channel.close();
@@ -146,9 +146,7 @@ fn runtime_stops_although_channels_and_servers_are_open() {
         eventually("the call runs", || server.stats().calls_running == 1);
         (server, channel, caller)
     });
-    let begin = std::time::Instant::now();
     let report = runtime.stop(millis(50));
-    assert!(begin.elapsed() < millis(5000), "{:?}", begin.elapsed());
     assert!(report.leftover.is_empty(), "{report}");
     // Accept, connection, its writer, the call; channel, its reader, its writer; the caller.
     assert!(report.cancelled > 0 && report.cancelled <= 8, "{report}");
@@ -253,7 +251,7 @@ fn open_streams_go_on_to_their_end_and_no_new_ones_begin() {
 
 #[test]
 fn stream_that_does_not_end_is_cut_at_the_deadline() {
-    run(2, || {
+    simulate(|| {
         let server = Server::builder().service(Talk).bind(any_address()).unwrap().spawn();
         let channel = channel(&server);
         let mut stream = talk(&channel, soon()).unwrap();
@@ -261,7 +259,7 @@ fn stream_that_does_not_end_is_cut_at_the_deadline() {
         assert_eq!(stream.receiver.recv().unwrap().unwrap(), "and");
         let begin = time::now();
         let report = server.shutdown(begin + millis(200));
-        let took = begin.elapsed();
+        let took = time::now() - begin;
         assert!(took >= millis(200) && took < millis(3000), "{took:?}");
         assert_eq!(report, ShutdownReport { abandoned_calls: 1, cut_connections: 1 });
         let error = stream.receiver.recv().unwrap_err();
@@ -273,7 +271,7 @@ fn stream_that_does_not_end_is_cut_at_the_deadline() {
 
 #[test]
 fn later_shutdown_with_an_earlier_deadline_ends_the_first_one() {
-    run(2, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let channel = channel(&server);
         let caller = spawn({
@@ -292,7 +290,7 @@ fn later_shutdown_with_an_earlier_deadline_ends_the_first_one() {
         assert_eq!(report, ShutdownReport { abandoned_calls: 1, cut_connections: 1 });
         patient.join().unwrap();
         caller.join().unwrap().unwrap_err();
-        assert!(begin.elapsed() < millis(10_000), "{:?}", begin.elapsed());
+        assert!(time::now() - begin < millis(10_000), "{:?}", time::now() - begin);
         assert_eq!(server.shutdown(soon()), CLEAN, "there is nothing left to do");
         channel.close();
     });
@@ -300,7 +298,7 @@ fn later_shutdown_with_an_earlier_deadline_ends_the_first_one() {
 
 #[test]
 fn peer_that_does_not_read_does_not_hold_up_the_end() {
-    run(2, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let mut peer = RawPeer::connect(server.local_addr());
         for id in 1..=10 {
@@ -309,7 +307,7 @@ fn peer_that_does_not_read_does_not_hold_up_the_end() {
         eventually("replies wait", || server.stats().call_bytes > 20_000_000);
         let begin = time::now();
         let report = server.shutdown(begin + millis(200));
-        let took = begin.elapsed();
+        let took = time::now() - begin;
         assert!(took >= millis(200) && took < millis(3000), "{took:?}");
         assert_eq!(report.cut_connections, 1);
         eventually("nothing is left", || (server.stats().calls_running, server.stats().call_bytes) == (0, 0));

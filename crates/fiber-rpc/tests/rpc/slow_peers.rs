@@ -20,15 +20,15 @@ fn trickle(mut stream: TcpStream, bytes: &[u8]) -> Duration {
     let begin = time::now();
     for byte in bytes {
         if stream.write_all(&[*byte]).is_err() {
-            return begin.elapsed();
+            return time::now() - begin;
         }
         // The server closes the connection; until then it sends nothing, or its go-away.
         stream.set_read_timeout(Some(millis(20))).unwrap();
         match stream.read(&mut [0; 512]) {
             Ok(1..) => {}
-            Ok(0) => return begin.elapsed(),
+            Ok(0) => return time::now() - begin,
             Err(error) if error.kind() == std::io::ErrorKind::TimedOut => {}
-            Err(_) => return begin.elapsed(),
+            Err(_) => return time::now() - begin,
         }
     }
     panic!("the server took {} bytes one by one", bytes.len());
@@ -48,14 +48,14 @@ fn slowloris(server: &ServerHandle, bytes: &[u8], expected: Duration) {
     for slow in slow {
         let took = slow.join().unwrap();
         assert!(took + millis(20) >= expected, "cut after {took:?}, which is too early");
-        assert!(took < expected + millis(3000), "cut after {took:?}");
+        assert!(took < expected + millis(100), "cut after {took:?}");
     }
     eventually("nothing of them is left", || server.stats().connections == 0);
 }
 
 #[test]
 fn header_that_trickles_in_is_cut_off() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits { frame_timeout: millis(400), ..ServerLimits::default() });
         // A header of 8 KiB, of which a byte comes every 20 ms.
         let mut bytes = request(1, "echo", b"");
@@ -68,7 +68,7 @@ fn header_that_trickles_in_is_cut_off() {
 
 #[test]
 fn payload_that_trickles_in_is_cut_off() {
-    run(1, || {
+    simulate(|| {
         // 100 ms for the frame, and 500 ms for a megabyte.
         let limits = ServerLimits {
             frame_timeout: millis(100),
@@ -92,7 +92,7 @@ fn payload_that_trickles_in_is_cut_off() {
         answers(&server);
         for slow in slow {
             let took = slow.join().unwrap();
-            assert!(took >= millis(550) && took < millis(3500), "cut after {took:?}");
+            assert!(took >= millis(550) && took < millis(700), "cut after {took:?}");
         }
         eventually("nothing of them is left", || server.stats().connections == 0);
         server.shutdown(soon());
@@ -101,7 +101,7 @@ fn payload_that_trickles_in_is_cut_off() {
 
 #[test]
 fn tls_handshake_that_trickles_in_is_cut_off() {
-    run(1, || {
+    simulate(|| {
         let authority = Authority::new();
         let limits = ServerLimits { handshake_timeout: millis(400), ..ServerLimits::default() };
         let server = Server::builder()
@@ -128,7 +128,7 @@ fn tls_handshake_that_trickles_in_is_cut_off() {
         honest.close();
         for slow in slow {
             let took = slow.join().unwrap();
-            assert!(took >= millis(380) && took < millis(3400), "cut after {took:?}");
+            assert!(took >= millis(380) && took < millis(500), "cut after {took:?}");
         }
         eventually("nothing of them is left", || server.stats().connections == 0);
         assert_eq!(server.stats().handshakes_failed, 40);

@@ -333,14 +333,18 @@ fn slow_handshake_is_cut() {
 
 #[test]
 fn unfinished_handshake_does_not_hold_up_a_shutdown() {
-    run(1, || {
+    simulate(|| {
         let authority = Authority::new();
         let server = serve_tls(server_tls(&authority.server("db.test")), ServerLimits::default());
         let peer = TcpStream::connect(server.local_addr()).unwrap();
         eventually("it is in", || server.stats().connections == 1);
         let begin = time::now();
         let report = server.shutdown(soon());
-        assert!(begin.elapsed() < millis(5_000), "the handshake may take 10 s: {:?}", begin.elapsed());
+        assert!(
+            time::now() - begin < millis(5_000),
+            "the handshake may take 10 s: {:?}",
+            time::now() - begin
+        );
         assert_eq!((report.abandoned_calls, report.cut_connections), (0, 1));
         drop(peer);
     });

@@ -434,7 +434,7 @@ fn answers() -> Vec<u8> {
 /// Answers two calls of a channel with each of `inputs`, and nothing else. Both calls must end.
 /// Returns how many succeeded.
 fn hear(inputs: impl Iterator<Item = Vec<u8>> + Send + 'static) -> usize {
-    run(2, move || {
+    simulate(move || {
         let mut good = 0;
         for bytes in inputs {
             // One listener for each input, because the channel reconnects until it is closed.
@@ -454,7 +454,7 @@ fn hear(inputs: impl Iterator<Item = Vec<u8>> + Send + 'static) -> usize {
             peer.stream.shutdown(Shutdown::Write).unwrap();
             while let Ok(Some(_)) = receiver.recv() {}
             good += usize::from(unary.join().unwrap()) + usize::from(receiver.recv().is_ok());
-            assert!(begin.elapsed() < millis(15_000), "{bytes:x?} held its client up");
+            assert!(time::now() - begin < millis(15_000), "{bytes:x?} held its client up");
             drop(sender);
             channel.close();
         }

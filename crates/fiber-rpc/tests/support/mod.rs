@@ -32,6 +32,11 @@ pub fn run<T: Send + 'static>(workers: usize, body: impl FnOnce() -> T + Send + 
     runtime.block_on(body)
 }
 
+/// Runs `body` on virtual time and simulated sockets. Only such a test may limit a duration.
+pub fn simulate<T>(body: impl FnOnce() -> T) -> T {
+    fiber_runtime::sim::Sim::new(1).run(body)
+}
+
 /// A deadline that a successful test never reaches.
 pub fn soon() -> Instant {
     time::now() + Duration::from_secs(20)

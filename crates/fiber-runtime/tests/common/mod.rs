@@ -9,12 +9,14 @@ pub(crate) mod waits;
 
 pub(crate) mod storm;
 
+use std::cell::Cell;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use fiber_runtime::{Runtime, offload, spawn, yield_now};
+use fiber_runtime::{Runtime, offload, spawn, spawn_local, yield_now};
 
 /// Far longer than anything here takes: a test that reaches it has hung.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
@@ -58,6 +60,26 @@ pub(crate) fn on_fibers_with_progress<T: Send + 'static>(
             Err(_) => panic!("the test hangs at step {before}: {}", runtime.stop(Duration::ZERO)),
         }
     }
+}
+
+/// Calls `wait` on `count` fibers of the caller's worker, and asserts that they wait at the same
+/// time. If `wait` blocked the worker, each call would end before the next begins.
+#[track_caller]
+pub(crate) fn wait_together(count: u32, wait: impl Fn(u32) + Clone + 'static) {
+    let waiting = Rc::new(Cell::new(0));
+    let start = |number| {
+        let wait = wait.clone();
+        let waiting = Rc::clone(&waiting);
+        spawn_local(move || {
+            let others = waiting.replace(waiting.get() + 1);
+            wait(number);
+            waiting.set(waiting.get() - 1);
+            others
+        })
+    };
+    let fibers: Vec<_> = (0..count).map(start).collect();
+    let most_others = fibers.into_iter().map(|fiber| fiber.join().unwrap()).max();
+    assert!(most_others > Some(0), "the fibers have waited one after the other");
 }
 
 /// Both ends of a TCP connection of the process with itself.

@@ -175,10 +175,10 @@ fn stop_waits_for_work_but_not_for_recurring_timers() {
         std::thread::sleep(Duration::from_millis(30));
         count_up();
     });
-    let start = Instant::now();
-    assert!(manager.stop(PATIENCE).is_clean());
+    let stop = std::thread::spawn(|| manager.stop(Duration::from_secs(3600)));
+    crate::common::wait_for("the stop", || stop.is_finished());
+    assert!(stop.join().unwrap().is_clean());
     assert_eq!(count.load(Ordering::SeqCst), 2);
-    assert!(start.elapsed() < Duration::from_secs(10));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::common::{PATIENCE, runtime, wait_for};
 use fiber_runtime::diagnostics::FiberState;
@@ -178,10 +178,8 @@ fn stopping_from_inside_cancels_and_does_not_wait_for_itself() {
 #[test]
 fn a_stop_with_all_the_time_in_the_world_returns_when_the_last_fiber_ends() {
     let runtime = runtime(1);
-    let began = Instant::now();
     runtime.spawn(|| time::sleep(Duration::from_millis(5))).detach();
     assert!(runtime.stop(Duration::MAX).is_clean());
-    assert!(began.elapsed() < PATIENCE);
 }
 
 #[test]

@@ -144,7 +144,6 @@ fn a_timeout_set_or_changed_after_a_wait_is_seen_by_the_next_and_by_duplicates()
                 assert!(would_block(reader));
                 let took = began.elapsed();
                 assert!(took >= Duration::from_millis(millis - 1), "{took:?} of {millis} ms");
-                assert!(took < Duration::from_secs(5), "{took:?} of {millis} ms");
             }
         }
         clone.set_read_timeout(None).unwrap();

@@ -8,25 +8,17 @@ use std::time::{Duration, Instant};
 
 use crate::common::on_fibers;
 use fiber_runtime::sync::oneshot;
-use fiber_runtime::{hook, sim, spawn, spawn_local, time, with_timeout, yield_now};
+use fiber_runtime::{hook, sim, spawn_local, time, with_timeout, yield_now};
 
 #[test]
 fn a_thousand_fibers_of_one_worker_sleep_at_the_same_time() {
-    let start = Instant::now();
     on_fibers(1, || {
-        let fibers: Vec<_> = (0..1_000)
-            .map(|_| {
-                spawn(|| {
-                    let start = Instant::now();
-                    thread::sleep(Duration::from_millis(100));
-                    assert!(start.elapsed() >= Duration::from_millis(100));
-                })
-            })
-            .collect();
-        fibers.into_iter().for_each(|fiber| fiber.join().unwrap());
+        crate::common::wait_together(1000, |_| {
+            let start = Instant::now();
+            thread::sleep(Duration::from_millis(100));
+            assert!(start.elapsed() >= Duration::from_millis(100));
+        });
     });
-    let took = start.elapsed();
-    assert!(took < Duration::from_secs(20), "one after the other would take 100 s, this took {took:?}");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::common::{PATIENCE, on_fibers};
 use fiber_runtime::{FiberBuilder, Runtime, hook, spawn, spawn_local, time, yield_now};
@@ -59,13 +59,9 @@ fn the_fibers_of_a_runtime_without_hooks_park_only_in_its_own_types() {
     let slept = runtime.spawn(|| {
         assert!(!hook::enabled());
         assert_eq!(turns_of_others_during_a_sleep(), 0);
-        let start = Instant::now();
-        let sleepers: Vec<_> = (0..20).map(|_| spawn(|| time::sleep(Duration::from_millis(50)))).collect();
-        sleepers.into_iter().for_each(|sleeper| sleeper.join().unwrap());
-        start.elapsed()
+        crate::common::wait_together(20, |_| time::sleep(Duration::from_millis(50)));
     });
-    let slept = slept.join_timeout(PATIENCE).unwrap().unwrap();
-    assert!(slept < Duration::from_millis(20 * 50 / 2), "native sleeps are together: {slept:?}");
+    slept.join_timeout(PATIENCE).unwrap().unwrap();
     // Beside it, a runtime with hooks.
     on_fibers(1, || assert!(hook::enabled()));
 }

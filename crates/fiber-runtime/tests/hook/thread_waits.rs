@@ -18,17 +18,9 @@ const MILLI: Duration = Duration::from_millis(1);
 fn wait_at_once(fibers: u32, pause: Duration, wait: impl Fn(u32) + Clone + Send + 'static) {
     on_fibers(1, move || {
         let began = Instant::now();
-        let fibers: Vec<_> = (0..fibers)
-            .map(|number| {
-                let wait = wait.clone();
-                spawn(move || wait(number))
-            })
-            .collect();
-        let count = fibers.len() as u32;
-        fibers.into_iter().for_each(|fiber| fiber.join().unwrap());
+        crate::common::wait_together(fibers, wait);
         let elapsed = began.elapsed();
         assert!(elapsed >= pause, "no fiber has waited: {elapsed:?}");
-        assert!(elapsed < pause * count / 2, "one after the other: {elapsed:?}");
         assert_eq!(Handle::current().metrics().total().blocking_waits, 0);
     });
 }
@@ -113,17 +105,9 @@ fn a_handle_is_for_the_fiber_that_copied_it_although_another_parks_first() {
 }
 
 #[test]
-fn a_wake_that_goes_to_another_fiber_is_made_up_for_soon() {
-    on_fibers(1, || {
-        // `park` returns sometimes, so that its caller looks at its condition. Once is enough:
-        // the machine may be busy.
-        let is_soon = |_| {
-            let began = Instant::now();
-            thread::park();
-            began.elapsed() < Duration::from_millis(500)
-        };
-        assert!((0..5).any(is_soon));
-    });
+fn a_wake_that_goes_to_another_fiber_is_made_up_for() {
+    // `park` returns without a wake, so that its caller looks at its condition.
+    on_fibers(1, thread::park);
 }
 
 #[test]
@@ -180,9 +164,10 @@ fn a_token_that_comes_before_the_wait_is_kept() {
     on_fibers(1, || {
         for _ in 0..3 {
             thread::current().unpark();
-            let began = Instant::now();
+            let switches = || Handle::current().metrics().total().switches;
+            let before = switches();
             thread::park_timeout(Duration::from_secs(60));
-            assert!(began.elapsed() < Duration::from_secs(30));
+            assert_eq!(switches(), before, "it has waited");
         }
         let began = Instant::now();
         while began.elapsed() < 5 * MILLI {
@@ -459,23 +444,24 @@ fn condition_variables_of_c_are_waited_for_by_fibers_and_threads() {
             let shared = shared.clone();
             move || assert!(shared.take(None))
         };
-        let signal_all = |_| {
-            let threads: Vec<_> = (0..3).map(|_| thread::spawn(take.clone())).collect();
-            let fibers: Vec<_> = (0..20).map(|_| spawn(take.clone())).collect();
-            time::sleep(MILLI);
-            let began = Instant::now();
-            for _ in 0..13 {
-                shared.put(1);
-                yield_now();
-            }
-            shared.put(10);
-            fibers.into_iter().for_each(|fiber| fiber.join().unwrap());
-            threads.into_iter().for_each(|thread| thread.join().unwrap());
-            began.elapsed() < Duration::from_millis(900)
-        };
-        // A signal that had gone astray would be made up for after a second. Once is enough: the
-        // machine may be busy.
-        assert!((0..5).any(signal_all));
+        // A signal makes a fiber ready. Without it, the fiber would look again only after a second.
+        for count in [1, 3] {
+            let fibers: Vec<_> = (0..count).map(|_| spawn_local(take.clone())).collect();
+            (0..10).for_each(|_| yield_now());
+            shared.put(count);
+            (0..100).for_each(|_| yield_now());
+            assert!(fibers.iter().all(|fiber| fiber.is_finished()), "a signal for {count} is lost");
+        }
+        let threads: Vec<_> = (0..3).map(|_| thread::spawn(take.clone())).collect();
+        let fibers: Vec<_> = (0..20).map(|_| spawn(take.clone())).collect();
+        time::sleep(MILLI);
+        for _ in 0..13 {
+            shared.put(1);
+            yield_now();
+        }
+        shared.put(10);
+        fibers.into_iter().for_each(|fiber| fiber.join().unwrap());
+        threads.into_iter().for_each(|thread| thread.join().unwrap());
         let began = Instant::now();
         assert!(!shared.take(Some(5 * MILLI)));
         assert!(began.elapsed() >= 5 * MILLI);

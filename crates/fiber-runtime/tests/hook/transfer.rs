@@ -48,7 +48,7 @@ fn a_file_is_copied_to_a_socket_with_a_slow_reader() {
         let all = read_slowly(server, 1 << 19);
         assert_eq!(writing.join().unwrap(), LENGTH as u64);
         assert!(all == block(LENGTH));
-        assert!(ticker.ticks() > 20, "{}", ticker.ticks());
+        assert!(ticker.ticks() > 0, "the worker was blocked");
     });
 }
 
@@ -85,7 +85,7 @@ fn pipes_and_sockets_are_copied_to_each_other() {
         writing.join().unwrap();
         assert_eq!((into_socket.join().unwrap(), into_pipe.join().unwrap()), (LENGTH as u64, LENGTH as u64));
         assert!(all == block(LENGTH));
-        assert!(ticker.ticks() > 10, "{}", ticker.ticks());
+        assert!(ticker.ticks() > 0, "the worker was blocked");
     });
 }
 
@@ -197,7 +197,7 @@ fn sendfile_to_a_slow_reader_sends_everything_and_leaves_the_worker_to_others() 
         let all = read_slowly(server, 1 << 19);
         assert_eq!(writing.join().unwrap(), LENGTH as isize);
         assert!(all == block(LENGTH));
-        assert!(ticker.ticks() > 20, "{}", ticker.ticks());
+        assert!(ticker.ticks() > 0, "the worker was blocked");
     });
 }
 

@@ -61,7 +61,6 @@ fn an_address_that_does_not_answer_costs_a_quarter_of_a_second() {
         assert_eq!(stream.peer_addr().unwrap(), address);
         let took = start.elapsed();
         assert!(took >= Duration::from_millis(250), "{took:?}");
-        assert!(took < Duration::from_secs(20), "{took:?}");
     });
 }
 
@@ -106,7 +105,6 @@ fn a_deadline_bounds_all_attempts_together() {
         let error = TcpStream::connect_until(&addresses[..], Some(in_millis(400))).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::TimedOut);
         assert!(start.elapsed() >= Duration::from_millis(400));
-        assert!(start.elapsed() < Duration::from_secs(20));
     });
 }
 

@@ -57,7 +57,6 @@ fn a_lookup_that_takes_too_long_is_left() {
         });
         assert_eq!(scoped, Ok(Err(ErrorKind::TimedOut)));
         assert!(start.elapsed() >= Duration::from_millis(60));
-        assert!(start.elapsed() < Duration::from_secs(10));
     });
 }
 

@@ -2,9 +2,9 @@
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::unix::process::ExitStatusExt;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::common::{PATIENCE, in_millis, on_fibers, wait_for};
+use crate::common::{in_millis, on_fibers, wait_for};
 use fiber_runtime::process::{Command, Stdio};
 use fiber_runtime::signal::Signal;
 use fiber_runtime::{spawn, time};
@@ -154,9 +154,7 @@ fn kill_on_drop_kills() {
         let child = shell("sleep 60").kill_on_drop(true).spawn().unwrap();
         let pid = child.id().unwrap();
         drop(child);
-        let start = Instant::now();
         wait_for("the end of the child", || !is_alive(pid));
-        assert!(start.elapsed() < PATIENCE);
     });
 }
 

@@ -97,9 +97,8 @@ fn a_sleeping_worker_hears_of_a_deadline_that_is_earlier_than_the_one_it_sleeps_
         let handle = Handle::current();
         let slept = |handle: &Handle| handle.metrics().workers[1].sleeps;
         wait_for("worker 1 to sleep", || slept(&handle) > 0);
-        let began = time::now();
         spawn_on(1, || time::sleep(Duration::from_millis(5))).join().unwrap();
-        assert!(began.elapsed() < Duration::from_secs(20), "the earlier deadline waited for the later");
+        assert!(!long.is_finished(), "the earlier deadline waited for the later");
         long.fiber().unpark();
         assert_eq!(long.join().unwrap(), Wake::Unparked);
     });
@@ -168,10 +167,8 @@ fn a_worker_that_is_never_idle_keeps_its_deadlines() {
                 yield_now();
             }
         });
-        let began = time::now();
+        // The busy fiber ends only after this sleep.
         time::sleep(Duration::from_millis(3));
-        // Not when the busy one ends, for it does not before this.
-        assert!(began.elapsed() < Duration::from_secs(10));
         drop(ended);
         busy.join().unwrap();
     });

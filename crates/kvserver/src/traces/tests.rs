@@ -241,8 +241,8 @@ fn spans_that_the_collector_does_not_take_are_counted() {
 
 #[test]
 fn a_collector_that_does_not_answer_holds_up_nothing() {
-    in_runtime(|| {
-        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    fiber_runtime::sim::Sim::new(0).run(|| {
+        let silent = fiber_runtime::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let bench = Bench::new(&format!("http://{}", silent.local_addr().unwrap()));
         let many = 50_000;
         (0..many).for_each(|_| bench.span("span"));
@@ -250,7 +250,7 @@ fn a_collector_that_does_not_answer_holds_up_nothing() {
         assert!(sent == 0 && dropped > 0 && dropped < many, "{dropped} of {many} spans found no room");
         let begin = time::now();
         bench.exporter.finish(begin + Duration::from_millis(50));
-        assert!(time::now() - begin < PATIENCE / 2, "the end waits for the collector");
+        assert!(time::now() - begin < Duration::from_millis(110), "the end waits for the collector");
     });
 }
 

@@ -28,7 +28,8 @@ fn kvctl_reads_commands_shows_what_nodes_do_and_names_a_wrong_port() {
     assert!(top.contains("\"role\":\"leader\"") && top.contains("\"requests_per_second\":"), "{top}");
     let metrics = http_get(ports.http, "/metrics");
     assert!(metrics.contains("\nkv_requests_total{command=\"set\"} 1\n"), "{metrics}");
-    assert!(metrics.contains("\nkv_request_seconds_total{command=\"set\"} 0.0"), "{metrics}");
+    assert!(metrics.contains("\nkv_request_seconds_total{command=\"set\"} "), "{metrics}");
+    assert!(!metrics.contains("\nkv_request_seconds_total{command=\"set\"} 0\n"), "{metrics}");
 
     for (port, clients) in [(ports.resp, "Redis"), (ports.http, "HTTP")] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kvctl"));

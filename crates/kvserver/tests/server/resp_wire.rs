@@ -300,9 +300,9 @@ fn shutdown_ends_idle_clients_and_accepts_no_more() {
         assert_eq!(client.call("PING"), Value::Simple("PONG".into()));
     }
     let handle = node.resp_handle.clone();
-    let start = Instant::now();
-    node.runtime.block_on(move || handle.shutdown(PATIENCE));
-    assert!(start.elapsed() < PATIENCE / 2, "idle clients hold nothing up");
+    let shutdown = node.runtime.spawn(move || handle.shutdown(PATIENCE * 100));
+    wait_until("the shutdown ends without its grace period", || shutdown.is_finished());
+    shutdown.join().unwrap();
     for client in &mut clients {
         assert!(client.is_at_end());
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use moon_library_tests::descriptors;
 use moon_library_tests::http_server::{Scheme, SlowServer};
-use moon_library_tests::side_by_side::{Comparison, Fibers};
+use moon_library_tests::side_by_side::{Comparison, Fibers, run_on_threads};
 use moon_library_tests::work::http::{agent, get_slow_page, tls_agent};
 
 const DELAY: Duration = Duration::from_secs(1);
@@ -27,12 +27,15 @@ fn two_thousand_slow_requests_are_waited_for_at_once_on_two_workers() {
     let server = start(Scheme::Http, delay);
     let (agent, url) = (agent(), server.url());
     let work = move |number| get_slow_page(&agent, &url, number);
-    let comparison = Comparison::run("ureq, tiny_http answers after 4 s", Fibers::on(2), REQUESTS, work);
+    let fibers = Fibers::on(2).run_together(REQUESTS, 10 * delay, work.clone());
+    let threads = run_on_threads(REQUESTS, work);
+    let comparison = Comparison {
+        title: format!("ureq, tiny_http answers after 4 s, {REQUESTS} at once"),
+        fibers,
+        threads,
+    };
     println!("{comparison}  ({} threads of tiny_http's own are left)", server.threads());
-    let Comparison { fibers, threads, .. } = comparison;
     assert!(fibers.elapsed >= delay, "no fiber has waited: {fibers:?}");
-    // A worker that waited for one request at a time would need more than an hour.
-    assert!(fibers.elapsed < 10 * delay, "they waited for each other: {fibers:?}");
     assert!(fibers.threads < 20, "fibers became threads: {fibers:?}");
     assert!(threads.threads > 200, "{threads:?}");
 }
@@ -43,9 +46,9 @@ fn tls_on_fibers_of_both_sides_brings_the_right_pages() {
     const REQUESTS: usize = 100;
     let server = start(Scheme::Https, DELAY);
     let (agent, url) = (tls_agent(server.certificate().unwrap()), server.url());
-    let fibers = Fibers::on(2).run(REQUESTS, move |number| get_slow_page(&agent, &url, number));
+    let fibers =
+        Fibers::on(2).run_together(REQUESTS, 20 * DELAY, move |number| get_slow_page(&agent, &url, number));
     assert!(fibers.elapsed >= DELAY, "no fiber has waited: {fibers:?}");
-    assert!(fibers.elapsed < 20 * DELAY, "they waited for each other: {fibers:?}");
     assert!(server.threads() < 20, "the server's fibers became threads");
 }
 

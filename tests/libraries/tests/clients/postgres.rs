@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use moon_library_tests::descriptors;
 use moon_library_tests::postgres_server::PostgresServer;
-use moon_library_tests::side_by_side::{Comparison, Fibers};
+use moon_library_tests::side_by_side::{Comparison, Fibers, run_on_threads};
 use moon_library_tests::work::postgres::{connect, prepare, sleep_and_transfer, totals};
 
 #[test]
@@ -23,13 +23,15 @@ fn two_hundred_fibers_of_one_worker_sleep_in_the_server_at_once_and_then_transfe
     prepare(&parameters, ACCOUNTS).unwrap();
     let at = parameters.clone();
     let work = move |number: usize| sleep_and_transfer(&at, number as i32, ACCOUNTS);
-    let comparison =
-        Comparison::run("postgres, pg_sleep(0.5) and a transaction", Fibers::on(1), FIBERS, work);
+    let fibers = Fibers::on(1).run_together(FIBERS, Duration::from_secs(30), work.clone());
+    let threads = run_on_threads(FIBERS, work);
+    let comparison = Comparison {
+        title: format!("postgres, pg_sleep(0.5) and a transaction, {FIBERS} at once"),
+        fibers,
+        threads,
+    };
     println!("{comparison}");
-    let Comparison { fibers, threads, .. } = comparison;
     assert!(fibers.elapsed >= Duration::from_millis(500), "the queries did not sleep: {fibers:?}");
-    // One after the other they would sleep a hundred seconds; the server starts a process for each.
-    assert!(fibers.elapsed < Duration::from_secs(30), "they waited for each other: {fibers:?}");
     assert!(fibers.threads < 20, "fibers became threads: {fibers:?}");
     assert!(threads.threads > 20, "{threads:?}");
     // The transfers form a circle, so all accounts have their initial balance.

@@ -13,20 +13,16 @@ use moon_tests::wait::wait_until;
 use redis::Commands;
 
 #[test]
-fn a_thousand_fibers_wait_a_second_each_on_one_worker_in_under_two() {
+fn a_thousand_fibers_wait_a_second_each_on_one_worker_at_once() {
     let _turn = crate::alone();
     const FIBERS: usize = 1000;
-    /// Retries, because the machine may be busy with other work.
-    const TRIES: usize = 5;
     let Some(server) = RedisServer::start() else { return };
     if !descriptors::allow(FIBERS as u64 + 200) {
         return;
     }
     let url = server.url();
     let work = move |number| wait_in_vain(&url, number, Duration::from_secs(1));
-    let mut runs = (0..TRIES).map(|_| Fibers::on(1).run(FIBERS, work.clone()));
-    let fibers = runs.find(|run| run.elapsed < Duration::from_secs(2));
-    let fibers = fibers.expect("a thousand seconds on one worker in under two, in one run of five");
+    let fibers = Fibers::on(1).run_together(FIBERS, Duration::from_secs(2), work.clone());
     assert!(fibers.elapsed >= Duration::from_secs(1), "no fiber has waited: {fibers:?}");
     assert!(fibers.threads < 20, "fibers became threads: {fibers:?}");
     let threads = run_on_threads(FIBERS, work);

@@ -22,9 +22,10 @@ fn a_hundred_fibers_of_one_worker_wait_for_web_sockets_at_once() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     thread::spawn(move || websocket::serve(listener, DELAY));
-    let figures = Fibers::on(1).run(FIBERS as usize, move |number| websocket::converse(address, number));
+    let figures = Fibers::on(1).run_together(FIBERS as usize, DELAY * FIBERS / 4, move |number| {
+        websocket::converse(address, number)
+    });
     assert!(figures.elapsed >= DELAY, "no fiber has waited: {figures:?}");
-    assert!(figures.elapsed < DELAY * FIBERS / 4, "one after the other: {figures:?}");
 }
 
 #[test]
@@ -32,9 +33,8 @@ fn forty_fibers_of_one_worker_wait_for_child_processes_at_once() {
     let _turn = crate::alone();
     const FIBERS: u32 = 40;
     const DELAY: Duration = Duration::from_millis(500);
-    let figures = Fibers::on(1).run(FIBERS as usize, process::sleep_and_print);
+    let figures = Fibers::on(1).run_together(FIBERS as usize, DELAY * FIBERS / 4, process::sleep_and_print);
     assert!(figures.elapsed >= DELAY, "no fiber has waited: {figures:?}");
-    assert!(figures.elapsed < DELAY * FIBERS / 4, "one after the other: {figures:?}");
 }
 
 #[test]

@@ -35,13 +35,10 @@ fn a_socket_that_lingers_at_its_end_parks_the_fiber() {
         client.set_nonblocking(true).unwrap();
         while client.write(&[0; 16_384]).is_ok() {}
         client.set_nonblocking(false).unwrap();
-        socket2::SockRef::from(&client).set_linger(Some(Duration::from_secs(20))).unwrap();
+        socket2::SockRef::from(&client).set_linger(Some(crate::common::PATIENCE * 2)).unwrap();
         let reader = spawn_local(move || peer.read_to_end(&mut Vec::new()).unwrap());
-        let began = Instant::now();
+        // It hangs unless the neighbour reads meanwhile.
         drop(client);
-        // It has everything, because the neighbour has run; and the close has not waited for its
-        // time to pass.
-        assert!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());
         assert!(reader.join().unwrap() > 65_536);
     });
 }

@@ -61,23 +61,14 @@ fn a_notification_reaches_a_fiber_from_a_thread_and_a_thread_from_a_fiber() {
 #[test]
 fn timed_waits_end_when_they_should_and_let_others_run() {
     on_fibers(1, || {
-        let start = Instant::now();
-        let fibers: Vec<_> = (0..1000)
-            .map(|_| {
-                spawn(|| {
-                    let shared = (Mutex::new(()), Condvar::new());
-                    let start = Instant::now();
-                    let guard = shared.0.lock().unwrap();
-                    let (_guard, result) = shared.1.wait_timeout(guard, 20 * MILLI).unwrap();
-                    assert!(result.timed_out());
-                    start.elapsed()
-                })
-            })
-            .collect();
-        for took in join(fibers) {
-            assert!(took >= 20 * MILLI, "not before its time: {took:?}");
-        }
-        assert!(start.elapsed() < Duration::from_secs(10), "one after the other would take 20 s");
+        crate::common::wait_together(1000, |_| {
+            let shared = (Mutex::new(()), Condvar::new());
+            let start = Instant::now();
+            let guard = shared.0.lock().unwrap();
+            let (_guard, result) = shared.1.wait_timeout(guard, 20 * MILLI).unwrap();
+            assert!(result.timed_out());
+            assert!(start.elapsed() >= 20 * MILLI, "not before its time: {:?}", start.elapsed());
+        });
     });
 }
 

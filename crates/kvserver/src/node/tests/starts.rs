@@ -6,22 +6,21 @@ use super::*;
 fn a_node_whose_disk_hangs_stops_in_time() {
     in_runtime(|| {
         let mut cluster = Cluster::start(1, &[]);
-        // The entry that hangs must be that of the write.
-        let node = cluster.node(cluster.leader());
+        // The node appends entries of its own at any time. Only that of the write is so long.
+        let long = "v".repeat(100_000);
+        let length = long.len() as u64;
+        let node = cluster.node(0).clone();
         let is_recorded =
             |member: &raft_core::core::Member| member.incarnation != 0 && member.application > 1;
         wait("the records of the members", || {
-            (node.group.replica().cluster() != 0
-                && node.group.replica().members().members().iter().all(is_recorded))
-            .then_some(())
+            let replica = node.group.replica();
+            (replica.cluster() != 0 && replica.members().members().iter().all(is_recorded)).then_some(())
         });
-        let before = execute_one(cluster.node(0), put("key", "before"));
-        let Ok(Response::Written(Outcome::Done { revision })) = before else { panic!("{before:?}") };
+        execute_one(&node, put("key", "before")).unwrap();
         let hang = Hang::new(&cluster.config.settings.data);
-        let node = cluster.node(0).clone();
-        let write = fiber_runtime::spawn(move || execute_one(&node, put("key", "v")));
+        let write = fiber_runtime::spawn(move || execute_one(&node, put("key", &long)));
         wait("a write that is not durable", || {
-            (cluster.node(0).status().last_log_index > revision).then_some(())
+            (cluster.node(0).group.replica().status().backlog_bytes >= length).then_some(())
         });
         let (stopped, stops) = fiber_runtime::sync::channel::bounded(1);
         let running = cluster.nodes[0].take().expect("the node runs");

@@ -1,6 +1,7 @@
 //! A backend that is the state machine without a log: what the servers need of a node, without a
 //! node.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
@@ -22,7 +23,9 @@ const VALUE_BYTES: usize = 16 << 20;
 #[derive(Default)]
 pub(crate) struct Memory {
     machine: Mutex<KvMachine>,
-    /// Milliseconds that the clock is ahead of the system's.
+    /// The date of the first request. The clock stands still, so a TTL is exact.
+    start_ms: OnceLock<u64>,
+    /// Milliseconds that the test has set the clock forward.
     pub(crate) ahead: AtomicU64,
     /// Batches executed so far.
     pub(crate) batches: AtomicUsize,
@@ -44,8 +47,8 @@ pub(crate) struct Memory {
 
 impl Memory {
     fn now(&self) -> u64 {
-        let system = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
-        system + self.ahead.load(Ordering::Relaxed)
+        let system = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+        self.start_ms.get_or_init(system) + self.ahead.load(Ordering::Relaxed)
     }
 
     /// Lets keys end that have reached their deadline.

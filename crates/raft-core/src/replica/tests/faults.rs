@@ -265,6 +265,21 @@ fn a_leader_whose_disk_hangs_does_not_hold_up_the_cluster() {
 }
 
 #[test]
+fn writes_go_on_within_a_second_after_the_leader_has_crashed() {
+    for seed in 0..10 {
+        simulate(seed, plain, |mut cluster| {
+            let first = cluster.leader();
+            cluster.crash(first);
+            let begin = time::now();
+            cluster.propose(cluster.leader(), &[1]).unwrap();
+            let took = time::now() - begin;
+            assert!(took < Duration::from_secs(1), "no write for {took:?}");
+            cluster.end();
+        });
+    }
+}
+
+#[test]
 fn a_stop_ends_by_its_deadline_while_the_disk_hangs() {
     simulate(33, plain, |mut cluster| {
         let leader = cluster.leader();
