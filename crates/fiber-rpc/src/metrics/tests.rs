@@ -90,8 +90,10 @@ fn prometheus_text_has_every_family_once_and_every_sample_in_its_family() {
 #[test]
 fn latency_runs_from_begin_to_end() {
     let metrics = CallMetrics::new();
-    let began = now().checked_sub(Duration::from_secs(1)).unwrap();
-    metrics.begin("s", "m", 0, began).end(Outcome::OK, 0);
-    let p50 = metrics.read()[0].latency.quantile(0.5);
-    assert!(p50 >= Duration::from_secs(1) && p50 < Duration::from_secs(20), "{p50:?}");
+    fiber_runtime::sim::Sim::new(1).run(|| {
+        let call = metrics.begin("s", "m", 0, now());
+        time::sleep(Duration::from_secs(1));
+        call.end(Outcome::OK, 0);
+    });
+    assert_eq!(metrics.read()[0].latency.sum().as_millis(), 1000);
 }

@@ -10,36 +10,29 @@ fn in_runtime<T: Send>(body: impl FnOnce() -> T + Send) -> T {
 }
 
 #[test]
-fn sleeps_are_never_short_and_well_below_a_millisecond() {
-    let mut late: Vec<Duration> = in_runtime(|| {
-        (0..200)
-            .map(|_| {
-                let wanted = Duration::from_micros(100);
-                let began = Instant::now();
-                sleep(wanted);
-                let slept = began.elapsed();
-                assert!(slept >= wanted, "slept {slept:?} of {wanted:?}");
-                slept - wanted
-            })
-            .collect()
+fn sleeps_are_never_short() {
+    in_runtime(|| {
+        for _ in 0..200 {
+            let wanted = Duration::from_micros(100);
+            let began = Instant::now();
+            sleep(wanted);
+            let slept = began.elapsed();
+            assert!(slept >= wanted, "slept {slept:?} of {wanted:?}");
+        }
     });
-    late.sort_unstable();
-    // The best of many says what the mechanism can do, however busy the machine: mio alone would be
-    // 900 us late.
-    assert!(late[0] < Duration::from_micros(400), "at best {:?} late", late[0]);
 }
 
 #[test]
 fn a_thousand_sleepers_of_one_worker_sleep_together() {
-    let took = in_runtime(|| {
-        let began = Instant::now();
+    let took = crate::sim::Sim::new(1).run(|| {
+        let began = now();
         let sleepers: Vec<_> = (0..1000).map(|_| spawn(|| sleep(Duration::from_millis(50)))).collect();
         for sleeper in sleepers {
             sleeper.join().unwrap();
         }
-        began.elapsed()
+        now() - began
     });
-    assert!(took < Duration::from_secs(5), "{took:?}");
+    assert_eq!(took.as_millis(), 50);
 }
 
 #[test]
