@@ -157,21 +157,3 @@ fn a_reply_before_its_commit_is_found() {
     REPLIES_EARLY.set(true);
     assert!((0..40).any(|seed| run(seed).is_err()));
 }
-
-/// Nodes must wake up for heartbeats and their answers, and for little else.
-#[test]
-fn idle_leader_uses_next_to_nothing() {
-    let wakes_within = |seconds| {
-        let sim = Sim::new(0);
-        sim.run(|| {
-            let network = Network::start(0, APPLICATION_VERSION, 0);
-            time::sleep(Duration::from_secs(seconds));
-            assert!(network.nodes().iter().any(|node| node.leads()));
-            network.stop();
-        });
-        sim.steps()
-    };
-    let wakes = (wakes_within(15) - wakes_within(5)) / 10;
-    // A wake-up at every tick would add about 200.
-    assert!(wakes < 420, "the fibers of three idle nodes and their network woke {wakes} times a second");
-}

@@ -120,8 +120,6 @@ impl DiskFile for NodeFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        #[cfg(test)]
-        hanging::wait(&self.path);
         match self.disk.sync {
             SyncMode::Full => {
                 let start = time::now();
@@ -132,38 +130,6 @@ impl DiskFile for NodeFile {
                 Ok(())
             }
             SyncMode::None => Ok(()),
-        }
-    }
-}
-
-/// Disks that hang, for tests.
-#[cfg(test)]
-pub(super) mod hanging {
-    use std::path::{Path, PathBuf};
-    use std::sync::Mutex;
-    use std::time::Duration;
-
-    static DIRS: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
-
-    /// Every sync of a file under `dir` hangs as long as this lives.
-    pub(in crate::node) struct Hang(PathBuf);
-
-    impl Hang {
-        pub(in crate::node) fn new(dir: &Path) -> Hang {
-            DIRS.lock().unwrap().push(dir.to_owned());
-            Hang(dir.to_owned())
-        }
-    }
-
-    impl Drop for Hang {
-        fn drop(&mut self) {
-            DIRS.lock().unwrap().retain(|dir| *dir != self.0);
-        }
-    }
-
-    pub(super) fn wait(path: &Path) {
-        while DIRS.lock().unwrap().iter().any(|dir| path.starts_with(dir)) {
-            std::thread::sleep(Duration::from_millis(10));
         }
     }
 }

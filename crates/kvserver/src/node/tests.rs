@@ -1,4 +1,5 @@
-//! Nodes of one cluster as fibers of one process: real sockets, real files.
+//! Nodes of one cluster as fibers of one process, with real files. Time and sockets are
+//! simulated, unless a test needs real ones.
 
 mod backup;
 mod clerk;
@@ -6,6 +7,7 @@ mod clerks_in_shards;
 mod clock;
 mod comparison;
 mod disks;
+mod idle;
 mod leadership;
 mod leases;
 mod names;
@@ -22,18 +24,21 @@ mod users;
 mod versions;
 mod watches;
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener};
+use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
+use fiber_runtime::sim::{self, Host, Sim};
 use fiber_runtime::{Runtime, time};
 use raft_core::core::NodeId;
+use raft_core::sim::seeds::for_each_seed;
 use tempfile::TempDir;
 
-use super::disk::hanging::Hang;
 use super::process::{NodeError, Options};
 use super::running::Running;
 use super::startup::{start, start_with};
@@ -42,10 +47,13 @@ use crate::command::{
     Backend, Call, Command, CommandError, KvError, NodeStatus, Outcome, Program, Read, ReadMode, ReadOutcome,
     Refusal, Request, Response, Role, Session, Write, decode_answers, encode_requests,
 };
-use crate::config::{Config, NodeAddresses};
+use crate::config::{Config, NodeAddresses, Settings};
 use crate::wire::proto::{ChangeMemberRequest, ExecuteRequest, KvClient, MemberChange, MemberEntry};
 
 const PATIENCE: Duration = Duration::from_secs(20);
+
+/// A simulation that has not ended after so much virtual time fails.
+const TIME_LIMIT: Duration = Duration::from_secs(300);
 
 /// Nodes that were started, some of which may have been stopped since.
 struct Cluster {
@@ -54,14 +62,10 @@ struct Cluster {
     _data: TempDir,
 }
 
-/// For tests that keep the workers busy, which all nodes share, and are not about elections.
-const STEADY_LEADER: (&str, &str) = ("election_ms", "2000");
-
 impl Cluster {
     fn start(count: usize, settings: &[(&str, &str)]) -> Cluster {
         let mut cluster = Cluster::prepare(count, settings);
         (0..count).for_each(|id| cluster.restart(id));
-        // Requests wait for the first leader, but a slow machine takes longer.
         cluster.leader();
         cluster
     }
@@ -74,16 +78,14 @@ impl Cluster {
     /// As above, with this host in the conf file.
     fn prepare_on(host: &str, count: usize, settings: &[(&str, &str)]) -> Cluster {
         let data = tempfile::tempdir().unwrap();
-        let free: Vec<TcpListener> = (0..count).map(|_| free_listener()).collect();
         let mut text = format!("data={}\n", data.path().display());
-        for (id, listener) in free.iter().enumerate() {
-            let port = listener.local_addr().unwrap().port();
+        for id in 0..count {
+            let port = free_address().port();
             text += &format!("node{id}ip={host}\nnode{id}port={port}\n");
         }
         for (key, value) in settings {
             text += &format!("{key}={value}\n");
         }
-        drop(free);
         let (config, _) = Config::parse("test.conf".as_ref(), &text, [], []).unwrap();
         let nodes = (0..count).map(|_| None).collect();
         Cluster { config, nodes, _data: data }
@@ -147,30 +149,66 @@ impl Drop for Cluster {
     }
 }
 
-/// Listens on a port that stays free when the listener is dropped. The kernel gives ports from
-/// 32768 on to the sockets of other tests.
-pub(super) fn free_listener() -> TcpListener {
+/// An address that is free and stays so. The kernel gives ports from 32768 on to the sockets of
+/// other tests.
+pub(super) fn free_address() -> SocketAddr {
     static NEXT: AtomicU16 = AtomicU16::new(0);
+    thread_local! {
+        static NEXT_SIMULATED: Cell<u16> = const { Cell::new(20_000) };
+    }
+    if sim::is_simulated() {
+        let port = NEXT_SIMULATED.get();
+        NEXT_SIMULATED.set(port + 1);
+        return SocketAddr::from(([127, 0, 0, 1], port));
+    }
     // Processes that start together have neighbouring ids, and must begin far apart.
     let first = (u64::from(std::process::id()) * 7417 % 12_000) as u16;
     let mut ports =
         std::iter::repeat_with(|| 20_000 + (first + NEXT.fetch_add(1, Ordering::Relaxed)) % 12_000);
-    ports.find_map(|port| TcpListener::bind(("127.0.0.1", port)).ok()).unwrap()
+    ports.find_map(|port| TcpListener::bind(("127.0.0.1", port)).ok()).unwrap().local_addr().unwrap()
 }
 
 /// Looks again and again until there is something.
 #[track_caller]
 fn wait<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = time::now() + PATIENCE;
     loop {
         if let Some(found) = look() {
             return found;
         }
-        assert!(Instant::now() < deadline, "no {what} within {PATIENCE:?}");
+        assert!(time::now() < deadline, "no {what} within {PATIENCE:?}");
         time::sleep(Duration::from_millis(5));
     }
 }
 
+/// Runs `test` on virtual time. `MOON_SEEDS` tries more orders of the fibers than one.
+fn in_simulation(test: impl FnOnce() + Copy + Send + 'static) {
+    for_each_seed(1, |seed| {
+        simulate(seed, test);
+        Ok(())
+    });
+}
+
+/// Returns how many times a fiber was resumed.
+fn simulate(seed: u64, test: impl FnOnce() + Send + 'static) -> u64 {
+    let run = move || {
+        let sim = Sim::new(seed).stack_size(Settings::default().stack_bytes);
+        sim.run(|| {
+            let watchdog = || {
+                time::sleep(TIME_LIMIT);
+                panic!("the simulation has not ended after {TIME_LIMIT:?}");
+            };
+            fiber_runtime::spawn(watchdog).detach();
+            // On a host the disk takes time, so the clock goes on while a client writes in a loop.
+            Host::new("nodes").spawn(test).join().unwrap();
+        });
+        sim.steps()
+    };
+    // A new thread has no Lua machine, no cache and no ports of an earlier run.
+    std::thread::spawn(run).join().unwrap_or_else(|panic| resume_unwind(panic))
+}
+
+/// Runs `test` with real time, sockets and threads.
 fn in_runtime(test: impl FnOnce() + Send + 'static) {
     turn::take_turn();
     let runtime = crate::runtime::start(Runtime::builder().workers(2)).unwrap();
@@ -212,7 +250,7 @@ fn execute_one(node: &super::Node, request: Request) -> Result<Response, KvError
 
 #[test]
 fn a_node_shows_all_members_and_which_of_them_do_not_answer() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         cluster.leader();
         cluster.stop(2);
@@ -225,7 +263,7 @@ fn a_node_shows_all_members_and_which_of_them_do_not_answer() {
 
 #[test]
 fn metrics_show_the_calls_between_the_nodes() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
         let (leader, follower) = (cluster.leader(), cluster.follower());
         execute_one(cluster.node(follower), put("k", "v")).unwrap();
@@ -260,17 +298,14 @@ fn change(change: MemberChange, id: u64, config: &Config) -> ChangeMemberRequest
 
 #[test]
 fn all_nodes_are_replaced_while_a_clerk_writes() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         cluster.leader();
         // The new nodes have a conf file that names all, the others keep theirs.
         let mut all = cluster.config.clone();
-        let free: Vec<TcpListener> = (0..3).map(|_| free_listener()).collect();
-        for (id, listener) in (3..).zip(&free) {
-            let rpc = listener.local_addr().unwrap();
-            all.nodes.insert(id, NodeAddresses { rpc, resp: None, http: None });
+        for id in 3..6 {
+            all.nodes.insert(id, NodeAddresses { rpc: free_address(), resp: None, http: None });
         }
-        drop(free);
         let options = Options { joins: true, ..Options::default() };
         for id in 3..6 {
             cluster.nodes.push(Some(start_with(all.clone(), NodeId(id), options).unwrap()));

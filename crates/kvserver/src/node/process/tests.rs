@@ -15,7 +15,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::group::testing::Network;
-use crate::node::tests::free_listener;
+use crate::node::tests::free_address;
 use crate::node::tests::turn::take_turn;
 use crate::panics::{EXIT_STATUS, contain, is_thread_of_node};
 
@@ -46,7 +46,7 @@ impl Embedded {
         }
         take_turn();
         let folder = tempfile::tempdir().unwrap();
-        let [rpc, resp] = [(); 2].map(|()| free_listener().local_addr().unwrap().port());
+        let [rpc, resp] = [(); 2].map(|()| free_address().port());
         let path = folder.path().display();
         let text = format!(
             "data={path}/data\nlog_file={path}/log\nnode0ip=127.0.0.1\nnode0port={rpc}\nnode0resp={resp}\nworkers=1\n"

@@ -10,7 +10,7 @@ use crate::resp::decode::{Batch, Decoder, Limits};
 
 #[test]
 fn a_backup_has_the_keys_of_one_moment_and_makes_them_again() {
-    in_runtime(|| {
+    in_simulation(|| {
         let settings = ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() };
         let cluster = Cluster::start(3, &[]);
         let leader = cluster.node(cluster.leader()).clone();
@@ -86,7 +86,7 @@ fn a_backup_has_the_keys_of_one_moment_and_makes_them_again() {
 
 #[test]
 fn scheduled_backups_replace_only_those_of_their_cluster_and_a_failure_is_shown() {
-    in_runtime(|| {
+    in_simulation(|| {
         let folder = tempfile::tempdir().unwrap();
         let directory = folder.path().join("shared");
         std::fs::create_dir(&directory).unwrap();

@@ -11,7 +11,7 @@ fn clerk_of(cluster: &Cluster, node: usize) -> Clerk {
 
 #[test]
 fn a_clerk_sets_deadlines_and_reads_them_at_every_node() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
         let clerks = [cluster.leader(), cluster.follower()].map(|node| clerk_of(&cluster, node));
         for (writer, reader) in [(&clerks[0], &clerks[1]), (&clerks[1], &clerks[0])] {
@@ -35,7 +35,7 @@ fn a_clerk_sets_deadlines_and_reads_them_at_every_node() {
 
 #[test]
 fn transactions_of_many_clerks_take_a_lock_one_after_the_other() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
         let fibers: Vec<_> = (0..6)
             .map(|number| {
@@ -73,7 +73,7 @@ fn transactions_of_many_clerks_take_a_lock_one_after_the_other() {
 
 #[test]
 fn a_transaction_that_only_reads_adds_no_entry_and_scripts_are_refused() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(1, &[("max_value_bytes", "100")]);
         let clerk = clerk_of(&cluster, 0);
         let revision = clerk.put("k", "v").unwrap();
@@ -103,7 +103,7 @@ fn a_transaction_that_only_reads_adds_no_entry_and_scripts_are_refused() {
 
 #[test]
 fn transactions_are_refused_while_a_member_does_not_know_them() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::prepare(2, &[]);
         for id in 0..2 {
             let options = Options { application: Some(3 + id as u16), ..Options::default() };

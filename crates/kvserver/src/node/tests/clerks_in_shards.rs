@@ -176,7 +176,7 @@ fn all_pages(clerk: &Clerk) -> Vec<Bytes> {
 
 #[test]
 fn a_clerk_of_any_shard_reads_and_writes_the_keys_of_all() {
-    in_runtime(|| {
+    in_simulation(|| {
         let (sharded, keys) = (Sharded::start(&[1, 1], &[]), keys(40));
         sharded.move_slots("8192-16383", 1);
         let clerk = sharded.clerk(1);
@@ -213,11 +213,9 @@ fn a_clerk_of_any_shard_reads_and_writes_the_keys_of_all() {
 
 #[test]
 fn writes_over_several_slots_are_counted_beforehand_and_then_refused() {
-    in_runtime(|| {
+    in_simulation(|| {
         let sharded = Sharded(vec![Cluster::start(1, &[])]);
-        // A retry would be counted, too.
-        let config = ClerkConfig { timeout: PATIENCE, attempt_timeout: PATIENCE, ..ClerkConfig::default() };
-        let clerk = Clerk::new(sharded.0[0].endpoints(), config).unwrap();
+        let clerk = sharded.clerk(0);
         let put_both = |keys: [&'static str; 2]| {
             let pairs = keys.map(|key| (Bytes::from(key), Bytes::from("v"))).to_vec();
             [
@@ -241,7 +239,7 @@ fn writes_over_several_slots_are_counted_beforehand_and_then_refused() {
 
 #[test]
 fn a_repeated_write_has_its_first_outcome_wherever_its_slot_is() {
-    in_runtime(|| {
+    in_simulation(|| {
         let sharded = Sharded::start(&[1, 1], &[]);
         // As a clerk of 0.2.0, which names no shard.
         let send = |sequence, write| {
@@ -267,7 +265,7 @@ fn a_repeated_write_has_its_first_outcome_wherever_its_slot_is() {
 
 #[test]
 fn nothing_is_lost_or_doubled_while_slots_move_and_leaders_die() {
-    in_runtime(|| {
+    in_simulation(|| {
         let (mut sharded, keys) = (Sharded::start(&[3, 3], &[]), keys(12));
         let clerk = sharded.clerk(1);
         let all = Watcher::begin(sharded.clerk(0), Watch::prefix("key"));
@@ -330,7 +328,7 @@ fn nothing_is_lost_or_doubled_while_slots_move_and_leaders_die() {
 
 #[test]
 fn a_watch_from_a_revision_follows_its_keys_or_is_refused() {
-    in_runtime(|| {
+    in_simulation(|| {
         let sharded = Sharded::start(&[1, 1], &[]);
         let (clerk, mut revisions) = (sharded.clerk(0), Vec::new());
         for (number, shard) in [1, 0, 1].into_iter().enumerate() {
@@ -367,7 +365,7 @@ fn a_watch_from_a_revision_follows_its_keys_or_is_refused() {
 
 #[test]
 fn backups_have_the_keys_of_all_shards_and_the_functions_once() {
-    in_runtime(|| {
+    in_simulation(|| {
         let directory = tempfile::tempdir().unwrap();
         let settings = [("backup_dir", directory.path().to_str().unwrap()), ("backup_interval_ms", "1000")];
         let sharded = Sharded::start(&[1, 1], &settings);

@@ -1,7 +1,5 @@
 //! The clock of a cluster whose nodes have wrong dates.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use super::programs::{bulk, run};
 use super::*;
 use crate::command::Reply;
@@ -15,7 +13,7 @@ fn shift(node: &Node, by_ms: i64) {
 }
 
 fn real_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64
+    crate::date::unix_time().as_millis() as i64
 }
 
 /// By how many days the time that commands get is ahead.
@@ -60,7 +58,7 @@ fn assert_absolute_times_work(node: &Node) {
 
 #[test]
 fn the_wrong_date_of_one_node_does_not_enter_the_log_and_shows_in_its_metric() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         let (first, heir) = (cluster.leader(), cluster.follower());
         run(cluster.node(first), "SET session v EX 3600");
@@ -86,7 +84,7 @@ fn the_wrong_date_of_one_node_does_not_enter_the_log_and_shows_in_its_metric() {
 
 #[test]
 fn a_single_node_follows_a_date_that_stays_and_returns_with_it() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(1, &[]);
         let node = cluster.node(0);
         run(node, "SET session v EX 3600");
@@ -102,7 +100,7 @@ fn a_single_node_follows_a_date_that_stays_and_returns_with_it() {
 
 #[test]
 fn a_shifted_cluster_returns_to_real_time_when_its_last_member_is_upgraded() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::prepare(3, &[]);
         let older = Options { application: Some(SET_BACK_SINCE - 1), ..Options::default() };
         cluster.nodes[0] = Some(start_with(cluster.config.clone(), NodeId(0), older).unwrap());

@@ -45,7 +45,7 @@ fn aside(cluster: &Cluster, id: usize, number: usize) -> PathBuf {
 #[test]
 fn a_node_that_differs_stops_serving_keeps_its_files_and_gets_its_data_anew() {
     for pick in [Cluster::follower, Cluster::leader] {
-        in_runtime(move || {
+        in_simulation(move || {
             let mut cluster = Cluster::start(3, &[]);
             let id = pick(&cluster);
             make_differ(&cluster, id);
@@ -74,7 +74,7 @@ fn a_node_that_differs_stops_serving_keeps_its_files_and_gets_its_data_anew() {
 
 #[test]
 fn a_node_that_differs_again_and_again_waits_for_an_operator() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         let id = cluster.follower();
         for number in 1..=3 {
@@ -90,7 +90,7 @@ fn a_node_that_differs_again_and_again_waits_for_an_operator() {
 
 #[test]
 fn without_a_majority_for_one_hash_the_nodes_report_and_change_nothing() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         wait_for_agreement(&cluster);
         let absent = cluster.follower();
@@ -110,7 +110,7 @@ fn without_a_majority_for_one_hash_the_nodes_report_and_change_nothing() {
 
 #[test]
 fn nodes_agree_under_writes_and_after_snapshots_and_restarts() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[("trailing_entries", "0")]);
         let write = |cluster: &Cluster| {
             let batch = (0..50).map(|key| put(&format!("k{key}"), "v")).collect();

@@ -71,7 +71,7 @@ fn content(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 #[test]
 fn disks_replaced_one_after_the_other_lose_nothing() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         let first = cluster.leader();
         for (round, id) in [(first + 1) % 3, (first + 2) % 3, first].into_iter().enumerate() {
@@ -94,7 +94,7 @@ fn disks_replaced_one_after_the_other_lose_nothing() {
 /// away.
 #[test]
 fn an_emptied_node_and_one_that_missed_writes_elect_no_leader() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         cluster.leader();
         cluster.stop(2);
@@ -117,7 +117,7 @@ fn an_emptied_node_and_one_that_missed_writes_elect_no_leader() {
 
 #[test]
 fn one_of_two_nodes_gets_its_data_back() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(2, &[]);
         cluster.put_some(cluster.leader(), "k");
         cluster.replace_disk(1);
@@ -132,7 +132,7 @@ fn one_of_two_nodes_gets_its_data_back() {
 
 #[test]
 fn damaged_data_is_copied_from_the_others_and_the_damaged_files_are_kept() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         cluster.put_some(cluster.leader(), "k");
         let id = cluster.leader();
@@ -148,7 +148,7 @@ fn damaged_data_is_copied_from_the_others_and_the_damaged_files_are_kept() {
 
 #[test]
 fn damaged_data_stays_where_it_is_if_no_other_node_has_any() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut alone = Cluster::start(1, &[]);
         alone.put_some(alone.leader(), "k");
         alone.damage_log(0);
@@ -169,7 +169,7 @@ fn damaged_data_stays_where_it_is_if_no_other_node_has_any() {
 
 #[test]
 fn a_command_of_a_newer_release_stops_the_node_and_the_message_says_what_to_do() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(1, &[]);
         cluster.put_some(cluster.leader(), "k");
         let replica = cluster.node(0).group.replica().clone();
@@ -181,7 +181,7 @@ fn a_command_of_a_newer_release_stops_the_node_and_the_message_says_what_to_do()
 
 #[test]
 fn a_new_cluster_waits_for_a_missing_node_and_names_it() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::prepare(3, &[]);
         cluster.restart(0);
         cluster.restart(1);
@@ -198,12 +198,11 @@ fn a_new_cluster_waits_for_a_missing_node_and_names_it() {
 
 #[test]
 fn a_node_with_data_starts_whatever_nodes_its_conf_file_names() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         cluster.put_some(cluster.leader(), "k");
         let mut more = cluster.config.clone();
-        more.nodes
-            .insert(3, NodeAddresses { rpc: free_listener().local_addr().unwrap(), resp: None, http: None });
+        more.nodes.insert(3, NodeAddresses { rpc: free_address(), resp: None, http: None });
         let mut fewer = cluster.config.clone();
         fewer.nodes.retain(|id, _| *id == 1);
         for edited in [more, fewer] {
@@ -220,7 +219,7 @@ fn a_node_with_data_starts_whatever_nodes_its_conf_file_names() {
 /// Node 2 starts once without its volume. Then node 1 misses writes, and the volume is back.
 #[test]
 fn a_former_directory_gives_no_vote_until_it_is_recorded_again() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         cluster.put_some(cluster.leader(), "first");
         cluster.stop(2);
@@ -247,7 +246,7 @@ fn a_former_directory_gives_no_vote_until_it_is_recorded_again() {
 
 #[test]
 fn nodes_that_must_vote_without_data_elect_the_one_that_has_it() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         cluster.put_some(cluster.leader(), "k");
         cluster.assert_equal_states();
@@ -264,7 +263,7 @@ fn nodes_that_must_vote_without_data_elect_the_one_that_has_it() {
 
 #[test]
 fn a_recovered_node_serves_its_data_alone_and_its_former_peers_stop() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         cluster.put_some(cluster.leader(), "k");
         cluster.assert_equal_states();
@@ -285,7 +284,7 @@ fn a_recovered_node_serves_its_data_alone_and_its_former_peers_stop() {
 
 #[test]
 fn the_directory_of_another_cluster_is_refused_by_name() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut orders = Cluster::start(1, &[("cluster", "orders")]);
         let mut billing = Cluster::start(1, &[("cluster", "billing")]);
         billing.put_some(0, "bill");
@@ -302,13 +301,13 @@ fn the_directory_of_another_cluster_is_refused_by_name() {
 
 #[test]
 fn the_directory_of_a_cluster_with_the_same_name_is_refused_by_the_others() {
-    in_runtime(|| refuse_each_other(Cluster::start(3, &[]), Cluster::start(3, &[])));
+    in_simulation(|| refuse_each_other(Cluster::start(3, &[]), Cluster::start(3, &[])));
 }
 
 /// Clusters of the last release have no numbers by which they could know each other.
 #[test]
 fn clusters_of_the_last_release_get_numbers_and_refuse_each_other() {
-    in_runtime(|| {
+    in_simulation(|| {
         let upgraded = || {
             let mut cluster = Cluster::prepare(3, &[]);
             for id in 0..3 {
@@ -345,7 +344,7 @@ fn refuse_each_other(mut orders: Cluster, mut billing: Cluster) {
 /// is away.
 #[test]
 fn an_older_copy_of_a_directory_is_refused_by_nodes_that_have_seen_a_later_start() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         cluster.leader();
         cluster.stop(1);

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn a_member_that_does_not_reach_the_leader_serves_its_clients_through_another() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
         let (leader, cut_off) = (cluster.leader(), cluster.follower());
         let id = |node: usize| NodeId(node as u64);
@@ -43,7 +43,7 @@ fn a_member_that_does_not_reach_the_leader_serves_its_clients_through_another() 
 
 #[test]
 fn without_forwarding_a_follower_names_the_leader() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(3, &[("forward", "off")]);
         let leader = cluster.leader();
         let follower = cluster.follower();
@@ -60,7 +60,7 @@ fn without_forwarding_a_follower_names_the_leader() {
 
 #[test]
 fn without_forwarding_a_clerk_still_finds_the_leader() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(3, &[("forward", "off")]);
         let follower = cluster.follower();
         let only = vec![cluster.endpoints()[follower]];
@@ -72,7 +72,7 @@ fn without_forwarding_a_clerk_still_finds_the_leader() {
 
 #[test]
 fn without_a_majority_nothing_is_done_and_nothing_is_promised() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         execute_one(cluster.node(0), put("k", "old")).unwrap();
         let leader = cluster.leader();
@@ -94,7 +94,7 @@ fn without_a_majority_nothing_is_done_and_nothing_is_promised() {
 /// The leader is stopped in the middle of increments; each is applied exactly once anyway.
 #[test]
 fn a_clerk_writes_exactly_once_across_a_change_of_leader() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         cluster.leader();
         let config = ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() };

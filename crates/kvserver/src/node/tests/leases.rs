@@ -5,7 +5,7 @@ use super::*;
 
 #[test]
 fn a_leader_reads_alone_only_as_long_as_a_majority_has_promised() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[("read_mode", "lease")]);
         let leader = cluster.leader();
         let has_lease = |cluster: &Cluster, id: usize| cluster.node(id).group.replica().has_lease();
@@ -56,33 +56,18 @@ fn every_request_can_choose_between_a_lease_and_a_majority() {
     let settings =
         [("quorum", asks, asks), ("on_request", asks, reads_alone), ("lease", reads_alone, reads_alone)];
     for (setting, configured, lease) in settings {
-        in_runtime(move || {
+        in_simulation(move || {
             let cluster = Cluster::start(3, &[("read_mode", setting)]);
             assert!(execute_one(cluster.node(0), put("k", "v")).is_ok());
             for node in 0..3 {
                 for (mode, expected) in
                     [(ReadMode::Quorum, asks), (ReadMode::Configured, configured), (ReadMode::Lease, lease)]
                 {
-                    // On a busy machine a lease may end before it is extended.
-                    wait(&format!("reads of {mode:?} at node {node} with read_mode={setting}"), || {
-                        let leadership = || {
-                            let leader = cluster.leader();
-                            (leader, cluster.node(leader).group.replica().status().term)
-                        };
-                        let (leader, term) = leadership();
-                        let asked = asks_majority(&cluster, node, mode);
-                        if leadership() != (leader, term) {
-                            // The counts are those of two leaders.
-                            return None;
-                        }
-                        // A follower counts the majority for its plain reads itself.
-                        let is_own = |kind| node != leader && [1, 3].contains(&kind);
-                        let expected: [bool; 5] = std::array::from_fn(|kind| expected[kind] && !is_own(kind));
-                        let asks_enough =
-                            asked.iter().zip(expected).all(|(asks, expected)| *asks || !expected);
-                        assert!(asks_enough, "{mode:?} at node {node} with read_mode={setting}: {asked:?}");
-                        (asked == expected).then_some(())
-                    });
+                    // A follower counts the majority for its plain reads itself.
+                    let is_own = |kind| node != cluster.leader() && [1, 3].contains(&kind);
+                    let expected: [bool; 5] = std::array::from_fn(|kind| expected[kind] && !is_own(kind));
+                    let asked = asks_majority(&cluster, node, mode);
+                    assert_eq!(asked, expected, "{mode:?} at node {node} with read_mode={setting}");
                 }
             }
         });

@@ -27,6 +27,7 @@ impl Cluster {
 
 #[test]
 fn nodes_with_names_form_a_cluster_and_take_in_another() {
+    // With the resolver of the system.
     in_runtime(|| {
         let mut cluster = Cluster::prepare_on("localhost", 4, &[]);
         let all = cluster.config.clone();
@@ -49,7 +50,7 @@ fn nodes_with_names_form_a_cluster_and_take_in_another() {
 
 #[test]
 fn a_cluster_goes_on_without_node_0_and_with_a_conf_file_that_does_not_name_it() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::prepare(4, &[]);
         let all = cluster.config.clone();
         cluster.config = only(&all, &[0, 1, 2]);

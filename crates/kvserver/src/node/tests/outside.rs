@@ -8,12 +8,9 @@ impl Cluster {
     /// file names all six.
     fn start_newcomers(&mut self) -> Config {
         let mut all = self.config.clone();
-        let free: Vec<TcpListener> = (0..3).map(|_| free_listener()).collect();
-        for (id, listener) in (3..).zip(&free) {
-            let rpc = listener.local_addr().unwrap();
-            all.nodes.insert(id, NodeAddresses { rpc, resp: None, http: None });
+        for id in 3..6 {
+            all.nodes.insert(id, NodeAddresses { rpc: free_address(), resp: None, http: None });
         }
-        drop(free);
         let options = Options { joins: true, ..Options::default() };
         for id in 3..6 {
             self.nodes.push(Some(start_with(all.clone(), NodeId(id), options).unwrap()));
@@ -39,7 +36,7 @@ impl Cluster {
 
 #[test]
 fn nodes_outside_of_the_cluster_find_members_that_they_do_not_know() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         execute_one(cluster.node(0), put("k", "v")).unwrap();
         // It learns of nothing that happens now.
@@ -77,13 +74,13 @@ fn nodes_outside_of_the_cluster_find_members_that_they_do_not_know() {
 
 #[test]
 fn followers_that_missed_the_leader_find_it_at_an_address_that_their_conf_file_lacks() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         execute_one(cluster.node(0), put("k", "v")).unwrap();
         let moved = cluster.follower();
         cluster.stop(moved);
         // The others keep the conf file with which they were started.
-        cluster.config.nodes.get_mut(&(moved as u64)).unwrap().rpc = free_listener().local_addr().unwrap();
+        cluster.config.nodes.get_mut(&(moved as u64)).unwrap().rpc = free_address();
         cluster.restart(moved);
         let clerk = Clerk::new(cluster.endpoints(), ClerkConfig::default()).unwrap();
         wait("lead of the moved node", || clerk.transfer_leadership(moved as u64).ok());

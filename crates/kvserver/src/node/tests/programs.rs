@@ -22,7 +22,7 @@ pub(super) fn bulk(text: &'static str) -> Reply {
 
 #[test]
 fn every_node_executes_programs_and_all_states_are_equal() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
         cluster.leader();
         for writer in 0..3 {
@@ -53,7 +53,7 @@ fn every_node_executes_programs_and_all_states_are_equal() {
 
 #[test]
 fn a_forwarded_reply_keeps_its_types() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
         cluster.leader();
         let reply = run(cluster.node(cluster.follower()), "LCS a b IDX");
@@ -63,7 +63,7 @@ fn a_forwarded_reply_keeps_its_types() {
 
 #[test]
 fn a_key_that_has_ended_stays_so_under_a_leader_whose_clock_is_behind() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         let first = cluster.leader();
         let node = cluster.node(first);
@@ -87,7 +87,7 @@ fn a_key_that_has_ended_stays_so_under_a_leader_whose_clock_is_behind() {
 /// The next leader may not have applied the deadline yet when the first command arrives.
 #[test]
 fn a_counter_that_has_ended_begins_anew_under_the_next_leader() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         let first = cluster.leader();
         run(cluster.node(first), "SET n 5 PX 1");
@@ -102,7 +102,7 @@ fn a_counter_that_has_ended_begins_anew_under_the_next_leader() {
 
 #[test]
 fn a_new_cluster_notes_removals_from_the_first_watched_key_on() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(1, &[]);
         let node = cluster.node(cluster.leader());
         let before = run(node, "WATCH k");
@@ -117,7 +117,7 @@ fn a_new_cluster_notes_removals_from_the_first_watched_key_on() {
 /// Caches tell and remove all their keys with one command each.
 #[test]
 fn commands_take_and_tell_many_keys() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(1, &[]);
         let node = cluster.node(cluster.leader());
         for part in 0..2 {
@@ -141,7 +141,7 @@ fn a_transaction_has_any_number_of_commands_if_all_members_read_it() {
     let transaction = move |count| Program::Transaction { watched: Vec::new(), calls: calls(count) };
     assert_eq!(transaction(65_536).since(), Program::SINCE);
     assert_eq!(transaction(65_537).since(), 5);
-    in_runtime(move || {
+    in_simulation(move || {
         let cluster = Cluster::start(1, &[]);
         let node = cluster.node(cluster.leader());
         let answers = node.run(&[transaction(65_537)], time::now() + PATIENCE, 1 << 20, ReadMode::Configured);
@@ -153,7 +153,7 @@ fn a_transaction_has_any_number_of_commands_if_all_members_read_it() {
 /// No client reads the keys, and nothing else is written.
 #[test]
 fn keys_that_have_ended_are_removed_by_themselves() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
         let node = cluster.node(cluster.leader());
         let keys: Vec<Program> = (0..1000).map(|number| call(&format!("PSETEX key{number} 20 v"))).collect();
@@ -168,7 +168,7 @@ fn keys_that_have_ended_are_removed_by_themselves() {
 /// It could lead later, and write entries that the older members skip.
 #[test]
 fn a_node_that_joins_older_members_refuses_programs_though_it_took_them_before() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::prepare(2, &[]);
         let all = cluster.config.clone();
         cluster.config.nodes.remove(&1);
@@ -194,7 +194,7 @@ fn a_node_that_joins_older_members_refuses_programs_though_it_took_them_before()
 
 #[test]
 fn programs_are_refused_while_a_member_does_not_know_them() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::prepare(2, &[]);
         for id in 0..2 {
             let options = Options { application: Some(1 + id as u16), ..Options::default() };
@@ -220,7 +220,7 @@ fn programs_are_refused_while_a_member_does_not_know_them() {
 
 #[test]
 fn a_leader_takes_no_more_than_its_memory_until_keys_are_removed() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(1, &[("max_memory", "20000")]);
         let node = cluster.node(0);
         let answer = |line: &str| {
@@ -256,7 +256,7 @@ fn a_leader_takes_no_more_than_its_memory_until_keys_are_removed() {
 
 #[test]
 fn what_would_pass_a_limit_is_refused_alone_and_without_effect() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(1, &[("max_memory", "4MiB"), ("max_key_bytes", "16")]);
         let node = cluster.node(cluster.leader());
         let transaction = |lines: &[String]| {
@@ -290,7 +290,7 @@ fn what_would_pass_a_limit_is_refused_alone_and_without_effect() {
 
 #[test]
 fn a_setting_holds_on_all_nodes_and_after_a_change_of_the_leader() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[("max_memory", "1MiB")]);
         let (leader, follower) = (cluster.leader(), cluster.follower());
         assert_eq!(
@@ -311,7 +311,7 @@ fn a_setting_holds_on_all_nodes_and_after_a_change_of_the_leader() {
 
 #[test]
 fn a_flush_frees_what_the_database_takes_with_the_entries_before_it() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(1, &[("max_memory", "1500000")]);
         let node = cluster.node(cluster.leader());
         let lines = ["SETRANGE a 1000000 x", "FLUSHDB", "SETRANGE b 1000000 x"];

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn every_node_serves_what_any_node_wrote() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
         cluster.leader();
         for writer in 0..3 {
@@ -22,7 +22,7 @@ fn every_node_serves_what_any_node_wrote() {
 /// RedisRaft #13: an applied command was taken for a new one and proposed again, for ever.
 #[test]
 fn one_append_through_a_follower_is_one_entry() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
         let follower = cluster.follower();
         execute_one(cluster.node(follower), append("k", "a")).unwrap();
@@ -38,7 +38,7 @@ fn one_append_through_a_follower_is_one_entry() {
 
 #[test]
 fn requests_of_a_batch_see_the_writes_before_them() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(3, &[("max_key_bytes", "10")]);
         for node in [cluster.leader(), cluster.follower()] {
             let batch = vec![
@@ -63,7 +63,7 @@ fn requests_of_a_batch_see_the_writes_before_them() {
 /// A cursor is worth as much at another node, after a restart, and under another leader.
 #[test]
 fn a_scan_goes_on_wherever_it_is_continued() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         let first = cluster.leader();
         let keys: BTreeSet<String> = (0..300).map(|number| format!("key{number}")).collect();
@@ -90,7 +90,7 @@ fn a_scan_goes_on_wherever_it_is_continued() {
 /// How a follower answers a scan under a leader of the last release, which knows no positions.
 #[test]
 fn a_follower_that_caught_up_has_every_acknowledged_write() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
         let (leader, follower) = (cluster.leader(), cluster.follower());
         for number in 0..20 {
@@ -105,7 +105,7 @@ fn a_follower_that_caught_up_has_every_acknowledged_write() {
 
 #[test]
 fn writes_and_reads_in_turn_wait_once() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
         let node = cluster.node(cluster.leader());
         let proposals = || node.group.replica().status().counters.proposals;
@@ -140,7 +140,7 @@ fn previous(answer: &Result<Response, KvError>) -> &Bytes {
 /// A write must not be applied and its reply then be found too large: the value would be gone.
 #[test]
 fn values_of_any_size_are_read_through_every_node() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         let big = "v".repeat(3 << 20);
         cluster.leader();
@@ -205,7 +205,7 @@ fn values_of_any_size_are_read_through_every_node() {
 /// Callers of the last release send a whole batch and take one frame of answers.
 #[test]
 fn nothing_is_executed_whose_answer_an_old_caller_cannot_take() {
-    in_runtime(|| {
+    in_simulation(|| {
         let settings =
             &[("max_frame_bytes", "1MiB"), ("max_command_bytes", "512KiB"), ("max_value_bytes", "256KiB")];
         let cluster = Cluster::start(3, settings);
@@ -239,9 +239,8 @@ fn nothing_is_executed_whose_answer_an_old_caller_cannot_take() {
 
 #[test]
 fn no_way_to_write_makes_a_value_longer_than_configured() {
-    in_runtime(|| {
-        let patient = ("request_timeout_ms", "60000");
-        let cluster = Cluster::start(3, &[("max_value_bytes", "1000"), patient, STEADY_LEADER]);
+    in_simulation(|| {
+        let cluster = Cluster::start(3, &[("max_value_bytes", "1000")]);
         cluster.leader();
         let appended = |answer: &Result<Response, KvError>| match answer {
             Ok(Response::Written(Outcome::Length(length))) => {
@@ -292,7 +291,7 @@ fn no_way_to_write_makes_a_value_longer_than_configured() {
 
 #[test]
 fn silent_clients_of_the_leader_keep_no_follower_from_it() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(3, &[("max_connections", "8")]);
         let (leader, follower) = (cluster.endpoints()[cluster.leader()], cluster.follower());
         let _silent: Vec<_> =

@@ -23,7 +23,7 @@ fn error(reply: Reply) -> String {
 
 #[test]
 fn every_node_runs_scripts_and_all_states_are_equal() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         cluster.leader();
         let release =
@@ -58,7 +58,7 @@ fn every_node_runs_scripts_and_all_states_are_equal() {
 fn no_change_is_lost_when_many_clients_change_one_key() {
     const CLIENTS: usize = 20;
     const CHANGES: usize = 10;
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
         cluster.leader();
         let add =
@@ -85,6 +85,7 @@ fn no_change_is_lost_when_many_clients_change_one_key() {
 
 #[test]
 fn a_script_without_an_end_stops_no_read_and_is_killed() {
+    // The script must run beside the other commands, on a thread.
     in_runtime(|| {
         let cluster = Cluster::start(1, &[]);
         let node = Arc::clone(cluster.node(cluster.leader()));
@@ -105,6 +106,7 @@ fn a_script_without_an_end_stops_no_read_and_is_killed() {
 /// No function of Lua that searches can be stopped: those of the server can.
 #[test]
 fn a_search_without_an_end_stops_no_read_and_is_killed() {
+    // The script must run beside the other commands, on a thread.
     in_runtime(|| {
         let cluster = Cluster::start(1, &[]);
         let node = Arc::clone(cluster.node(cluster.leader()));
@@ -121,7 +123,7 @@ fn a_search_without_an_end_stops_no_read_and_is_killed() {
 
 #[test]
 fn scripts_take_thousands_of_keys_and_search_as_in_lua() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(1, &[]);
         let node = cluster.node(cluster.leader());
         let many = [vec!["EVAL", "return #KEYS", "20000"], vec!["k"; 20_000]].concat();
@@ -148,7 +150,7 @@ fn scripts_take_thousands_of_keys_and_search_as_in_lua() {
 
 #[test]
 fn a_transaction_with_scripts_is_one() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(1, &[]);
         let node = cluster.node(cluster.leader());
         let Reply::Array(revisions) = run(node, "WATCH k") else { panic!("no revisions") };
@@ -175,6 +177,7 @@ fn a_transaction_with_scripts_is_one() {
 
 #[test]
 fn what_a_script_may_not_do_is_refused_and_others_are_not_harmed() {
+    // Deep recursion needs the stack of a thread: a simulated `offload` runs on that of its fiber.
     in_runtime(|| {
         let cluster = Cluster::start(1, &[("max_command_bytes", "2MiB"), ("max_value_bytes", "1MiB")]);
         let node = cluster.node(cluster.leader());
@@ -212,7 +215,7 @@ fn what_a_script_may_not_do_is_refused_and_others_are_not_harmed() {
 
 #[test]
 fn no_script_and_no_transaction_makes_an_entry_that_nodes_cannot_read() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(1, &[]);
         let long = "redis.call('get', ('x'):rep(70000)) redis.call('set', 'a', 1) return 1";
         assert_eq!(eval(cluster.node(0), &["EVAL", long, "0"]), Reply::Integer(1));
@@ -243,7 +246,7 @@ fn no_script_and_no_transaction_makes_an_entry_that_nodes_cannot_read() {
 
 #[test]
 fn a_script_ends_though_others_change_its_key_all_the_time() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(1, &[]);
         let node = Arc::clone(cluster.node(cluster.leader()));
         let is_over = Arc::new(AtomicBool::new(false));
@@ -268,7 +271,7 @@ fn a_script_ends_though_others_change_its_key_all_the_time() {
 
 #[test]
 fn flags_of_scripts_say_what_they_may_do_at_the_limit_of_memory() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(1, &[]);
         let node = cluster.node(cluster.leader());
         let library = "#!lua name=memory
@@ -302,7 +305,7 @@ fn flags_of_scripts_say_what_they_may_do_at_the_limit_of_memory() {
 
 #[test]
 fn a_script_that_begins_with_a_removal_goes_on_at_the_limit_of_memory() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(1, &[]);
         let node = cluster.node(cluster.leader());
         run(node, "MSET job 1 other 1");
@@ -319,8 +322,8 @@ fn a_script_that_begins_with_a_removal_goes_on_at_the_limit_of_memory() {
 
 #[test]
 fn a_script_of_eval_is_known_to_the_next_leader_until_many_others_have_come() {
-    in_runtime(|| {
-        let mut cluster = Cluster::start(3, &[STEADY_LEADER]);
+    in_simulation(|| {
+        let mut cluster = Cluster::start(3, &[]);
         let first = cluster.leader();
         let digest = |text: &str| crate::script::digest(text.as_bytes());
         for (command, text) in [("EVAL_RO", "return 1"), ("EVAL", "return 2")] {
@@ -345,7 +348,7 @@ fn a_script_of_eval_is_known_to_the_next_leader_until_many_others_have_come() {
 
 #[test]
 fn functions_are_kept_with_the_data_and_a_dump_is_restored_as_a_whole_or_not_at_all() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(1, &[]);
         let node = cluster.node(cluster.leader());
         let load = |library: &str, function: &str| {

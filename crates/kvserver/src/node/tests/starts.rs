@@ -1,11 +1,20 @@
 //! Starts, restarts and stops of nodes, and full or hanging disks.
 
+use raft_core::sim::SimDisk;
+
 use super::*;
+use crate::node::startup::start_on;
+use crate::node::volume::Volume;
 
 #[test]
 fn a_node_whose_disk_hangs_stops_in_time() {
-    in_runtime(|| {
-        let mut cluster = Cluster::start(1, &[]);
+    in_simulation(|| {
+        let mut cluster = Cluster::prepare(1, &[]);
+        let disk = SimDisk::new(0);
+        let volume = Volume::Simulated(disk.clone());
+        cluster.nodes[0] =
+            Some(start_on(volume, cluster.config.clone(), NodeId(0), Options::default()).unwrap());
+        cluster.leader();
         // The node appends entries of its own at any time. Only that of the write is so long.
         let long = "v".repeat(100_000);
         let length = long.len() as u64;
@@ -17,7 +26,7 @@ fn a_node_whose_disk_hangs_stops_in_time() {
             (replica.cluster() != 0 && replica.members().members().iter().all(is_recorded)).then_some(())
         });
         execute_one(&node, put("key", "before")).unwrap();
-        let hang = Hang::new(&cluster.config.settings.data);
+        disk.set_hanging(true);
         let write = fiber_runtime::spawn(move || execute_one(&node, put("key", &long)));
         wait("a write that is not durable", || {
             (cluster.node(0).group.replica().status().backlog_bytes >= length).then_some(())
@@ -30,7 +39,7 @@ fn a_node_whose_disk_hangs_stops_in_time() {
         })
         .detach();
         let result = stops.recv_until(time::now() + PATIENCE);
-        drop(hang);
+        disk.set_hanging(false);
         assert!(result.is_ok(), "it waits for the disk");
         let answer = write.join().unwrap();
         assert!(matches!(answer, Err(KvError::OutcomeUnknown { .. })), "{answer:?}");
@@ -39,7 +48,7 @@ fn a_node_whose_disk_hangs_stops_in_time() {
 
 #[test]
 fn a_restarted_node_has_every_acknowledged_key() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(1, &[]);
         for number in 0..100 {
             execute_one(cluster.node(0), put(&format!("key{number}"), &number.to_string())).unwrap();
@@ -61,7 +70,7 @@ fn a_restarted_node_has_every_acknowledged_key() {
 
 #[test]
 fn a_full_disk_refuses_only_writes_that_add_data_and_takes_them_again() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(1, &[]);
         let node = cluster.node(cluster.leader());
         execute_one(node, put("k", "v")).unwrap();
@@ -87,7 +96,7 @@ fn a_full_disk_refuses_only_writes_that_add_data_and_takes_them_again() {
 /// Otherwise the next step of a rolling restart may stop a node that this one needs.
 #[test]
 fn a_node_is_ready_only_when_it_has_caught_up() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         let follower = cluster.follower();
         cluster.stop(follower);
@@ -115,10 +124,10 @@ fn a_node_is_ready_only_when_it_has_caught_up() {
 
 #[test]
 fn a_second_process_on_the_same_directory_is_refused() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(1, &[]);
         let mut other = cluster.config.clone();
-        let free = free_listener().local_addr().unwrap();
+        let free = free_address();
         other.nodes.get_mut(&0).unwrap().rpc = free;
         let error = start(other, NodeId(0)).err().expect("the directory is in use");
         assert!(matches!(&error, NodeError::Recover { .. }), "{error}");
@@ -128,6 +137,7 @@ fn a_second_process_on_the_same_directory_is_refused() {
 
 #[test]
 fn a_port_that_is_taken_is_named() {
+    // With the error of the kernel.
     in_runtime(|| {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = taken.local_addr().unwrap();
@@ -142,7 +152,7 @@ fn a_port_that_is_taken_is_named() {
 
 #[test]
 fn a_follower_that_missed_everything_catches_up_by_snapshot() {
-    in_runtime(|| {
+    in_simulation(|| {
         let settings =
             &[("snapshot_log_bytes", "64KiB"), ("trailing_entries", "10"), ("trailing_bytes", "1KiB")];
         let mut cluster = Cluster::start(3, settings);

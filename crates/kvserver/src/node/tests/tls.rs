@@ -37,9 +37,7 @@ impl Files {
 
     /// A cluster with these files. Returns the ports for Redis and HTTP clients of node 0 as well.
     fn cluster(&self, count: usize, clients: &str) -> (Cluster, u16, u16) {
-        let free = [(); 2].map(|()| free_listener());
-        let [resp, http] = free.each_ref().map(|listener| listener.local_addr().unwrap().port());
-        drop(free);
+        let [resp, http] = [(); 2].map(|()| free_address().port());
         let cluster = Cluster::start(
             count,
             &[

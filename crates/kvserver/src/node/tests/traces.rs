@@ -10,7 +10,7 @@ use crate::traces::otlp::Span;
 use crate::traces::tests::{Collector, text};
 
 fn free_ports<const COUNT: usize>() -> [u16; COUNT] {
-    [(); COUNT].map(|()| free_listener().local_addr().unwrap().port())
+    [(); COUNT].map(|()| free_address().port())
 }
 
 /// The spans of a cluster, each with the id of its node.

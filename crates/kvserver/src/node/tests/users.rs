@@ -1,7 +1,8 @@
 //! Users in a cluster: all nodes know them, after a restart as well, and scripts have their rights.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
+
+use fiber_runtime::net::TcpStream;
 
 use super::*;
 use crate::command::since::USERS_SINCE;
@@ -43,9 +44,7 @@ impl Redis {
 }
 
 fn cluster(count: usize) -> (Cluster, Vec<u16>) {
-    let free: Vec<TcpListener> = (0..count).map(|_| free_listener()).collect();
-    let ports: Vec<u16> = free.iter().map(|listener| listener.local_addr().unwrap().port()).collect();
-    drop(free);
+    let ports: Vec<u16> = (0..count).map(|_| free_address().port()).collect();
     let keys: Vec<(String, String)> =
         ports.iter().enumerate().map(|(id, port)| (format!("node{id}resp"), port.to_string())).collect();
     let settings: Vec<(&str, &str)> = keys.iter().map(|(key, value)| (&key[..], &value[..])).collect();
@@ -54,7 +53,7 @@ fn cluster(count: usize) -> (Cluster, Vec<u16>) {
 
 #[test]
 fn all_nodes_know_the_users_also_after_a_restart() {
-    in_runtime(|| {
+    in_simulation(|| {
         let (mut cluster, ports) = cluster(3);
         (0..3).for_each(|id| cluster.restart(id));
         cluster.leader();
@@ -102,7 +101,7 @@ fn all_nodes_know_the_users_also_after_a_restart() {
 
 #[test]
 fn a_right_that_was_revoked_at_a_follower_is_not_used_there_any_more() {
-    in_runtime(|| {
+    in_simulation(|| {
         let (mut cluster, ports) = cluster(3);
         (0..3).for_each(|id| cluster.restart(id));
         let port = ports[cluster.follower()];
@@ -121,7 +120,7 @@ fn a_right_that_was_revoked_at_a_follower_is_not_used_there_any_more() {
 /// It would let every client do everything.
 #[test]
 fn no_user_is_made_while_a_member_does_not_check_rights() {
-    in_runtime(|| {
+    in_simulation(|| {
         let (mut cluster, ports) = cluster(2);
         let older = Options { application: Some(USERS_SINCE - 1), ..Options::default() };
         cluster.nodes[0] = Some(start_with(cluster.config.clone(), NodeId(0), older).unwrap());

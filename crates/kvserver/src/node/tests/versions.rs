@@ -16,7 +16,7 @@ impl Cluster {
 
 #[test]
 fn a_new_kind_of_command_is_refused_until_every_member_understands_it() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::prepare(3, &[]);
         (0..3).for_each(|id| cluster.start_of_version(id, if id == 2 { 1 } else { 7 }, false));
         cluster.leader();
@@ -45,7 +45,7 @@ fn a_new_kind_of_command_is_refused_until_every_member_understands_it() {
 
 #[test]
 fn a_node_that_understands_less_than_the_cluster_is_not_added() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::prepare(2, &[]);
         let all = cluster.config.clone();
         cluster.config.nodes.remove(&1);
@@ -66,7 +66,7 @@ fn a_node_that_understands_less_than_the_cluster_is_not_added() {
 
 #[test]
 fn older_members_get_entries_that_they_read_with_the_same_effects() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::prepare(3, &[]);
         (0..3).for_each(|id| cluster.start_of_version(id, if id == 2 { 6 } else { 7 }, false));
         wait("the versions", || (cluster.versions() == [6, 6, 6]).then_some(()));

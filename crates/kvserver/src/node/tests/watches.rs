@@ -18,7 +18,7 @@ fn number(change: &Change) -> (u64, u64) {
 
 #[test]
 fn a_watch_goes_on_at_another_node_when_its_own_one_stops() {
-    in_runtime(|| {
+    in_simulation(|| {
         let mut cluster = Cluster::start(3, &[("read_mode", "lease")]);
         let clerk = Clerk::new(cluster.endpoints(), ClerkConfig::default()).unwrap();
         let (seen, has_begun) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicBool::new(false)));
@@ -58,7 +58,7 @@ fn a_watch_goes_on_at_another_node_when_its_own_one_stops() {
 
 #[test]
 fn a_client_that_does_not_read_holds_up_nothing_and_is_told_what_it_has_missed() {
-    in_runtime(|| {
+    in_simulation(|| {
         let cluster = Cluster::start(1, &[("watch_history_bytes", "300KiB")]);
         let clerk = Clerk::new(cluster.endpoints(), ClerkConfig::default()).unwrap();
         let first = clerk.put("k", "0").unwrap();
