@@ -203,6 +203,27 @@ fn raft_core_is_pure() {
     assert_none(&complaints);
 }
 
+#[test]
+fn a_node_reads_no_clock_and_no_seed_that_the_simulator_cannot_replace() {
+    let forbidden = ["Instant::now", "SystemTime::now", ".elapsed()", "RandomState", "foldhash", "urandom"];
+    let not_simulated = ["bin/", "ctl/", "logging/", "traces/", "node/signals.rs", "hash.rs"];
+    let folder = "crates/kvserver/src";
+    let mut complaints = Vec::new();
+    for source in files(folder, "rs") {
+        let path = &source.path[folder.len() + 1..];
+        if path.contains("tests") || not_simulated.iter().any(|start| path.starts_with(start)) {
+            continue;
+        }
+        for (number, line) in source.code().take_while(|(_, line)| *line != "mod tests {") {
+            let has_std_map = line.contains("std::collections") && line.contains("Hash");
+            if has_std_map || forbidden.iter().any(|word| line.contains(word)) {
+                complaints.push(format!("{}:{number}: {}", source.path, line.trim()));
+            }
+        }
+    }
+    assert_none(&complaints);
+}
+
 /// The workspace's crates that each manifest names, by section.
 fn edges(manifest: &str) -> BTreeMap<String, Vec<String>> {
     let ours = [
