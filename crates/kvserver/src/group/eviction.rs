@@ -106,7 +106,7 @@ impl Policy {
                 Order::Random => (0, random::any()),
                 Order::Deadline => (0, !item.deadline),
             };
-            Some((rating, item.memory_bytes(&key), key))
+            Some((rating, item.memory_bytes(draft.database(), &key), key))
         });
         rated.max_by_key(|(rating, ..)| *rating).map(|(_, bytes, key)| (key, bytes))
     }

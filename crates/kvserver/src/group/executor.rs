@@ -255,6 +255,14 @@ pub(super) enum Appended {
     Opaque(usize),
 }
 
+/// What must happen before an operation.
+enum Postponed {
+    /// Keys are evicted, to make room for so many bytes.
+    ForMemory(u64),
+    /// Blocked clients get the elements that it discards.
+    ForClients,
+}
+
 /// Jobs that are executed at one time of the log, on one revision of the store.
 pub(super) struct Round<'a> {
     draft: Draft<'a>,
@@ -341,7 +349,8 @@ impl Round<'_> {
             let may_evict = self.policy.is_some() && needed == DatabaseCounts::KEY_BYTES;
             match self.attempt(operation, head, unlogged, may_evict) {
                 Ok(result) => break result,
-                Err(bytes) => needed += bytes,
+                Err(Postponed::ForMemory(bytes)) => needed += bytes,
+                Err(Postponed::ForClients) => self.serve_clients(head.origin.ticket),
             }
         };
         if self.presence.has_ready() {
@@ -397,14 +406,14 @@ impl Round<'_> {
     }
 
     /// # Errors
-    /// With `may_evict`: it has changed nothing, and needs room for so many bytes.
+    /// It has changed nothing, and is to be executed again.
     fn attempt<T: Operation>(
         &mut self,
         operation: &T,
         head: &Head,
         unlogged: &[Answer<T>],
         may_evict: bool,
-    ) -> Result<(Answer<T>, Appended), u64> {
+    ) -> Result<(Answer<T>, Appended), Postponed> {
         let (draft, index) = (&mut self.draft, self.output.next_index());
         draft.begin(index);
         let mut context = Context {
@@ -420,7 +429,16 @@ impl Round<'_> {
         };
         let mut answer = operation.execute(draft, &mut context);
         if may_evict && draft.stopped() == Some(Stop::Memory) {
-            return Err(draft.growth_bytes().max(1).cast_unsigned());
+            return Err(Postponed::ForMemory(draft.growth_bytes().max(1).cast_unsigned()));
+        }
+        let texts = context.texts;
+        // If clients are ready, the log has had no room to serve them.
+        if self.presence.has_waiters()
+            && !self.presence.has_ready()
+            && draft.stopped().is_none()
+            && self.presence.claim_discarded(draft, operation.commands())
+        {
+            return Err(Postponed::ForClients);
         }
         let refusal = match (draft.take_stop(), self.full_disk) {
             (Some(stop), _) => Some(operation.stopped(stop)),
@@ -436,7 +454,7 @@ impl Round<'_> {
         }
         if self.full_disk.is_none() {
             // The client counts on them whatever has become of its script.
-            redis::keep_scripts(draft, &context.texts);
+            redis::keep_scripts(draft, &texts);
         }
         let Origin { ticket, author, .. } = head.origin;
         if (ticket != 0 || author != 0) && self.version >= EFFECTS_SINCE && draft.entry().is_some() {

@@ -45,9 +45,15 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
         Err(KvError::Invalid { message: stop.error("command").trim_start_matches("ERR ").to_owned() })
     }
 
+    /// Its Redis commands, if it consists of such.
+    fn commands(&self) -> &[Call] {
+        &[]
+    }
+
     /// See [`only_consumes`](redis::blocking::only_consumes).
     fn only_consumes(&self) -> bool {
-        false
+        let commands = self.commands();
+        !commands.is_empty() && commands.iter().all(|call| redis::blocking::only_consumes(&call.words))
     }
 
     /// Where a sharded cluster executes it.
@@ -151,8 +157,8 @@ impl Operation for Program {
         }
     }
 
-    fn only_consumes(&self) -> bool {
-        self.calls().iter().all(|call| redis::blocking::only_consumes(&call.words))
+    fn commands(&self) -> &[Call] {
+        self.calls()
     }
 
     fn route(&self) -> Route {

@@ -61,8 +61,8 @@ impl Item {
     }
 
     /// What it adds to [`DatabaseCounts::memory_bytes`] under a key.
-    pub(crate) fn memory_bytes(&self, key: &[u8]) -> u64 {
-        let bytes = (key.len() + self.value.len()) as u64;
+    pub(crate) fn memory_bytes(&self, database: u8, key: &[u8]) -> u64 {
+        let bytes = reserved::counted_bytes(database, key, self.value.len());
         DatabaseCounts { keys: 1, ending: u64::from(self.deadline != 0), bytes }.memory_bytes()
     }
 

@@ -534,7 +534,7 @@ impl<'a> Draft<'a> {
         }
         let item = item.and_then(|item| item.at(self.time));
         if self.counts_memory() {
-            let bytes = |item: &Item| item.memory_bytes(&key) as i64;
+            let bytes = |item: &Item| item.memory_bytes(database, &key) as i64;
             self.grow(
                 database,
                 item.as_ref().map_or(0, bytes) - self.get_from(database, &key).as_ref().map_or(0, bytes),
@@ -547,7 +547,7 @@ impl<'a> Draft<'a> {
         self.count_work(self.changes.keys.len() * CHANGE_WORK);
         let kept = self.reserved(database);
         if self.counts_memory() {
-            let kept: u64 = kept.iter().map(|(key, item)| item.memory_bytes(key)).sum();
+            let kept: u64 = kept.iter().map(|(key, item)| item.memory_bytes(database, key)).sum();
             self.grow(database, kept as i64 - self.memory_bytes(database));
         }
         // They stay as removals, for clients that watch them.

@@ -49,6 +49,14 @@ pub(crate) fn reply_key(ticket: u64) -> Bytes {
     key(REPLY, &ticket.to_be_bytes())
 }
 
+/// The bytes of a key and its value that count as data. The value of a reply does not: a blocking
+/// read must evict no key, and the replies of a node that has died must cause no `OOM`.
+#[inline]
+pub(crate) fn counted_bytes(database: u8, key: &[u8], value_bytes: usize) -> u64 {
+    let is_reply = database == RESERVED_DATABASE && name(REPLY, key).is_some();
+    (key.len() + if is_reply { 0 } else { value_bytes }) as u64
+}
+
 /// The name in `key`, if it is of this kind.
 pub(crate) fn name<'a>(kind: &str, key: &'a [u8]) -> Option<&'a [u8]> {
     key.strip_prefix(RESERVED)?.strip_prefix(kind.as_bytes())?.strip_prefix(b"\xff")

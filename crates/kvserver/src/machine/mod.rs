@@ -43,6 +43,7 @@ use crate::keyspace::draft::{Changes, Counts, Draft};
 use crate::keyspace::notices::Notice;
 use crate::keyspace::page::{self, HeldValue};
 use crate::keyspace::pins::Horizon;
+use crate::keyspace::reserved::counted_bytes;
 use crate::keyspace::sessions::SessionTable;
 use crate::keyspace::{USERS, hashes, is_hidden};
 use ahead::Ahead;
@@ -670,7 +671,7 @@ fn datum(database: u8, key: &[u8], item: Item, revision: u64) -> Datum {
 /// What a version of a key adds to the counts and the hash.
 fn share(database: u8, key: &[u8], revision: u64, held: HeldValue<'_>) -> Share {
     Share {
-        bytes: (key.len() + held.bytes()) as u64,
+        bytes: counted_bytes(database, key, held.bytes()),
         deadline: held.deadline,
         due: held.due(),
         is_collection: held.kind.is_some(),

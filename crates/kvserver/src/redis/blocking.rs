@@ -145,6 +145,13 @@ pub(crate) fn only_consumes(words: &[Bytes]) -> bool {
     [AWAIT, "xreadgroup", "xack", "xclaim", "xautoclaim"].into_iter().any(is)
 }
 
+/// Whether a command gives nobody the elements of a list or a sorted set that it removes.
+pub(crate) fn only_discards(words: &[Bytes]) -> bool {
+    const NAMES: &str = "del unlink flushdb flushall set expire pexpire expireat pexpireat lpush rpush ltrim \
+        lrem zadd zrem zremrangebyrank zremrangebyscore zremrangebylex";
+    words.first().is_some_and(|own| NAMES.split(' ').any(|name| own.eq_ignore_ascii_case(name.as_bytes())))
+}
+
 /// Returns words that mean later what `words` mean now.
 pub(crate) fn pinned(draft: &Draft<'_>, words: &[Bytes]) -> Vec<Bytes> {
     let is_read = words.first().is_some_and(|name| name.eq_ignore_ascii_case(b"xread"));

@@ -173,6 +173,21 @@ impl Queues {
         self.offers.first().copied()
     }
 
+    /// The queues with offers whose keys the entry of a draft changes.
+    pub(super) fn changed_offers(&self, draft: &Draft<'_>) -> Vec<(&QueueName, &Queue)> {
+        let mut changed = Vec::new();
+        for database in draft.changes().emptied() {
+            changed.extend(self.queues.iter().filter(|(name, _)| name.database == database));
+        }
+        for (database, key, _) in draft.changes().keys.iter() {
+            let first = QueueName { database: *database, key: key.clone(), wanted: Wanted::Element };
+            let later = self.queues.range(first..);
+            changed.extend(later.take_while(|(name, _)| name.database == *database && name.key == key));
+        }
+        changed.retain(|(_, queue)| !queue.offers.is_empty());
+        changed
+    }
+
     pub(super) fn has_offer_before(&self, name: &QueueName, turn: Turn) -> bool {
         self.queues.get(name).is_some_and(|queue| queue.offers.range(..turn).next().is_some())
     }

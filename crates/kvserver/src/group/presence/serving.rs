@@ -6,10 +6,12 @@
 use bytes::Bytes;
 
 use super::queues::{Queue, QueueName, State};
-use super::{Presence, Sockets, attempt};
+use super::{Presence, Sockets, attempt, takes};
+use crate::command::Call;
 use crate::command::effect::Effect;
 use crate::keyspace::Draft;
-use crate::redis::blocking::{Supply, encode_reply};
+use crate::redis::blocking::{Supply, Wanted, encode_reply, only_consumes, only_discards};
+use crate::value::stream::Id;
 
 /// Notices that change no key share an entry, up to about so many bytes.
 const SHARED_ENTRY_BYTES: usize = 16 << 10;
@@ -44,6 +46,38 @@ impl Presence {
     /// See [`Queues::note_changes`](super::Queues::note_changes).
     pub(in crate::group) fn note_changes(&mut self, draft: &Draft<'_>, only_consumes: bool) {
         self.queues.note_changes(draft, only_consumes);
+    }
+
+    /// Looks whether `calls`, which have made the entry of a draft, discard an element that is on
+    /// offer. Redis would have served its client first, and without that nobody gets the element.
+    /// So such offers count as claimed. Returns whether there are any.
+    pub(in crate::group) fn claim_discarded(&mut self, draft: &Draft<'_>, calls: &[Call]) -> bool {
+        if self.queues.oldest_offer().is_none()
+            || calls.iter().any(|it| takes(it) || only_consumes(&it.words))
+        {
+            return false;
+        }
+        let mut claims = Vec::new();
+        for (name, queue) in self.queues.changed_offers(draft) {
+            let is_group = matches!(name.wanted, Wanted::Group(_));
+            // With `MAXLEN`, new entries may have taken the place of those on offer.
+            let adds = |call: &&Call| matches!(&call.words[..], [command, key, ..] if command.eq_ignore_ascii_case(b"xadd") && *key == name.key);
+            let needed = queue.offers.len() + calls.iter().filter(adds).count();
+            let has_enough =
+                matches!(name.supply(draft, Id::ZERO), Supply::Elements(count) if count >= needed);
+            if !has_enough && (is_group || calls.iter().all(|call| only_discards(&call.words))) {
+                claims.extend(queue.offers.values().map(|ticket| (*ticket, name.clone())));
+            }
+        }
+        // Without a kept reply, the node's own claim would take a second element.
+        if !claims.iter().all(|(ticket, _)| self.leases.keeps_replies(self.queues.waiter(*ticket).lease)) {
+            return false;
+        }
+        for (ticket, queue) in &claims {
+            tracing::debug!("an element on offer is served before it is discarded");
+            self.queues.set_state(*ticket, State::Claimed { queue: queue.clone(), tick: self.leases.now() });
+        }
+        !claims.is_empty()
     }
 
     /// Serves the next clients in the entry of a new draft, which may stay empty. `forwarded` is

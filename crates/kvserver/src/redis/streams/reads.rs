@@ -223,7 +223,8 @@ pub(in crate::redis) fn unread(draft: &mut Draft<'_>, words: Words<'_>, found: &
     const TOO_LATE: &str = "ERR the consumer group has changed since";
     let request = Request::parse(words)?;
     let (group, consumer) = request.group.ok_or(SYNTAX)?;
-    for pair in found {
+    // A stream that the request names twice was read twice.
+    for pair in found.iter().rev() {
         let (Reply::Bulk(key), Reply::Array(entries)) = pair else { return Err(SYNTAX) };
         if !request.keys.iter().zip(request.ids).any(|(own, word)| own == key && word == ">") {
             continue;

@@ -300,3 +300,38 @@ fn readers_get_an_entry_that_is_removed_at_once_and_the_end_of_their_stream() {
         }
     });
 }
+
+#[test]
+fn a_client_of_another_node_gets_an_element_that_is_discarded_at_once() {
+    scenario(Layout::default(), |cluster| {
+        let mut producer = cluster.leader(0).connect();
+        let follower = &cluster.followers(0)[0];
+        let [list, .., group] = KINDS;
+        let others = [
+            (list, "LTRIM a 1 0"),
+            (list, "MULTI\nDEL a\nEXEC"),
+            (group, "DEL stream"),
+            (group, "RENAME stream other"),
+            (group, "XADD stream MAXLEN 1 * name next"),
+        ];
+        for ((pop, push), removal) in KINDS.map(|kind| (kind, "FLUSHALL")).into_iter().chain(others) {
+            producer.call(CREATE_GROUP);
+            let mut worker = block(follower, pop);
+            producer.call(&format!("{push}\n{removal}"));
+            assert_job(&mut worker, MOMENT);
+        }
+        await_idle(cluster);
+    });
+}
+
+#[test]
+fn a_kept_reply_evicts_no_key() {
+    scenario(Layout::default(), |cluster| {
+        let mut client = cluster.leader(0).connect();
+        client.call(&format!("CONFIG SET maxmemory 30kb maxmemory-policy allkeys-random\n{CREATE_GROUP}"));
+        client.call(&format!("XADD stream * job {}", "x".repeat(20_000)));
+        client.send("XREADGROUP GROUP group consumer BLOCK 0 STREAMS stream >");
+        assert_job(&mut client, MOMENT);
+        assert_eq!(client.call("SET key value\nDBSIZE"), Value::Integer(2));
+    });
+}
