@@ -208,7 +208,7 @@ impl Serving<'_> {
             self.backlog.take().expect("it is there").finish(&mut self.buffer);
             self.pause();
         }
-        self.end_failure(0);
+        self.end_failure();
         if self.buffer.len() > before {
             return Ok(());
         }

@@ -27,7 +27,7 @@ pub(super) enum Pipeline {
     /// Each request that needs the cluster gets `error` at once.
     Failed {
         error: KvError,
-        refused_bytes: usize,
+        since: Instant,
     },
 }
 
@@ -87,7 +87,7 @@ impl Pipeline {
     fn fail_with(&mut self, error: KvError) {
         if self.failure().is_none() {
             tracing::debug!("the rest of a pipeline is refused");
-            *self = Pipeline::Failed { error, refused_bytes: 0 };
+            *self = Pipeline::Failed { error, since: time::now() };
         }
     }
 

@@ -61,7 +61,12 @@ impl Client {
             write!(output, "*{}\r\n", words.len()).unwrap();
             words.iter().for_each(|word| write!(output, "${}\r\n{word}\r\n", word.len()).unwrap());
         }
-        let _ = self.stream.write_all(&output);
+        self.send_bytes(&output);
+    }
+
+    /// The same for any part of the protocol.
+    pub(crate) fn send_bytes(&mut self, bytes: &[u8]) {
+        let _ = self.stream.write_all(bytes);
     }
 
     /// Returns the next value. After a timeout, all that the node has sent is read.

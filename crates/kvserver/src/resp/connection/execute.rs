@@ -176,7 +176,7 @@ impl Serving<'_> {
         }
         self.end_subscribing();
         self.execute_planned(batch, planned, self.session.read_mode)?;
-        self.end_failure(batch.input_bytes());
+        self.end_failure();
         self.send()?;
         self.hold_pushes(false);
         Ok(())

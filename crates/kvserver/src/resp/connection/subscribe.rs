@@ -39,7 +39,9 @@ impl Serving<'_> {
             self.session.pipeline.deadline(self.door).map_err(|error| self.error_line(words, &error));
         let barrier = deadline.and_then(|deadline| self.await_earlier_messages(words, deadline));
         match &barrier {
-            Err(error) if !error.starts_with("ERR ") => self.session.pipeline.fail(),
+            Err(error) if !error.starts_with("ERR ") && !error.starts_with("MOVED ") => {
+                self.session.pipeline.fail()
+            }
             _ => self.session.pipeline.renew(),
         }
         self.barrier.insert(barrier).clone()

@@ -47,7 +47,10 @@ fn await_replicas(context: &mut Context<'_>, wanted: usize, timeout: Option<Dura
     // The members of this shard say nothing about a write to another one.
     let is_of_one_shard =
         door.routes().is_none() || door.port_of(context.connection.local.port()) == Port::Cluster;
-    let Some(link) = door.link.as_ref().filter(|_| is_of_one_shard && count < wanted) else { return count };
+    if count >= wanted || !is_of_one_shard || context.session.is_in_exec {
+        return count;
+    }
+    let Some(link) = &door.link else { return count };
     let Ok(deadline) = context.session.pipeline.deadline(door) else { return count };
     let end = timeout.and_then(|it| time::now().checked_add(it)).map_or(deadline, |end| end.min(deadline));
     let index = link.shown_index();

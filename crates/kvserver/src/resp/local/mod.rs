@@ -185,6 +185,8 @@ pub(super) struct Session {
     pub(super) tracking: Option<Arc<Tracking>>,
     /// `CLIENT CACHING` has come before this request.
     pub(super) has_opted: bool,
+    /// The command in progress is part of `EXEC`, and must not wait.
+    is_in_exec: bool,
     /// There since MULTI, until EXEC or DISCARD.
     transaction: Option<transaction::Transaction>,
     /// Keys that must not have changed when EXEC comes.
@@ -207,6 +209,7 @@ impl Session {
             is_subscribed: false,
             tracking: None,
             has_opted: false,
+            is_in_exec: false,
             transaction: None,
             watched: transaction::Watching::default(),
             pipeline: Pipeline::Ready,

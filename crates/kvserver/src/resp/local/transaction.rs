@@ -207,7 +207,9 @@ impl Session {
             }
             if let Run::Local(_) | Run::Plain(_) = spec.run {
                 let mut out = Output::new();
+                self.is_in_exec = true;
                 super::execute(&mut Context { door, connection, session: self, out: &mut out }, spec, words);
+                self.is_in_exec = false;
                 parts.push(Part::Here(out));
             } else {
                 self.note_reads(door, connection.id, spec, words);

@@ -6,7 +6,7 @@ use fiber_runtime::sim::network;
 use fiber_runtime::time;
 
 use super::scenario;
-use crate::client::Value;
+use crate::client::{Silence, Value};
 use crate::cluster::{Cluster, Layout};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -70,6 +70,26 @@ fn a_pipeline_of_many_reads_has_no_hole_when_the_leader_comes_back() {
         (0..COMMANDS).for_each(|_| assert_eq!(client.reply().error_code(), Some("TRYAGAIN")));
         cluster.await_health();
         assert_eq!(client.call("RPUSH log retry"), Value::Integer(1));
+    });
+}
+
+#[test]
+fn a_refused_pipeline_that_never_pauses_between_requests_is_disconnected() {
+    scenario(layout(1, "request_timeout_ms=2000"), |cluster| {
+        let alone = &cluster.followers(0)[0];
+        cluster.isolate(alone);
+        time::sleep(3 * SECOND);
+        let mut client = alone.connect();
+        client.send_bytes(b"INCR k\r\nIN");
+        assert_eq!(client.reply().error_code(), Some("CLUSTERDOWN"));
+        cluster.reconnect(alone);
+        let end = (0..50).find_map(|_| {
+            time::sleep(SECOND / 10);
+            client.send_bytes(b"CR k\r\nIN");
+            client.receive(SECOND).err()
+        });
+        assert_eq!(end, Some(Silence::Closed));
+        assert_eq!(cluster.leader(0).connect().call("GET k"), Value::Null);
     });
 }
 

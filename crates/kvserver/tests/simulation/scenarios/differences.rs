@@ -29,6 +29,7 @@ fn wait_counts_the_replicas_that_have_the_write() {
             let mut client = node.connect();
             assert_eq!(client.call("INCR k\nWAIT 2 100"), Value::Integer(2));
             followers[1].disk().set_hanging(true);
+            assert_eq!(client.call("MULTI\nINCR k\nWAIT 2 0\nEXEC").items()[1], Value::Integer(1));
             let began = time::now();
             assert_eq!(client.call("INCR k\nWAIT 2 100"), Value::Integer(1));
             assert!((100..200).contains(&(time::now() - began).as_millis()));
