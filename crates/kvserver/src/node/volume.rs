@@ -30,6 +30,17 @@ pub(crate) enum VolumeFile {
     Simulated(SimFile),
 }
 
+/// Unlocks its file when it is dropped. Closing the file is not enough: a child process that is
+/// being started has a copy of each descriptor.
+struct FileLock(File);
+
+impl Drop for FileLock {
+    fn drop(&mut self) {
+        // After an error the lock ends with the last descriptor.
+        let _ = self.0.unlock();
+    }
+}
+
 /// Evaluates the same expression for either variant.
 macro_rules! either {
     ($value:expr, $inner:ident => $body:expr) => {
@@ -143,7 +154,11 @@ impl Disk for Volume {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<Self::Lock>> {
-        either!(self, disk => Ok(disk.lock(path)?.map(|lock| Box::new(lock) as Self::Lock)))
+        Ok(match self {
+            Volume::Real(disk) => disk.lock(path)?.map(|file| Box::new(FileLock(file)) as Self::Lock),
+            #[cfg(feature = "sim")]
+            Volume::Simulated(disk) => disk.lock(path)?.map(|lock| Box::new(lock) as Self::Lock),
+        })
     }
 }
 

@@ -161,6 +161,7 @@ impl Queue<'_> {
                 client.send(&pop);
                 let stay = (leaves && self.run.is_on()).then(|| millis(pick(&[0..20, 20..1000])));
                 let Some(reply) = self.wait(&mut client, stay) else { break };
+                assert_ne!(reply.error_code(), Some("UNKNOWN"), "{client} still waits, and gets {reply:?}");
                 let Outcome::Done(reply) = Outcome::of(reply) else { break };
                 for number in jobs_in(&reply) {
                     self.jobs.lock(|jobs| jobs[number].deliveries += 1);
