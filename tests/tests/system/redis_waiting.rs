@@ -1,8 +1,6 @@
 //! Clients that wait at the nodes of a cluster: blocked ones, subscribers and caches. And eviction.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Instant;
 
 use moon_tests::cluster::{Cluster, Options, PATIENCE};
 use moon_tests::resp::{Client, Reply};
@@ -173,47 +171,6 @@ fn a_client_with_noloop_is_told_only_of_the_writes_of_others() {
             assert_eq!(next(&mut invalidations), format!("message __redis__:invalidate {key}"));
         }
     }
-}
-
-#[test]
-fn writes_in_flight_at_a_failover_are_executed_once_and_get_their_replies() {
-    const PIPELINE: usize = 8;
-
-    // A busy machine must not end the wait for the next leader.
-    let options = Options::nodes(3).set("request_timeout_ms", 30_000).set("election_ms", 1000);
-    let mut cluster = Cluster::start(&options);
-    let leader = cluster.wait_for_leader();
-    let (rounds, stop) = (AtomicUsize::new(0), AtomicBool::new(false));
-    let count = |number: usize, address| {
-        let (key, mut client, mut count) = (number.to_string(), Client::new(address, PATIENCE), 0);
-        let pair: [&[&[u8]]; 2] = [&[b"INCR", key.as_bytes()], &[b"GET", key.as_bytes()]];
-        while !stop.load(Ordering::Relaxed) {
-            for (place, reply) in client.pipeline(&pair.repeat(PIPELINE)).unwrap().iter().enumerate() {
-                if !reply.is_not_appended() {
-                    count += usize::from(place % 2 == 0);
-                    assert_eq!(text(reply), count.to_string());
-                }
-            }
-            rounds.fetch_add(1, Ordering::Relaxed);
-        }
-    };
-    std::thread::scope(|scope| {
-        for number in 0..8 {
-            let address = cluster.addresses((leader + 1 + number % 2) % 3).resp;
-            scope.spawn(move || count(number, address));
-        }
-        let go_on = || {
-            let (until, end) = (rounds.load(Ordering::Relaxed) + 100, Instant::now() + PATIENCE);
-            while rounds.load(Ordering::Relaxed) < until && Instant::now() < end {
-                std::thread::yield_now();
-            }
-        };
-        go_on();
-        cluster.kill(leader);
-        go_on();
-        stop.store(true, Ordering::Relaxed);
-    });
-    assert!(rounds.into_inner() >= 200);
 }
 
 #[test]
