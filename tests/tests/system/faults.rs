@@ -158,23 +158,6 @@ fn paused_follower_catches_up_by_snapshot_and_costs_the_leader_nothing() {
     }
 }
 
-/// Without a word of the former leader, pings end the connection after three seconds and more.
-#[test]
-fn write_through_a_follower_is_answered_when_its_leader_has_vanished() {
-    let mut cluster = Cluster::start(&Options::nodes(3).set("request_timeout_ms", 60_000));
-    let leader = cluster.wait_for_leader();
-    let mut client = cluster.client((leader + 1) % 3);
-    assert!(client.call(&["SET", "counter", "1"]).unwrap().is_ok());
-    cluster.process(leader).pause();
-    let reply = client.call(&["INCR", "counter"]).unwrap();
-    assert_eq!(reply, Reply::Integer(2), "the next leader executes it");
-    let follower = cluster.log_path((leader + 1) % 3);
-    // The node answers before it writes the line.
-    wait_until("the reason in the log of the follower", PATIENCE, || {
-        std::fs::read_to_string(&follower).unwrap().contains("requests in flight are abandoned")
-    });
-}
-
 #[test]
 fn woken_leader_serves_no_stale_read() {
     let mut cluster = Cluster::start(&Options::nodes(3));

@@ -35,6 +35,7 @@ const RARE_PATHS: &[&str] = &[
     "moving slots",
     "slots cannot be moved now",
     "client disconnected",
+    "requests in flight are abandoned",
     "a client gets UNKNOWN",
     "a client gets TRYAGAIN",
     "a client gets CLUSTERDOWN",

@@ -151,6 +151,18 @@ fn a_forwarded_write_that_arrives_late_is_not_executed() {
     }
 }
 
+/// Pings would end the connection to that leader only after three seconds.
+#[test]
+fn a_frozen_leader_costs_a_forwarded_write_one_election() {
+    scenario(layout(1, "request_timeout_ms=60000"), |cluster| {
+        let mut client = cluster.followers(0)[0].connect();
+        assert_eq!(client.call("INCR k"), Value::Integer(1));
+        cluster.leader(0).freeze();
+        client.send("INCR k");
+        assert_eq!(client.receive(2 * SECOND), Ok(Value::Integer(2)));
+    });
+}
+
 #[test]
 fn a_forwarded_pipeline_is_answered_from_the_log_when_the_leaders_disk_hangs() {
     for (shards, last) in [(1, "GET k"), (1, "SET k 5 NX GET"), (2, "GET k")] {
