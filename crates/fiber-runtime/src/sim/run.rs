@@ -20,6 +20,7 @@ use crate::spawning::CancelToken;
 pub struct Sim {
     seed: u64,
     stack_class: u8,
+    hooks: bool,
     trace: Cell<u64>,
     steps: Cell<u64>,
 }
@@ -28,7 +29,13 @@ impl Sim {
     /// A simulation in which everything random follows from `seed`.
     pub fn new(seed: u64) -> Self {
         crate::hook::link();
-        Sim { seed, stack_class: stack::class_of(DEFAULT_STACK), trace: Cell::new(0), steps: Cell::new(0) }
+        Sim {
+            seed,
+            stack_class: stack::class_of(DEFAULT_STACK),
+            hooks: true,
+            trace: Cell::new(0),
+            steps: Cell::new(0),
+        }
     }
 
     /// Sets the bytes of each fiber's stack, as [`Builder::stack_size`](crate::Builder::stack_size)
@@ -36,6 +43,16 @@ impl Sim {
     #[must_use]
     pub fn stack_size(self, bytes: usize) -> Self {
         Sim { stack_class: stack::class_of(bytes), ..self }
+    }
+
+    /// Sets whether blocking libc calls park their fiber. Default: they do.
+    ///
+    /// With hooks, a lock of `std` that is not released within 20 ms of real time counts as held by
+    /// a simulated fiber. If another thread holds it, on a busy machine, the run changes. Without
+    /// hooks the whole simulation waits for such a lock, so no fiber may hold one while it waits.
+    #[must_use]
+    pub fn hooks(self, hooks: bool) -> Self {
+        Sim { hooks, ..self }
     }
 
     /// Runs `body` as the first fiber until it returns. Fibers that are left then are cancelled and
@@ -54,7 +71,7 @@ impl Sim {
     {
         overflow::install();
         crate::panic_hook::install();
-        let config = Config { stack_class: self.stack_class, ..Config::for_simulation() };
+        let config = Config { stack_class: self.stack_class, hooks: self.hooks, ..Config::for_simulation() };
         crate::profile::warn(&config);
         let port = Port::acquire();
         let fresh = Deque::new_fifo();

@@ -192,7 +192,8 @@ fn in_simulation(test: impl FnOnce() + Copy + Send + 'static) {
 /// Returns how many times a fiber was resumed.
 fn simulate(seed: u64, test: impl FnOnce() + Send + 'static) -> u64 {
     let run = move || {
-        let sim = Sim::new(seed).stack_size(Settings::default().stack_bytes);
+        // Simulations on other threads share the locks of statics, such as the table of commands.
+        let sim = Sim::new(seed).hooks(false).stack_size(Settings::default().stack_bytes);
         sim.run(|| {
             let watchdog = || {
                 time::sleep(TIME_LIMIT);
