@@ -104,7 +104,8 @@ struct Writer<'a, D: Disk> {
 impl<D: Disk> Writer<'_, D> {
     fn work(&mut self, report: &mut impl FnMut(WalEvent)) -> Result<(), WalError> {
         let mut batch = Batch::default();
-        while self.gather(report) {
+        // A write that waits for room takes further jobs. One may be a vote, and the last for long.
+        while !self.queue.is_empty() || self.gather(report) {
             self.queue.extend(self.gathered.drain(..));
             while let Some(job) = self.queue.pop_front() {
                 match job {
