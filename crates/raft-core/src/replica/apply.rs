@@ -242,7 +242,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         // The log cannot be shortened before the snapshot is complete that is being written.
         let is_late = self.is_saving.load(Ordering::SeqCst) && sizes.is_late(&self.config, since);
         self.is_late.store(is_late, Ordering::Relaxed);
-        if sizes.is_due(&self.config, since) {
+        if sizes.is_due(&self.config, since) || sizes.is_quicker_than_replay(machine.replay_bytes()) {
             self.snapshot(machine);
         }
     }

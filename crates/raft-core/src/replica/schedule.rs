@@ -10,6 +10,9 @@
 //!
 //! Small batches take whole blocks of the log. Then a snapshot is due when the log on disk has
 //! twice its size, so it adds half of what the log writes.
+//!
+//! A short command may build a large value. So a snapshot is also due by what a replay would
+//! allocate, however short the log is.
 
 use super::config::ReplicaConfig;
 
@@ -19,6 +22,11 @@ const LOG_TO_SMALL_SNAPSHOT: u64 = 8;
 
 /// No snapshot is due before the commands have so many bytes, unless the configuration says so.
 const MIN_LOG_BYTES: u64 = 8 << 20;
+
+/// A snapshot is due when a replay would allocate so many times its size, and at least
+/// [`MIN_REPLAY_BYTES`], which take some seconds.
+const REPLAY_TO_SNAPSHOT: u64 = 16;
+const MIN_REPLAY_BYTES: u64 = 1 << 30;
 
 /// The sizes of the last two snapshots; 0 for none.
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +63,11 @@ impl Sizes {
         let is_worth_it = !grows && since.command_bytes >= self.last
             || since.command_bytes.max(since.wal_bytes) / 2 >= self.last;
         is_wanted && is_worth_it
+    }
+
+    /// Whether a snapshot is due by [`replay_bytes`](super::StateMachine::replay_bytes).
+    pub(super) fn is_quicker_than_replay(self, replay_bytes: u64) -> bool {
+        replay_bytes >= self.last.saturating_mul(REPLAY_TO_SNAPSHOT).max(MIN_REPLAY_BYTES)
     }
 
     /// Whether the snapshot that is being written should hurry: the log has a quarter of the size

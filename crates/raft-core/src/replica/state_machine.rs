@@ -57,6 +57,13 @@ pub trait StateMachine: Send + 'static {
         let _ = index;
     }
 
+    /// Returns the bytes that commands have allocated or copied far beyond their own length, since
+    /// the last [`freeze`](StateMachine::freeze) or [`restore`](StateMachine::restore). They make a
+    /// snapshot due, so that a short log of costly commands does not take long to replay.
+    fn replay_bytes(&self) -> u64 {
+        0
+    }
+
     /// Returns the current state, to be written while [`StateMachine::apply`] goes on. No command
     /// is applied meanwhile, so it should be quick: for a large state, return a clone of a
     /// persistent map, or a read transaction of a database.
