@@ -139,7 +139,7 @@ pub use message::{
     AppendEntries, AppendRejection, AppendResponse, Body, Heartbeat, HeartbeatResponse, Message, ReadToken,
     RequestVote, VoteResponse,
 };
-pub use node::{Core, Restored};
+pub use node::{Core, FORCED_TERM_GAP, Restored};
 pub use progress::ReplicationState;
 pub use quorum::{Joint, Majority, VoteResult};
 pub use status::{PeerStatus, Status};

@@ -264,6 +264,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         let (store, events) = (self.store.clone(), self.events.clone());
         let (is_saving, is_missing) = (self.is_saving.clone(), self.is_missing.clone());
         let (sizes, is_late) = (self.sizes.clone(), self.is_late.clone());
+        let shared = self.shared.clone();
         drop(FiberBuilder::new().name("snapshot-save").spawn(move || {
             let written = {
                 let meta = meta.clone();
@@ -271,6 +272,11 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
             };
             // Before the next snapshot may begin, which is due by this size.
             written.iter().for_each(|bytes| sizes.lock(|sizes| sizes.saved(*bytes)));
+            let reason = written.as_ref().err().map(io::Error::to_string);
+            shared.snapshot_failures.lock(|failures| {
+                failures.failed_saves += u64::from(reason.is_some());
+                failures.save = reason;
+            });
             is_missing.store(written.is_err(), Ordering::SeqCst);
             is_saving.store(false, Ordering::SeqCst);
             match written {

@@ -38,6 +38,8 @@ pub(super) enum ReplicaEvent<O> {
     Loaded(Loaded),
     /// An own snapshot is durable.
     SnapshotSaved(SnapshotMeta),
+    /// The file of this snapshot is missing or damaged.
+    SnapshotLost(EntryId),
     /// The log names this snapshot: older ones are no longer needed.
     SnapshotNamed(EntryId),
     /// A snapshot from the leader is complete and durable.

@@ -22,7 +22,7 @@ use super::event::{Delivery, Proposal, ReadRequest, ReplicaEvent};
 use super::members::{ChangeError, ChangeRequest, TransferError, TransferRequest};
 use super::pending::Admission;
 use super::shared::Shared;
-use super::snapshots::ReceiveChunk;
+use super::snapshots::SnapshotFiles;
 use super::state_machine::StateMachine;
 use super::status::ReplicaStatus;
 use super::traces::{self, EntryTrace};
@@ -110,7 +110,7 @@ pub struct Replica<S: StateMachine> {
     pub(super) identity: Arc<Identity>,
     pub(super) incarnation: u64,
     pub(super) events: Sender<ReplicaEvent<S::Output>>,
-    pub(super) chunks: Arc<dyn ReceiveChunk>,
+    pub(super) snapshots: Arc<dyn SnapshotFiles>,
     pub(super) transport: Arc<dyn Transport>,
     /// Takes the spans of commands that are traced.
     pub(super) spans: Option<Arc<dyn SpanSink>>,
@@ -127,7 +127,7 @@ impl<S: StateMachine> Clone for Replica<S> {
             identity: self.identity.clone(),
             incarnation: self.incarnation,
             events: self.events.clone(),
-            chunks: self.chunks.clone(),
+            snapshots: self.snapshots.clone(),
             transport: self.transport.clone(),
             spans: self.spans.clone(),
             forwards: self.forwards,
@@ -324,7 +324,7 @@ impl<S: StateMachine> Replica<S> {
 
     /// Receives a piece of a snapshot from a leader and stores it. Blocks the calling fiber only.
     pub fn deliver_chunk(&self, chunk: SnapshotChunk) -> SnapshotAck {
-        self.chunks.receive(chunk)
+        self.snapshots.receive(chunk)
     }
 
     /// Returns the status of the node now. Works after the node has stopped, too.

@@ -69,6 +69,8 @@ pub(super) struct Parts<O, D: Disk> {
     pub(super) identity: Arc<Identity>,
     /// Whether this node asks for a lease when it leads.
     pub(super) asks_for_lease: bool,
+    /// See [`Core::guard_against_forced_leaders`].
+    pub(super) is_guarded: bool,
     /// See [`Core::campaign_only_as`].
     pub(super) incarnations: (Vec<u64>, u16),
 }
@@ -130,6 +132,9 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             0 => {}
             term if parts.identity.votes_at_once => core.note_loss(term),
             term => core.withhold_votes(term),
+        }
+        if parts.is_guarded {
+            core.guard_against_forced_leaders();
         }
         core.campaign_only_as(&parts.incarnations.0, parts.incarnations.1);
         let (heartbeat, election) = (parts.config.core.heartbeat_ticks, parts.config.core.election_ticks);
@@ -292,6 +297,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                 let snapshot = self.snapshot_index();
                 self.loads.finish(&mut self.core, loaded, snapshot);
             }
+            ReplicaEvent::SnapshotLost(id) => self.replace_snapshot(id),
             ReplicaEvent::SnapshotNamed(named) => {
                 self.named = Some(named);
                 self.prune_snapshots();
@@ -305,10 +311,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                     Some(part) => self.parts.insert(to, part),
                     None => self.parts.remove(&to),
                 };
-                if damaged.is_some() && damaged == self.newest.as_ref().map(|meta| meta.last) {
-                    tracing::error!(id = %self.config.core.id, ?damaged, "the snapshot is damaged; a new one is taken");
-                    self.newest = None;
-                    self.apply.push(ApplyJob::Snapshot { is_needed: true });
+                if let Some(id) = damaged {
+                    self.replace_snapshot(id);
                 }
                 self.core.step(Event::SnapshotSent { to, meta: sent });
                 // What was sent may have been the last use of an old one.
@@ -327,7 +331,21 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
     fn note_snapshot(&mut self, meta: &SnapshotMeta) {
         if self.newest.as_ref().is_none_or(|newest| newest.last.index <= meta.last.index) {
             self.newest = Some(meta.clone());
+            self.shared.newest_snapshot.lock(|newest| *newest = meta.last);
         }
+    }
+
+    /// Takes a new snapshot because the file of `lost` cannot be used, unless there is a newer one.
+    fn replace_snapshot(&mut self, lost: EntryId) {
+        match &self.newest {
+            Some(newest) if newest.last != lost => return,
+            Some(_) => {
+                tracing::error!(id = %self.config.core.id, ?lost, "the snapshot is damaged or missing; a new one is taken");
+            }
+            None => {}
+        }
+        self.newest = None;
+        self.apply.push(ApplyJob::Snapshot { is_needed: true });
     }
 
     fn snapshot_index(&self) -> Index {
@@ -575,16 +593,24 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         let parts =
             self.parts.iter().filter(|(to, part)| self.transfers.contains(to) || self.is_continued(part));
         let needed: Vec<EntryId> = parts.map(|(_, part)| part.last).collect();
+        let shared = self.shared.clone();
         drop(FiberBuilder::new().name("snapshot-prune").spawn(move || {
-            if let Err(error) = offload(move || store.prune_except(named, applied, &needed)) {
-                tracing::warn!(%error, "cannot remove old snapshots");
+            let result = offload(move || store.prune_except(named, applied, &needed));
+            let reason = result.err().map(|error| error.to_string());
+            if let Some(error) = &reason {
+                tracing::warn!(error, "cannot remove old snapshots");
             }
+            shared.snapshot_failures.lock(|failures| failures.prune = reason);
         }));
     }
 
     fn role_changed(&mut self, role: Role, term: Term, leader: Option<NodeId>) {
         self.counters.role_changes += 1;
         self.traces.end_term();
+        self.shared.snapshot_failures.lock(|failures| {
+            failures.receive = None;
+            failures.send.clear();
+        });
         let id = self.config.core.id;
         tracing::info!(%id, ?role, term, leader = leader.map(|leader| leader.0), "role changed");
         self.shared.publish(|status| {

@@ -15,6 +15,7 @@ use super::error::ReplicaError;
 use super::pending::Gauge;
 use super::published::{Copies, Numbers};
 use super::reads::{Freshness, Stamp};
+use super::snapshot_health::SnapshotFailures;
 use super::status::{ReplicaCounters, ReplicaStatus};
 
 /// Most answers to heartbeats that are set aside. More go to the queue of the owner and wake it.
@@ -63,6 +64,9 @@ pub(super) struct Shared {
     pub(super) queued_bytes: AtomicUsize,
     pub(super) snapshots_sent: AtomicU64,
     pub(super) snapshots_installed: AtomicU64,
+    pub(super) snapshot_failures: Spin<SnapshotFailures>,
+    /// The snapshot that the next start needs; zero if there is none. Written by the owner.
+    pub(super) newest_snapshot: Spin<EntryId>,
     pub(super) gauge: Arc<Gauge>,
     /// The parts that still run.
     pub(super) running: WaitGroup,
@@ -137,6 +141,8 @@ impl Shared {
             queued_bytes: AtomicUsize::new(0),
             snapshots_sent: AtomicU64::new(0),
             snapshots_installed: AtomicU64::new(0),
+            snapshot_failures: Spin::default(),
+            newest_snapshot: Spin::default(),
             gauge: Arc::new(gauge),
             running: WaitGroup::new(),
             status: Spin::new(status),

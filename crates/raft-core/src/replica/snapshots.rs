@@ -18,6 +18,7 @@ use crate::wal::Disk;
 use super::error::ReplicaError;
 use super::event::ReplicaEvent;
 use super::shared::Shared;
+use super::snapshot_health::SnapshotCheck;
 use super::state_machine::{FrozenState, StateMachine};
 
 /// The priority of the thread that saves a snapshot. With a much lower one it would hardly get
@@ -126,10 +127,13 @@ pub(super) fn restore<D: Disk, S: StateMachine>(
     }
 }
 
-/// Receives chunks; hides the type of the disk.
-pub(super) trait ReceiveChunk: Send + Sync {
+/// Receives chunks and checks files; hides the type of the disk.
+pub(super) trait SnapshotFiles: Send + Sync {
     /// Stores a chunk. Blocks the calling fiber only.
     fn receive(&self, chunk: SnapshotChunk) -> SnapshotAck;
+
+    /// Checks the file of a snapshot. Blocks the calling fiber only.
+    fn check(&self, id: EntryId, check: SnapshotCheck) -> Result<(), SnapshotError>;
 }
 
 /// The receiving side of transfers.
@@ -142,7 +146,7 @@ pub(super) struct Receiving<D: Disk, O> {
     pub(super) spool: Mutex<Option<Spool<D>>>,
 }
 
-impl<D: Disk, O: Send + 'static> ReceiveChunk for Receiving<D, O> {
+impl<D: Disk, O: Send + 'static> SnapshotFiles for Receiving<D, O> {
     fn receive(&self, chunk: SnapshotChunk) -> SnapshotAck {
         // A leader may have become a member by a change that this node has not heard of.
         let is_known =
@@ -159,6 +163,7 @@ impl<D: Disk, O: Send + 'static> ReceiveChunk for Receiving<D, O> {
         let (from, term) = (chunk.from, chunk.term);
         match self.store_chunk(chunk) {
             Ok((SnapshotAck::Complete(meta), members)) => {
+                self.shared.snapshot_failures.lock(|failures| failures.receive = None);
                 let event = ReplicaEvent::SnapshotReceived { from, term, meta: meta.clone(), members };
                 match self.events.send(event) {
                     Ok(()) => SnapshotAck::Complete(meta),
@@ -168,9 +173,19 @@ impl<D: Disk, O: Send + 'static> ReceiveChunk for Receiving<D, O> {
             Ok((ack, _)) => ack,
             Err(error) => {
                 tracing::warn!(%error, %from, "cannot store a snapshot");
+                let reason = error.to_string();
+                self.shared.snapshot_failures.lock(|failures| failures.receive = Some(reason));
                 SnapshotAck::Refused(ChunkRefusal::Unavailable)
             }
         }
+    }
+
+    fn check(&self, id: EntryId, check: SnapshotCheck) -> Result<(), SnapshotError> {
+        let store = self.store.clone();
+        offload(move || match check {
+            SnapshotCheck::Ends => store.file(id)?.check_length(),
+            SnapshotCheck::Whole => store.reader(id).map(drop),
+        })
     }
 }
 

@@ -44,6 +44,7 @@ pub struct Prepared<S: StateMachine, D: Disk> {
     storage: Storage<S, D>,
     log_memory: u64,
     asks_for_lease: bool,
+    is_guarded: bool,
     incarnations: (Vec<u64>, u16),
     spans: Option<Arc<dyn SpanSink>>,
 }
@@ -140,6 +141,7 @@ impl<S: StateMachine> Replica<S> {
             storage,
             log_memory,
             asks_for_lease: false,
+            is_guarded: false,
             incarnations: (Vec::new(), 0),
             spans: None,
         })
@@ -167,6 +169,12 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
         self
     }
 
+    /// See [`Core::guard_against_forced_leaders`](crate::core::Core::guard_against_forced_leaders).
+    pub fn guarded_against_forced_leaders(mut self) -> Prepared<S, D> {
+        self.is_guarded = true;
+        self
+    }
+
     /// Gives the spans of the log to an exporter, for commands and reads whose fiber works in a
     /// recorded [`TraceContext`](fiber_rpc::trace::TraceContext).
     pub fn with_spans(mut self, sink: Arc<dyn SpanSink>) -> Prepared<S, D> {
@@ -179,7 +187,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
     /// # Errors
     /// As [`Replica::start`].
     pub fn start(self, transport: Arc<dyn Transport>) -> Result<Replica<S>, ReplicaError> {
-        let Prepared { config, storage, log_memory, asks_for_lease, incarnations, spans } = self;
+        let Prepared { config, storage, log_memory, asks_for_lease, is_guarded, incarnations, spans } = self;
         let Storage { wal, recovered, evicted, store, machine, durable, members, snapshot_bytes } = storage;
         let (mut identity, incarnation) = (wal.identity().cloned().unwrap_or_default(), wal.incarnation());
         let latest = storage::members_after(&evicted, &members)?;
@@ -207,6 +215,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
         let gauge = Gauge::new(config.max_pending_commands, config.max_pending_bytes);
         let shared = Arc::new(Shared::new(id, gauge, last.index, &members, nudge));
         shared.set_wal_stats(wal.stats());
+        shared.newest_snapshot.lock(|newest| *newest = last);
 
         transport.identify(&identity, incarnation);
         let backlog = Backlog { reader: Arc::new(wal.reader()), marks: evicted.marks.clone() };
@@ -226,6 +235,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             log_memory,
             identity: identity.clone(),
             asks_for_lease,
+            is_guarded,
             incarnations,
         };
         let restored = Restored { hard_state, snapshot, entries, applied: last.index };
@@ -272,7 +282,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
                 owner.run();
             },
         ));
-        let chunks = Arc::new(Receiving {
+        let snapshots = Arc::new(Receiving {
             shared: shared.clone(),
             store: store.clone(),
             events: events.clone(),
@@ -286,7 +296,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             identity,
             incarnation,
             events,
-            chunks,
+            snapshots,
             transport,
             spans,
             forwards: false,

@@ -21,6 +21,8 @@ const ENTRIES_PER_SHOW: u64 = 1024;
 pub struct Stopped<D: Disk = ReadOnly> {
     /// The node that the directory belongs to.
     pub node: NodeId,
+    /// The random number of the directory.
+    pub incarnation: u64,
     /// Its cluster. `None` in a log of format version 1.
     pub identity: Option<Identity>,
     /// Term, vote, snapshot mark and entries, without a torn batch at the end.
@@ -51,8 +53,8 @@ impl<D: Disk> Stopped<D> {
         let lock = disk.lock(&path).map_err(WalError::io("lock", &path))?;
         let lock = lock.ok_or(WalError::Locked { path })?;
         let missing = || WalError::io("find a log in", &wal_dir)(io::ErrorKind::NotFound.into());
-        let (node, identity, log) = wal::inspect(&*disk, &wal_dir)?.ok_or_else(missing)?;
-        Ok(Stopped { node, identity, log, dir: dir.to_owned(), disk, _lock: lock })
+        let (node, incarnation, identity, log) = wal::inspect(&*disk, &wal_dir)?.ok_or_else(missing)?;
+        Ok(Stopped { node, incarnation, identity, log, dir: dir.to_owned(), disk, _lock: lock })
     }
 
     /// The last entry, in the log or in the snapshot.

@@ -76,7 +76,7 @@ struct GaveUp {
 impl GaveUp {
     /// The own file of the snapshot `id` cannot be read.
     fn unreadable(id: EntryId, error: &SnapshotError) -> GaveUp {
-        let damaged = matches!(error, SnapshotError::Corrupt { .. }).then_some(id);
+        let damaged = error.is_damage().then_some(id);
         GaveUp { reason: error.to_string(), is_cut_off: false, damaged }
     }
 }
@@ -116,10 +116,14 @@ impl<D: Disk> Transfer<D> {
             Ok(meta) => {
                 tracing::info!(to = %self.to, index = meta.last.index, "sent a snapshot");
                 self.shared.snapshots_sent.fetch_add(1, Ordering::Relaxed);
+                self.shared.snapshot_failures.lock(|failures| failures.send.remove(&self.to));
                 TransferEnd { sent: Some(meta), part: None, damaged: None }
             }
             Err(GaveUp { reason, is_cut_off, damaged }) => {
                 tracing::warn!(to = %self.to, reason, "gave up sending a snapshot");
+                if !is_cut_off && self.shared.term() == self.term {
+                    self.shared.snapshot_failures.lock(|failures| failures.send.insert(self.to, reason));
+                }
                 time::sleep(self.config.tick * RETRY_TICKS);
                 TransferEnd { sent: None, part: self.snapshot.filter(|_| is_cut_off), damaged }
             }
@@ -127,7 +131,7 @@ impl<D: Disk> Transfer<D> {
     }
 
     fn stream(&self) -> Result<SnapshotMeta, GaveUp> {
-        let id = self.snapshot.as_ref().ok_or("there is none")?.last;
+        let id = self.snapshot.as_ref().ok_or("this node has no usable snapshot")?.last;
         let unreadable = |error| GaveUp::unreadable(id, &error);
         let store = self.store.clone();
         let file = Arc::new(offload(move || store.file(id)).map_err(unreadable)?);

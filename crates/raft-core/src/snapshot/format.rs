@@ -158,6 +158,14 @@ pub(super) fn check_trailer(
     Err(SnapshotError::corrupt(path, format!("trailer {expected:02x?}"), format!("{bytes:02x?}")))
 }
 
+/// As [`check_trailer`], without the checksum.
+pub(super) fn check_length(path: &Path, bytes: &[u8], state_bytes: u64) -> Result<(), SnapshotError> {
+    if u64_at(bytes, 0) == END_MAGIC && u64_at(bytes, 8) == state_bytes {
+        return Ok(());
+    }
+    Err(SnapshotError::corrupt(path, format!("a trailer after {state_bytes} bytes"), format!("{bytes:02x?}")))
+}
+
 fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(bytes[at..at + 4].try_into().expect("a slice of 4 bytes"))
 }

@@ -73,14 +73,14 @@ impl<D: Disk> SnapshotStore<D> {
     /// Makes the directory, and removes unfinished files. A part of a received file stays: its
     /// transfer may continue.
     pub(crate) fn prepare(&self) -> Result<(), SnapshotError> {
-        self.disk.create_dir(&self.dir).map_err(SnapshotError::io("create", &self.dir))?;
         // Part names of earlier releases do not contain an entry.
         self.remove_unfinished(|name| name.ends_with(".tmp") || parse_part(name).is_none())
     }
 
     /// Removes files that are being written or received, if `is_useless` returns true for their
-    /// names.
+    /// names. Makes the directory first: it may be removed while the node runs.
     pub(super) fn remove_unfinished(&self, is_useless: impl Fn(&str) -> bool) -> Result<(), SnapshotError> {
+        self.disk.create_dir(&self.dir).map_err(SnapshotError::io("create", &self.dir))?;
         for name in self.disk.list(&self.dir).map_err(SnapshotError::io("list", &self.dir))? {
             if (name.ends_with(".tmp") || name.ends_with(PART)) && is_useless(&name) {
                 let path = self.dir.join(name);
@@ -422,11 +422,21 @@ impl<D: Disk> SnapshotFile<D> {
     /// state.
     pub(super) fn check(&self, crc: u32) -> Result<std::ops::Range<u64>, SnapshotError> {
         let end = self.bytes - format::TRAILER_BYTES as u64;
-        let mut trailer = [0; format::TRAILER_BYTES];
-        twice(|| self.file.read_exact_at(&mut trailer, end))
-            .map_err(SnapshotError::read("read", &self.path))?;
-        format::check_trailer(&self.path, &trailer, end - self.header, crc)?;
+        format::check_trailer(&self.path, &self.trailer()?, end - self.header, crc)?;
         Ok(self.header..end)
+    }
+
+    /// Checks that the file has the length that its trailer names.
+    pub(crate) fn check_length(&self) -> Result<(), SnapshotError> {
+        let state = self.bytes - format::TRAILER_BYTES as u64 - self.header;
+        format::check_length(&self.path, &self.trailer()?, state)
+    }
+
+    fn trailer(&self) -> Result<[u8; format::TRAILER_BYTES], SnapshotError> {
+        let mut trailer = [0; format::TRAILER_BYTES];
+        twice(|| self.file.read_exact_at(&mut trailer, self.bytes - format::TRAILER_BYTES as u64))
+            .map_err(SnapshotError::read("read", &self.path))?;
+        Ok(trailer)
     }
 
     pub(super) fn path(&self) -> &Path {

@@ -116,14 +116,17 @@ impl<F: DiskFile> Read<F> {
     }
 }
 
-/// Returns the owner, the identity and the contents of the log in `dir`, and writes nothing. `None`
-/// if there is no log.
-pub(crate) fn inspect<D: Disk>(
-    disk: &D,
-    dir: &Path,
-) -> Result<Option<(NodeId, Option<Identity>, Recovered)>, WalError> {
+/// See [`inspect`].
+type Inspected = (NodeId, u64, Option<Identity>, Recovered);
+
+/// Returns the owner, the incarnation, the identity and the contents of the log in `dir`, and
+/// writes nothing. `None` if there is no log.
+pub(crate) fn inspect<D: Disk>(disk: &D, dir: &Path) -> Result<Option<Inspected>, WalError> {
     let opened = read(disk, dir, None, None)?.map(Read::into_opened);
-    Ok(opened.map(|opened| (opened.segments[0].header.node, opened.identity, opened.recovered)))
+    Ok(opened.map(|opened| {
+        let header = &opened.segments[0].header;
+        (header.node, header.store, opened.identity, opened.recovered)
+    }))
 }
 
 /// Removes unfinished segments and spares.

@@ -6,6 +6,7 @@ mod etcd_confchange;
 mod etcd_interaction;
 mod etcd_quorum;
 mod etcd_script;
+mod forced;
 mod forgotten;
 mod garbage;
 mod harness;

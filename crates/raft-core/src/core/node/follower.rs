@@ -16,6 +16,7 @@ use crate::core::message::{
 };
 use crate::core::types::{Entry, EntryId, EntryKind, Index, NodeId, SnapshotMeta, Tag, Term};
 
+use super::forced::OVERRULED;
 use super::{Core, RoleState};
 
 /// A follower's state within one term.
@@ -132,11 +133,16 @@ impl Core {
         let matching = entries.iter().take_while(|entry| self.log.contains(entry.id)).count();
         if let Some(first) = entries.get(matching) {
             if first.id.index <= self.log.last().index {
+                self.fail_if_cut_by_force(&entries[matching..]);
+                if self.failed {
+                    return;
+                }
                 self.truncate(first.id.index);
             }
             for entry in entries.drain(matching..) {
                 self.push(entry);
             }
+            self.note_agreement();
         }
         let RoleState::Follower(follower) = &mut self.role else { return };
         follower.verify(last_new.max(commit), self.log.persisted());
@@ -161,7 +167,7 @@ impl Core {
         let differs =
             self.log.term_at(id.index).map_or(id.term > self.log.base().term, |term| term != id.term);
         if id.index <= commit && differs {
-            self.fatal(format!("leader's entry {id:?} replaces a committed one (commit {commit})"));
+            self.fatal(format!("leader's entry {id:?} {OVERRULED} (commit {commit})"));
         }
         self.failed
     }
@@ -218,6 +224,10 @@ impl Core {
             self.become_follower(term, Some(from));
         }
         if !self.follow(from) || self.fail_if_contradicted(meta.last) {
+            return;
+        }
+        self.fail_if_replaced_by_force(meta.last);
+        if self.failed {
             return;
         }
         if meta.last.index > self.log.commit() {

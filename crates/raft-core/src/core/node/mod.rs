@@ -15,11 +15,14 @@ mod distance;
 #[cfg(feature = "replica")]
 mod evicted;
 mod follower;
+mod forced;
 mod forgotten;
 mod leader;
 mod lease;
 mod members;
 mod output;
+
+pub use forced::FORCED_TERM_GAP;
 
 use super::catch_up::CatchUp;
 use super::config::{Config, ConfigError};
@@ -117,6 +120,9 @@ pub struct Core {
     forgotten_term: Term,
     /// See [`Core::withhold_votes`].
     withholds_votes: bool,
+    /// The last term whose leader had the whole log of this node. `None` without
+    /// [`Core::guard_against_forced_leaders`].
+    agreed_term: Option<Term>,
     /// See [`Core::campaign_only_as`]. Empty if any incarnation will do.
     incarnations: (Vec<u64>, u16),
     promise: lease::Promise,
@@ -230,6 +236,7 @@ impl Core {
             catch_up: CatchUp::default(),
             forgotten_term: 0,
             withholds_votes: false,
+            agreed_term: None,
             incarnations: (Vec::new(), 0),
             promise: lease::Promise::default(),
             distance: distance::Distance::default(),
