@@ -125,3 +125,17 @@ tests:
             exp_annotations:
               summary: The p99 fsync time of node b is 200ms
               description: Every write waits for an fsync on a majority. Look for other users of the disk, or use a faster one.
+
+  - interval: 1m
+    input_series:
+      - {series: 'kv_job_failing{job="kvserver", instance="a", job_name="snapshot_save"}', values: "1x5"}
+      - {series: 'kv_job_failing{job="kvserver", instance="a", job_name="backup"}', values: "1x5"}
+      - {series: 'kv_job_failing{job="kvserver", instance="a", job_name="log"}', values: "0x5"}
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: KvJobFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kvserver, instance: a, job_name: snapshot_save}
+            exp_annotations:
+              summary: The job snapshot_save of node a keeps failing
+              description: "`kvctl status` says why. If the job is about snapshots or the log, take a backup before the node stops."

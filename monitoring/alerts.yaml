@@ -137,6 +137,15 @@ groups:
           summary: "Node {{ $labels.instance }} cannot use its changed TLS files"
           description: "It keeps the old certificate, but may not start again. Its log and `kvserver check` say why."
 
+      - alert: KvJobFailing
+        # Backups and certificates have alerts of their own.
+        expr: kv_job_failing{job_name!~"backup|certificates"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The job {{ $labels.job_name }} of node {{ $labels.instance }} keeps failing"
+          description: "`kvctl status` says why. If the job is about snapshots or the log, take a backup before the node stops."
+
       - alert: KvBackupFailed
         expr: kv_backup_failed == 1
         for: 15m

@@ -29,6 +29,7 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::{Cancelled, Fiber, FiberBuilder, time};
 use rustc_hash::FxHashMap;
 
+use crate::background::{Failures, Job};
 use crate::metrics::{Counter, Gauge, Registry};
 use crate::stop::Stop;
 use crate::stream::{Stream, Traffic};
@@ -179,6 +180,7 @@ pub(crate) struct Front<T> {
     pub(crate) refused: Arc<Counter>,
     pub(crate) traffic: Arc<Traffic>,
     not_encrypted: Arc<Counter>,
+    pub(crate) failures: Failures,
 }
 
 /// Takes a connection off the list when its fiber ends, in whatever way.
@@ -208,6 +210,7 @@ impl<T: Send + Sync + 'static> Front<T> {
             next_id: AtomicU64::new(1),
             limit: AtomicUsize::new(terms.limit),
             terms,
+            failures: metrics.failures.clone(),
             open: metrics.gauge("kv_connections", "Open client connections.", labels),
             accepted: metrics.counter(
                 "kv_connections_accepted_total",
@@ -288,12 +291,17 @@ impl<T: Send + Sync + 'static> Front<T> {
         self.listeners.lock(|listeners| listeners.push(Arc::clone(&listener)));
         let serve = Arc::new(serve);
         let mut reported: Option<Instant> = None;
+        let port = listener.local_addr().map_or(0, |address| address.port().into());
         while !self.is_stopping() {
             match listener.accept() {
-                Ok((stream, peer)) => self.welcome(stream, peer, make(), &serve),
+                Ok((stream, peer)) => {
+                    self.failures.set_for(Job::Accept, port, None);
+                    self.welcome(stream, peer, make(), &serve);
+                }
                 Err(error) if is_passing(&error) => {}
                 Err(error) if self.is_stopping() || Cancelled::is_in(&error) => return,
                 Err(error) => {
+                    self.failures.set_for(Job::Accept, port, Some(format!("port {port}: {error}")));
                     let closed = if error.raw_os_error() == Some(libc::EMFILE) { self.shrink() } else { 0 };
                     if reported.is_none_or(|at| time::now() >= at + ACCEPT_REPORT) {
                         reported = Some(time::now());

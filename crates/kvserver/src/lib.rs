@@ -50,6 +50,8 @@ pub mod clerk;
 #[doc(hidden)]
 pub mod ctl;
 
+mod background;
+
 mod date;
 
 mod durable;

@@ -54,6 +54,7 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
         "kvserver",
         &[
             &[
+                "background",
                 "command",
                 "date",
                 "durable",

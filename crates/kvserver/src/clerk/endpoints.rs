@@ -14,9 +14,10 @@ use fiber_rpc::trace::PassContext;
 use fiber_rpc::{CallError, Channel, ChannelConfig, Pool, PoolConfig, Target};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
+use serde::de::DeserializeOwned;
 
 use super::{ClerkError, Credentials, classify, is_refusal};
-use crate::command::{Health, KvError, NodeStatus, Program, ReadMode, Refusal, Request, Response};
+use crate::command::{Health, KvError, Program, ReadMode, Refusal, Request, Response};
 use crate::redis::Route;
 use crate::slots::{FIRST_SHARD, Map, ShardId, Slots};
 use crate::wire::programs::ProgramAnswer;
@@ -225,7 +226,11 @@ impl Endpoints {
         });
     }
 
-    pub(super) fn status(&self, node: SocketAddr, deadline: Instant) -> Result<NodeStatus, ClerkError> {
+    pub(super) fn status<T: DeserializeOwned>(
+        &self,
+        node: SocketAddr,
+        deadline: Instant,
+    ) -> Result<T, ClerkError> {
         let lost = |error: CallError| ClerkError::NotAppended { reason: error.to_string() };
         let response = self.client(node).status(&StatusRequest {}, deadline).map_err(lost)?;
         serde_json::from_str(&response.json)

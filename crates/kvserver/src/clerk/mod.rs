@@ -319,6 +319,14 @@ impl Clerk {
     /// # Errors
     /// The node did not answer within an attempt's time.
     pub fn status(&self, node: SocketAddr) -> Result<NodeStatus, ClerkError> {
+        self.status_as(node)
+    }
+
+    /// The same, for the further fields of the answer.
+    pub(crate) fn status_as<T: serde::de::DeserializeOwned>(
+        &self,
+        node: SocketAddr,
+    ) -> Result<T, ClerkError> {
         let deadline = time::now() + self.shared.config.attempt_timeout.min(self.shared.config.timeout);
         self.shared.endpoints.status(node, deadline)
     }

@@ -1,6 +1,7 @@
 //! The interface between the protocol servers and the node: it takes a batch of requests, and
 //! returns an answer for each.
 
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -220,6 +221,11 @@ pub trait Backend: Send + Sync + 'static {
     /// What is unsafe about the configuration, for people.
     fn warnings(&self) -> Vec<String> {
         Vec::new()
+    }
+
+    /// The names of the background jobs that keep failing, each with its last error.
+    fn failing_jobs(&self) -> BTreeMap<&'static str, String> {
+        BTreeMap::new()
     }
 
     /// Which members are up, without waiting for anything. Unless it is implemented, all are.

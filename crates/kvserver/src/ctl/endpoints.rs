@@ -66,6 +66,14 @@ pub(super) fn place(text: &str) -> Result<Place, String> {
     Ok(Place { text: address(place)?, wants_tls })
 }
 
+/// The status of a node, and its cluster ID. Nodes without data, or before 0.4.0, name none.
+#[derive(serde::Deserialize)]
+pub(super) struct Identified {
+    #[serde(flatten)]
+    pub(super) status: NodeStatus,
+    pub(super) cluster_id: Option<String>,
+}
+
 impl Endpoint {
     /// Looks up the name, if it is one.
     pub(super) fn new(place: String) -> Endpoint {
@@ -74,10 +82,10 @@ impl Endpoint {
     }
 
     /// The status of the node, or why it does not answer.
-    pub(super) fn status(&self, clerk: &BlockingClerk) -> Result<NodeStatus, String> {
+    pub(super) fn status(&self, clerk: &BlockingClerk) -> Result<Identified, String> {
         let mut problem = String::new();
-        for address in self.found.as_ref().map_err(String::clone)? {
-            match clerk.status(*address) {
+        for &address in self.found.as_ref().map_err(String::clone)? {
+            match clerk.run(move |clerk| clerk.status_as(address)) {
                 Ok(status) => return Ok(status),
                 Err(error) => problem = error.to_string(),
             }

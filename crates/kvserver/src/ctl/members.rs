@@ -87,7 +87,7 @@ pub(super) fn transfer(session: &Session, to: Option<u64>) -> Result<u8, Failure
 /// Returns who should lead if the node at the first address leads now: of the voters that are up,
 /// one of the highest priority. `None` if that node does not lead, or is the only voter.
 fn heir(Session { clerk, endpoints, .. }: &Session) -> Result<Option<u64>, Failure> {
-    let leader = endpoints[0].status(clerk).map_err(Failure::Start)?;
+    let leader = endpoints[0].status(clerk).map_err(Failure::Start)?.status;
     if leader.leader_id != Some(leader.id) {
         return Ok(None);
     }

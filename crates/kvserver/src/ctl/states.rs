@@ -101,7 +101,8 @@ impl Output {
             if !node.note.is_empty() {
                 notes.push(format!("node {}: {}", node.id, node.note));
             }
-            if let Some(backup) = node.backup.as_ref().filter(|backup| !backup.problem.is_empty()) {
+            // Before 0.4.0 the note lacks it.
+            if let Some(backup) = node.backup.as_ref().filter(|backup| !node.note.contains(&backup.problem)) {
                 notes.push(format!("node {}: the last backup has failed: {}", node.id, backup.problem));
             }
             let member = survey.health.get(node.id);
@@ -128,7 +129,7 @@ impl Output {
             self.line(note.as_bytes());
         }
         // Programs read the output as one line for each node.
-        for line in silent.into_iter().chain(tolerance(&survey.health)) {
+        for line in silent.into_iter().chain(survey.split()).chain(tolerance(&survey.health)) {
             say!("{line}");
         }
     }
@@ -180,6 +181,7 @@ fn nodes_json(survey: &Survey) -> Value {
             Err(error) => json!({ "id": look.id, "error": error }),
         };
         object["address"] = look.place.clone().into();
+        object["cluster_id"] = json!(look.cluster);
         object["up"] = look.status.as_ref().is_ok_and(|it| is_up(it, &survey.health)).into();
         let member = look.id.and_then(|id| survey.health.get(id));
         object["zone"] = json!(look.id.and_then(|id| survey.health.zones.get(&id)));

@@ -1,7 +1,7 @@
 //! The states of all members, for `status`, `top` and `transfer --away`. The given addresses are
 //! only the way in: the node with the newest knowledge names the members, and each is asked.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use super::endpoints::Endpoint;
@@ -16,6 +16,8 @@ pub(super) struct Look {
     pub(super) id: Option<u64>,
     pub(super) place: String,
     pub(super) at: Instant,
+    /// Its cluster ID, if it names one.
+    pub(super) cluster: Option<String>,
     pub(super) status: Result<NodeStatus, String>,
 }
 
@@ -37,8 +39,13 @@ impl Surveys {
         let mut answering = given.nodes.iter().filter(|look| look.status.is_ok());
         let report = answering.find_map(|look| Endpoint::new(look.place.clone()).shards(clerk).ok());
         let report = report.or_else(|| earlier.cloned()).filter(|report| report.enabled);
-        let shards = at_once(report.as_ref().map_or(&[], |report| &report.shards), |shard: &Listed| {
-            if given.nodes.iter().any(|look| look.status.is_ok() && shard.nodes.contains(&look.place)) {
+        let listed = report.as_ref().map_or(&[][..], |report| &report.shards);
+        let is_given = |shard: &Listed| {
+            given.nodes.iter().any(|look| look.status.is_ok() && shard.nodes.contains(&look.place))
+        };
+        let is_one_shard = listed.iter().filter(|shard| is_given(shard)).count() == 1;
+        let shards = at_once(listed, |shard: &Listed| {
+            if is_one_shard && is_given(shard) {
                 return given.clone();
             }
             Survey::take(clerk, &Vec::from_iter(shard.nodes.iter().cloned().map(Endpoint::new)))
@@ -94,7 +101,9 @@ impl Survey {
         let health = leader.and_then(|leader| leader.health(clerk)).unwrap_or_default();
         let mut nodes: Vec<Look> =
             members.iter().map(|member| look_at(member.id, &member.rpc, &looks)).collect();
-        let process = |look: &Look| look.status.as_ref().ok().map(|status| (status.id, status.pid));
+        let process = |look: &Look| {
+            look.status.as_ref().ok().map(|status| (status.id, status.pid, look.cluster.clone()))
+        };
         for look in looks.into_iter().filter(|look| look.status.is_ok()) {
             if !nodes.iter().any(|shown| process(shown) == process(&look)) {
                 nodes.push(look);
@@ -103,12 +112,29 @@ impl Survey {
         Survey { nodes, members: members.iter().map(|member| member.id).collect(), health }
     }
 
-    /// Whether all members answer, agree on a leader, and are up for that leader.
+    /// Whether all members answer, agree on a leader and are up for it, and there is one cluster.
     pub(super) fn is_healthy(&self) -> bool {
         let members = self.nodes.iter().filter(|look| look.id.is_some_and(|id| self.members.contains(&id)));
         let leaders: BTreeSet<Option<u64>> =
             members.map(|look| look.status.as_ref().ok().and_then(|status| status.leader_id)).collect();
-        leaders.len() == 1 && !leaders.contains(&None) && self.health.members.iter().all(|it| it.is_up)
+        leaders.len() == 1
+            && !leaders.contains(&None)
+            && self.health.members.iter().all(|it| it.is_up)
+            && self.split().is_none()
+    }
+
+    /// Says so if the nodes have different cluster IDs.
+    pub(super) fn split(&self) -> Option<String> {
+        let mut clusters: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for look in &self.nodes {
+            if let Some(cluster) = &look.cluster {
+                clusters.entry(cluster).or_default().push(&look.place);
+            }
+        }
+        let parts =
+            Vec::from_iter(clusters.iter().map(|(id, places)| format!("{id} at {}", places.join(", "))));
+        (parts.len() > 1).then(|| format!(
+"kvctl: these nodes belong to {} clusters: {}. Correct the addresses, or stop the nodes of the wrong cluster", parts.len(), parts.join("; ")))
     }
 
     /// Whether a node answers and follows `leader`.
@@ -121,9 +147,11 @@ impl Survey {
 /// Asks all at the same time.
 fn ask(clerk: &BlockingClerk, endpoints: &[Endpoint]) -> Vec<Look> {
     let ask_one = |endpoint: &Endpoint| {
-        let status = endpoint.status(clerk);
+        let answer = endpoint.status(clerk);
+        let cluster = answer.as_ref().ok().and_then(|answer| answer.cluster_id.clone());
+        let status = answer.map(|answer| answer.status);
         let id = status.as_ref().ok().map(|status| status.id);
-        Look { id, place: endpoint.place.clone(), at: Instant::now(), status }
+        Look { id, place: endpoint.place.clone(), at: Instant::now(), cluster, status }
     };
     at_once(endpoints, ask_one)
 }

@@ -105,6 +105,7 @@ mod tests {
                 (requests, requests, request_us);
             let status = NodeStatus { activity, applied_index: 10 * seconds, ..NodeStatus::default() };
             Look {
+                cluster: None,
                 id: None,
                 place: "a".to_owned(),
                 at: start + Duration::from_secs(seconds),

@@ -5,6 +5,8 @@ use std::time::Duration;
 use fiber_runtime::time;
 
 use super::Group;
+use crate::background::Job;
+use crate::command::KvError;
 use crate::keyspace::Summary;
 
 /// How often the leader looks for expired keys.
@@ -19,28 +21,31 @@ const REMOVALS: usize = 8;
 impl Group {
     /// Removes some expired keys, and what emptied databases have left in memory, if this node
     /// leads. Returns the time until there may be more of them.
-    fn remove_some_keys(&self) -> Duration {
+    fn remove_some_keys(&self) -> Result<Duration, KvError> {
         let summary = self.store.summary();
         let is_behind = |summary: &Summary| summary.has_ended || self.store.view().can_sweep();
         let was_behind = is_behind(&summary);
         if !was_behind && summary.next_deadline == u64::MAX {
-            return IDLE_PERIOD;
+            return Ok(IDLE_PERIOD);
         }
         let deadline = time::now() + PERIOD * 10;
         // Only a leader has a clock.
-        let Ok(now) = self.now(deadline) else { return PERIOD };
+        let now = self.now(deadline)?;
         if !was_behind && summary.next_deadline > now {
-            return PERIOD;
+            return Ok(PERIOD);
         }
-        let result = self.log_time(if was_behind { REMOVALS } else { 1 }, deadline);
+        self.log_time(if was_behind { REMOVALS } else { 1 }, deadline)?;
         // Many keys may expire at once: clients' commands come between the removals.
-        if result.is_ok() && is_behind(&self.store.summary()) { PERIOD / 50 } else { PERIOD }
+        Ok(if is_behind(&self.store.summary()) { PERIOD / 50 } else { PERIOD })
     }
 }
 
 /// Removes expired keys whenever this node leads. Returns when the node stops.
 pub(super) fn remove_keys(group: &Group) {
     while !group.stop.has_begun() {
-        group.stop.tick(group.remove_some_keys());
+        let result = group.remove_some_keys();
+        let error = result.as_ref().err().filter(|_| group.leads());
+        group.failures.set(Job::Expiry, error.map(KvError::to_string));
+        group.stop.tick(result.unwrap_or(PERIOD));
     }
 }

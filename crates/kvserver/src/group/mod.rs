@@ -56,6 +56,7 @@ use fiber_runtime::{FiberBuilder, time};
 use raft_core::core::{Membership, NodeId, Role, Term};
 use raft_core::replica::{ProposeError, ReadError, Replica};
 
+use crate::background::Failures;
 use crate::command::{KvError, Origin, ReadMode, Refusal};
 use crate::keyspace::{Bounds, Store, Usage};
 use crate::machine::KvMachine;
@@ -89,6 +90,11 @@ pub(crate) trait Host: Send + Sync + 'static {
 
     /// Whether the connection to another node is known to be broken.
     fn has_lost(&self, node: NodeId) -> bool;
+
+    /// Where background jobs report their failures.
+    fn failures(&self) -> Failures {
+        Failures::default()
+    }
 }
 
 /// See [`Host::dates`].
@@ -127,6 +133,8 @@ pub(crate) struct Group {
     pub(crate) clock: Clock,
     /// Begins when the node stops.
     pub(crate) stop: Stop,
+    /// The background jobs of the node that fail.
+    pub(crate) failures: Failures,
     host: Box<dyn Host>,
     jobs: channel::Sender<Box<dyn Task>>,
     queue: channel::Receiver<Box<dyn Task>>,
@@ -160,6 +168,7 @@ impl Group {
             replica: OnceLock::new(),
             clock: Clock::new(),
             stop: Stop::default(),
+            failures: host.failures(),
             host: Box::new(host),
             jobs,
             queue,

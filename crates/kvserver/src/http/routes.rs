@@ -1,5 +1,6 @@
 //! Which page is where.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -91,8 +92,13 @@ impl Pages {
             #[serde(flatten)]
             status: NodeStatus,
             warnings: Vec<String>,
+            failing_jobs: BTreeMap<&'static str, String>,
         }
-        Response::json(&Page { status: self.backend.status(), warnings: self.backend.warnings() })
+        Response::json(&Page {
+            status: self.backend.status(),
+            warnings: self.backend.warnings(),
+            failing_jobs: self.backend.failing_jobs(),
+        })
     }
 
     fn metrics(&self) -> Response {

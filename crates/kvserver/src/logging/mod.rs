@@ -35,6 +35,7 @@ pub(crate) use escape::{escaped, is_control};
 use file::LogFile;
 pub(crate) use filter::filter;
 pub(crate) use throttle::Throttle;
+pub(crate) use writer::write_error;
 pub use writer::{Guard, LineQueue, dropped_lines};
 
 /// Environment variable that overrides the configured filter, as in

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -22,6 +22,15 @@ const WRITE_LINES: usize = 256;
 const FLUSH_TIME: Duration = Duration::from_secs(2);
 
 static DROPPED: AtomicU64 = AtomicU64::new(0);
+
+/// The `errno` of the last write; 0 after a success.
+static WRITE_ERROR: AtomicI32 = AtomicI32::new(0);
+
+/// Why the last lines of this process were not written.
+pub(crate) fn write_error() -> Option<io::Error> {
+    let code = WRITE_ERROR.load(Ordering::Relaxed);
+    (code != 0).then(|| io::Error::from_raw_os_error(code))
+}
 
 /// Lines of this process that were dropped because the queue was full.
 pub fn dropped_lines() -> u64 {
@@ -139,8 +148,9 @@ fn write_lines(receiver: &channel::Receiver<Message>, mut to: Box<dyn Write + Se
             bytes.extend_from_slice(format!("{} log lines were dropped\n", lost - told).as_bytes());
             told = lost;
         }
-        // A log that cannot be written has no place to say so.
-        let _ = to.write_all(&bytes).and_then(|()| to.flush());
+        let result = to.write_all(&bytes).and_then(|()| to.flush());
+        WRITE_ERROR
+            .store(result.err().and_then(|error| error.raw_os_error()).unwrap_or(0), Ordering::Relaxed);
         for done in flushed {
             let _ = done.send(());
         }

@@ -358,6 +358,9 @@ impl<H: Host> Agent<H> {
     }
 
     fn carry_out(&mut self, step: Step) -> Result<(), StartError> {
+        if !matches!(step, Step::Serve(Service { upkeep: Upkeep::Record(..), .. })) {
+            self.roster().state.lock(|state| state.upkeep_error = None);
+        }
         match step {
             Step::Wait(reason) => self.show(Votes::None, false, reason),
             Step::Refuse { reason, is_final } => {
@@ -435,10 +438,12 @@ impl<H: Host> Agent<H> {
                         *members = next.clone();
                     }
                 };
-                match replica.change_members(edit, self.deadline(CHANGE_TIMEOUT)) {
-                    Ok(_) => tracing::info!("{text}"),
-                    Err(error) => tracing::debug!(%error, "not recorded yet: {text}"),
+                let result = replica.change_members(edit, self.deadline(CHANGE_TIMEOUT));
+                if result.is_ok() {
+                    tracing::info!("{text}");
                 }
+                let error = result.err().map(|error| format!("{text}: {error}"));
+                self.roster().state.lock(|state| state.upkeep_error = error);
             }
         }
     }

@@ -53,6 +53,8 @@ pub(super) struct State {
     pub(super) votes: Votes,
     /// What an operator should know.
     pub(super) note: String,
+    /// Why the last round could not change the list of members.
+    pub(super) upkeep_error: Option<String>,
     /// Whether the last round has found that this directory counts.
     pub(super) is_counted: bool,
     /// Where each node has answered last.
@@ -238,6 +240,11 @@ impl<S: StateMachine> Roster<S> {
     /// What an operator should know about the place of this node; mostly empty.
     pub(crate) fn note(&self) -> String {
         self.state.lock(|state| state.note.clone())
+    }
+
+    /// Why this node, as the leader, cannot bring the list of members up to date.
+    pub(crate) fn upkeep_error(&self) -> Option<String> {
+        self.state.lock(|state| state.upkeep_error.clone())
     }
 
     /// Whether this node is a member whose directory is not recorded yet, or does not have its vote

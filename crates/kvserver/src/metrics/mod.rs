@@ -26,10 +26,14 @@ pub(crate) use distribution::Distribution;
 pub use text::Text;
 pub use value::{Counter, Gauge, Histogram};
 
+use crate::background::Failures;
+
 /// The metrics of one server. Cheap to clone; all clones are the same registry.
 #[derive(Clone, Default)]
 pub struct Registry {
     families: Arc<Spin<Vec<Family>>>,
+    /// Each part that has metrics reports the failures of its background jobs here.
+    pub(crate) failures: Failures,
 }
 
 /// All metrics of one name. They differ in their labels.

@@ -29,6 +29,7 @@ use self::archive::Archive;
 use super::Node;
 use super::space::needed_bytes;
 use super::volume::Volume;
+use crate::background::Job;
 use crate::command::{BackupStatus, NodeStatus, Role};
 use crate::date::unix_time;
 use crate::durable::{self, NewFile};
@@ -80,6 +81,8 @@ pub(super) fn write_backups(node: &Arc<Node>) {
     }
     while !node.is_stopping() {
         if node.is_later_shard() {
+            node.group.failures.clear(Job::Backup);
+            node.group.failures.clear(Job::BackupPrune);
             return tracing::info!(
                 "this node writes no scheduled backups: shard 0 writes those of all shards"
             );
@@ -144,6 +147,7 @@ fn write_one(node: &Arc<Node>, archive: &Archive) -> bool {
         let (node, archive) = (Arc::clone(node), archive.clone());
         offload(move || write(&node, &archive, parts)).map_err(|error| error.to_string())
     });
+    node.group.failures.note(Job::Backup, &result);
     match result {
         Ok((status, keys, bytes)) => {
             let seconds = (time::now() - began).as_secs();
@@ -175,9 +179,11 @@ fn write(node: &Node, archive: &Archive, parts: Parts) -> io::Result<(BackupStat
     let totals = Totals::verify(new.file())?;
     let file = archive.name(last_ms);
     new.finish(&directory.join(&file))?;
+    node.group.failures.clear(Job::BackupPrune);
     for old in archive.obsolete(last_ms, node.config.settings.backup_keep) {
         if let Err(error) = std::fs::remove_file(directory.join(&old)) {
             tracing::warn!(file = old, %error, "an old backup cannot be removed");
+            node.group.failures.set(Job::BackupPrune, Some(format!("{old}: {error}")));
         }
     }
     Ok((BackupStatus { file, last_ms, ..BackupStatus::default() }, totals.keys, bytes))

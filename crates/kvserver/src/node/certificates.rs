@@ -61,6 +61,14 @@ impl Node {
         }
     }
 
+    /// Why the files cannot be used, if they have changed.
+    pub(super) fn certificate_error(&self) -> Option<String> {
+        let NodeTls { clients, rpc, peers } = self.tls.get()?;
+        [clients.status(), rpc.status(), peers.status()]
+            .into_iter()
+            .find_map(|it| Some(it.error?.to_string()))
+    }
+
     /// When the first of the certificate chains in use expires, since 1970.
     pub(super) fn certificate_expiry(&self) -> Option<Duration> {
         let NodeTls { clients, rpc, peers } = self.tls.get()?;
@@ -71,8 +79,7 @@ impl Node {
 
     /// Writes the metrics of the certificates. Without TLS they have no samples.
     pub(super) fn write_certificates(&self, text: &mut Text<'_>) {
-        let all = self.tls.get().map(|tls| [tls.clients.status(), tls.rpc.status(), tls.peers.status()]);
-        let has_failed = all.map(|all| all.iter().any(|status| status.error.is_some()));
+        let has_failed = self.tls.get().map(|_| self.certificate_error().is_some());
         for (name, help, value) in [
             (
                 "kv_tls_certificate_expiry_timestamp_seconds",

@@ -82,6 +82,10 @@ impl Link for Node {
         members.iter().filter(|member| member.match_index >= index).count()
     }
 
+    fn outside(&self) -> Option<String> {
+        Node::outside(self)
+    }
+
     fn evicted_keys(&self) -> u64 {
         self.group.evicted.load(Ordering::Relaxed)
     }

@@ -34,6 +34,8 @@ mod host;
 
 mod introduction;
 
+mod jobs;
+
 mod link;
 mod manager;
 
@@ -82,6 +84,8 @@ mod startup;
 
 mod status;
 
+mod storage;
+
 mod supervisor;
 
 mod survey;
@@ -97,6 +101,7 @@ mod watches;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -232,7 +237,12 @@ impl Node {
         let roster = Arc::new(Roster::new(host::conf(&config, id, options), path, Arc::new(volume.clone())));
         let monitors = Arc::<Monitors>::default();
         let space = Arc::new(space::Space::new(volume));
-        let host = Surroundings { id, transport: Arc::clone(&transport), space: Arc::clone(&space) };
+        let host = Surroundings {
+            id,
+            transport: Arc::clone(&transport),
+            space: Arc::clone(&space),
+            failures: metrics.failures.clone(),
+        };
         let group_config = surroundings::group_config(&config.settings, id, options);
         Node {
             id,
@@ -388,6 +398,15 @@ impl Backend for Node {
 
     fn warnings(&self) -> Vec<String> {
         self.peer_port_warning().into_iter().map(str::to_owned).collect()
+    }
+
+    fn failing_jobs(&self) -> BTreeMap<&'static str, String> {
+        self.group
+            .failures
+            .lasting()
+            .into_iter()
+            .map(|failure| (failure.job.name(), failure.reason))
+            .collect()
     }
 
     fn health(&self) -> Health {

@@ -1,11 +1,13 @@
 //! SIGHUP: a node reopens its log file, and reloads the settings that may change while it runs.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use fiber_runtime::offload;
 
 use super::Node;
 use super::running::Running;
+use crate::background::Job;
 use crate::config::{Config, Settings};
 use crate::{logging, resp};
 
@@ -32,15 +34,14 @@ impl Reload {
     /// Reads everything again. What cannot be read stays as it was. Called in a fiber.
     pub(super) fn run(&mut self) {
         self.log.reopen();
+        self.node.group.failures.clear(Job::Reload);
         let read = &mut self.read;
         let settings = match offload(read) {
             Ok(config) => config.settings,
-            Err(error) => {
-                return tracing::error!(error, "cannot reload the configuration; the old one stays in use");
-            }
+            Err(error) => return self.fail("the configuration", error),
         };
         if let Err(error) = self.log.set_filter(&settings.log_level) {
-            tracing::error!(%error, "cannot reload the log level; the old one stays in use");
+            self.fail("the log level", error);
         }
         match offload(|| settings.client_password()) {
             Ok(password) => {
@@ -51,7 +52,7 @@ impl Reload {
                     resp.set_password(password);
                 }
             }
-            Err(error) => tracing::error!(%error, "cannot reload the password; the old one stays in use"),
+            Err(error) => self.fail("the password", error),
         }
         self.node.reload_certificates();
         tracing::info!("reloaded the log level, the password and the certificates");
@@ -67,5 +68,13 @@ impl Reload {
         if others != settings {
             tracing::warn!("other keys of the configuration have changed: they take effect after a restart");
         }
+    }
+
+    fn fail(&self, what: &str, error: impl Display) {
+        tracing::error!(%error, "cannot reload {what}; the old one stays in use");
+        self.node
+            .group
+            .failures
+            .set(Job::Reload, Some(format!("{what} cannot be used, and the log says why")));
     }
 }

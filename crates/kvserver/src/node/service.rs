@@ -156,6 +156,8 @@ impl Host for Node {
             Capacity::new(self.config.settings.limits(), self.group.memory_limit(), self.cluster_time_ms());
         let mut json = serde_json::json!(self.status_now());
         json["capacity"] = serde_json::json!(capacity);
+        let cluster = self.group.replica.get().map(|replica| replica.cluster()).filter(|id| *id != 0);
+        json["cluster_id"] = cluster.map(|id| format!("{id:016x}")).into();
         json.to_string()
     }
 

@@ -27,6 +27,7 @@ use raft_core::wal::{self, Disk as _, DiskFile as _};
 
 use super::volume::Volume;
 use super::{Node, directory};
+use crate::background::Job;
 use crate::machine::KvMachine;
 use crate::tunable::Tunable;
 
@@ -172,7 +173,9 @@ pub(super) fn watch(node: &Arc<Node>, replica: &Replica<KvMachine>, dir: &Path) 
             let live_bytes = node.group.store.summary().live_bytes;
             // Without an answer the log finds out by itself, and waits.
             let mut has_plenty = false;
-            if let Ok((free, total)) = offload(move || measure(&space, &path, live_bytes)) {
+            let measured = offload(move || measure(&space, &path, live_bytes));
+            node.group.failures.note(Job::DiskSpace, &measured);
+            if let Ok((free, total)) = measured {
                 look(&node, free, total);
                 let status = replica.status();
                 let grown = growth.since_snapshot(status.snapshot_index, status.wal_bytes);

@@ -20,6 +20,7 @@ use super::dashboard::{HistoryService, record_history};
 use super::descriptors::{ConnectionLimits, MEMBER_CONNECTIONS, limit_connections};
 use super::health::observe_members;
 use super::host::NodeHost;
+use super::jobs::watch_jobs;
 use super::names::{listen_addresses, target_at};
 use super::openings::Openings;
 use super::outside::follow_members;
@@ -27,6 +28,7 @@ use super::peers::{LateRaftService, PeerService};
 use super::process::{NodeError, Options};
 use super::running::Running;
 use super::shards::{ShardsService, record_members};
+use super::storage::check_storage;
 use super::surroundings::ClockService;
 use super::vanished::leave_vanished_leaders;
 use super::volume::Volume;
@@ -188,11 +190,13 @@ pub(super) fn start_on(
     };
     let agent = begun.is_ok().then(|| FiberBuilder::new().name("members").spawn(run));
     type Body = fn(&Arc<Node>);
-    let fibers: [(_, Body); 9] = [
+    let fibers: [(_, Body); _] = [
         ("follow-members", follow_members),
         ("observe-members", |node| observe_members(node)),
         ("tell-watches", |node| tell_watches(node)),
         ("leave-vanished", |node| leave_vanished_leaders(node)),
+        ("watch-jobs", |node| watch_jobs(node)),
+        ("check-storage", |node| check_storage(node)),
         ("write-backups", write_backups),
         ("move-slots", |node| node.with_shards(|shards| shards.drive())),
         ("keep-copies", |node| node.with_shards(|shards| shards.keep_copies())),

@@ -58,7 +58,9 @@ impl Node {
             status.fsyncs = raft.fsyncs;
             status.wal_bytes = raft.wal_bytes;
         }
-        status.note = self.findings.add_note(status.note);
+        let note = Some(self.findings.add_note(status.note)).filter(|note| !note.is_empty());
+        let failures = self.group.failures.lasting().into_iter().map(|failure| failure.to_string());
+        status.note = Vec::from_iter(note.into_iter().chain(failures)).join("; ");
         if self.findings.differs() {
             (status.role, status.leader_id) = (Role::Follower, None);
         }
@@ -200,6 +202,7 @@ impl Node {
         if let Some(replica) = self.group.replica.get() {
             write_replica(&mut text, &replica.status());
         }
+        self.write_jobs(&mut text);
         self.write_health(&mut text);
         self.write_shard(&mut text);
         self.findings.write_metrics(&mut text);

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use fiber_runtime::sync::Mutex;
 use fiber_runtime::sync::channel::{Receiver, Sender};
-use fiber_runtime::{FiberBuilder, JoinHandle};
+use fiber_runtime::{FiberBuilder, JoinHandle, time};
 use raft_core::replica::ReplicaError;
 
-use super::comparison::repair;
+use super::comparison::{may_repair, repair};
 use super::process::{NodeError, Options};
 use super::reload::Reload;
 use super::running::Running;
+use super::storage::secure_snapshot;
 use super::{Node, manager};
 
 /// Events that wait for the supervisor. Further ones are dropped: the node is stopping already.
@@ -31,7 +32,7 @@ pub(super) enum Stop {
 /// What the main fiber of a node waits for.
 pub(super) enum Event {
     Stop(Stop),
-    /// The state of the node differs from that of the majority, and the report says how.
+    /// The state or the log of the node differs from that of its cluster. The report says how.
     Differs(String),
 }
 
@@ -70,13 +71,19 @@ pub(super) fn supervise(
         Stop::Refused(error) => tracing::error!(%error, "stopping"),
         Stop::Failed(error) => tracing::error!(%error, "stopping: the replica cannot go on"),
     }
+    let deadline =
+        time::now() + if matches!(reason, Stop::Failed(_)) { Duration::ZERO } else { stop_timeout };
+    let secured = match (&running, &reason) {
+        (Some(running), Stop::Signal(_) | Stop::InputClosed) => secure_snapshot(&running.node, deadline),
+        _ => Ok(()),
+    };
     if let Some(running) = running {
-        running.stop(if matches!(reason, Stop::Failed(_)) { Duration::ZERO } else { stop_timeout });
+        running.stop(deadline.saturating_duration_since(time::now()));
     }
     match reason {
         Stop::Failed(source) => Err(NodeError::Failed { id, source }),
         Stop::Refused(error) => Err(error),
-        Stop::Signal(_) | Stop::InputClosed => Ok(()),
+        Stop::Signal(_) | Stop::InputClosed => secured,
     }
 }
 
@@ -94,7 +101,7 @@ fn watch(running: &mut Running, events: &Sender<Event>) {
     let node = Arc::clone(&running.node);
     spawn("watch-cluster", Box::new(|| wait_for_refusal(agent?).map(Event::Stop)));
     spawn("watch-state", Box::new(|| comparing?.join().ok()?.map(Event::Differs)));
-    spawn("watch", Box::new(move || wait_for_failure(&node).map(Event::Stop)));
+    spawn("watch", Box::new(move || wait_for_failure(&node)));
 }
 
 /// Waits until the member code finds no place for the node. `None` if the node was asked to stop.
@@ -106,9 +113,15 @@ fn wait_for_refusal(agent: JoinHandle<Result<(), NodeError>>) -> Option<Stop> {
 }
 
 /// Waits until the replica cannot go on. `None` if the node was asked to stop.
-fn wait_for_failure(node: &Node) -> Option<Stop> {
+fn wait_for_failure(node: &Node) -> Option<Event> {
     while node.group.replica.get().is_none() && !node.is_stopping() {
         node.pause(Duration::from_millis(100));
     }
-    node.group.replica.get()?.wait_fatal().map(Stop::Failed)
+    let error = node.group.replica.get()?.wait_fatal()?;
+    Some(match &*error {
+        ReplicaError::Invariant(broken) if broken.is_overruled() && may_repair(node) => {
+            Event::Differs(broken.message.clone())
+        }
+        _ => Event::Stop(Stop::Failed(error)),
+    })
 }

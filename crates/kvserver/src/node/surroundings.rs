@@ -10,6 +10,7 @@ use raft_core::replica::RpcTransport;
 use super::process::Options;
 use super::space::Space;
 use super::survey::{Heard, survey};
+use crate::background::Failures;
 use crate::config::{LeaseUse, Settings};
 use crate::date::unix_time;
 use crate::group::{Config, Dates, Group, Host};
@@ -40,6 +41,7 @@ pub(super) struct Surroundings {
     pub(super) id: NodeId,
     pub(super) transport: Arc<RpcTransport>,
     pub(super) space: Arc<Space>,
+    pub(super) failures: Failures,
 }
 
 impl Host for Surroundings {
@@ -60,6 +62,10 @@ impl Host for Surroundings {
 
     fn full_disk(&self) -> Option<String> {
         self.space.refusal(self.id)
+    }
+
+    fn failures(&self) -> Failures {
+        self.failures.clone()
     }
 
     fn has_lost(&self, node: NodeId) -> bool {

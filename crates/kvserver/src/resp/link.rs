@@ -53,6 +53,9 @@ pub(crate) trait Link: Send + Sync {
     /// How many members are known to have an entry on disk. A follower waits for the leader.
     fn members_with(&self, index: u64) -> usize;
 
+    /// Says so if the node is no member of its cluster.
+    fn outside(&self) -> Option<String>;
+
     fn evicted_keys(&self) -> u64;
 
     /// The memory of the end of the log, and of the changes that are kept for watches.

@@ -25,6 +25,7 @@ use super::Endpoint;
 use super::environment::Environment;
 use super::otlp::{self, Clock, ExportResponse, KeyValue};
 use super::post::{Answer, gzip, post};
+use crate::background::{Failures, Job};
 use crate::config::Settings;
 use crate::metrics::{Counter, Registry};
 
@@ -175,6 +176,7 @@ impl Exporter {
             sent,
             dropped: Arc::clone(&dropped),
             is_failing: false,
+            failures: metrics.failures.clone(),
         };
         let run = move || {
             let _token = token;
@@ -219,6 +221,7 @@ struct Work {
     sent: Arc<Counter>,
     dropped: Arc<Counter>,
     is_failing: bool,
+    failures: Failures,
 }
 
 impl Work {
@@ -272,6 +275,7 @@ impl Work {
         let body = if self.target.compresses { offload(move || gzip(&body)) } else { body };
         let rejected = match self.deliver(&body) {
             Ok(rejected) => {
+                self.failures.clear(Job::Traces);
                 if std::mem::take(&mut self.is_failing) {
                     tracing::info!(to = %self.target.endpoint, "traces are sent again");
                 }
@@ -341,6 +345,7 @@ impl Work {
 
     /// Logs the first of several failures.
     fn note_failure(&mut self, reason: &str) {
+        self.failures.set(Job::Traces, Some(reason.to_owned()));
         if !std::mem::replace(&mut self.is_failing, true) {
             let to = &self.target.endpoint;
             let hint =

@@ -20,6 +20,7 @@ use fiber_runtime::time;
 use raft_core::core::{Member, Term};
 
 use super::Group;
+use crate::background::Job;
 use crate::command::since::SET_BACK_SINCE;
 use crate::command::{KvError, ReadMode, Refusal, program};
 use crate::per_thread::PerThread;
@@ -233,8 +234,14 @@ pub(super) fn keep_time(group: &Group) {
                 let _turn = group.clock.comparing.lock();
                 next = time::now() + PERIOD;
                 // After an error the next round tries again.
-                let _ = group.set_clock(term, next + group.leader_patience());
+                let reason = match group.set_clock(term, next + group.leader_patience()) {
+                    Ok(has_clock) => (!has_clock).then(|| "no majority has reported its date".to_owned()),
+                    Err(error) => Some(error.to_string()),
+                };
+                group.failures.set(Job::Clock, reason);
             }
+        } else {
+            group.failures.clear(Job::Clock);
         }
         let offset_ms = group.clock_offset_ms();
         let is_off = offset_ms.unsigned_abs() > 2 * TOLERANCE_MS;

@@ -48,7 +48,9 @@ function* problemsOfMember(member, view) {
   if (status.note) yield `Node ${id}: ${sentence(status.note)}`;
   if (status.disk_full) yield `The disk of node ${id} is full.`;
   else if (lacksSpace(member)) yield `The disk of node ${id} is nearly full: ${bytes(report.disk_free)} are free.`;
-  if (status.backup?.problem) yield `The last backup of node ${id} failed: ${sentence(status.backup.problem)}`;
+  if (status.backup?.problem && !status.note.includes(status.backup.problem)) {
+    yield `The last backup of node ${id} failed: ${sentence(status.backup.problem)}`;
+  }
   const leftMs = (report?.certificate_expiry_ms ?? Infinity) - view.time_ms;
   if (leftMs < CERTIFICATE_NOTICE_MS) {
     yield `The certificate of node ${id} ${leftMs > 0 ? `expires in ${duration(leftMs)}` : "has expired"}.`;

@@ -28,11 +28,12 @@ use raft_core::replica::Replica;
 use super::Node;
 use super::running::hand_over;
 use super::survey::{Heard, survey};
+use crate::background::Job;
 use crate::machine::KvMachine;
 use crate::metrics::Text;
 use crate::wire::proto::{HashesRequest, HashesResponse, KvState, KvStateClient, KvStateServer, StateHash};
 use repair::MAX_KEPT;
-pub(super) use repair::repair;
+pub(super) use repair::{may_repair, repair};
 use verdict::{Verdict, judge};
 
 /// Pause between two comparisons.
@@ -86,7 +87,8 @@ impl Findings {
         let kept: Vec<String> = kept.iter().map(|path| path.display().to_string()).collect();
         let repaired = (!kept.is_empty()).then(|| {
             format!(
-                "a state that differed from the majority was set aside: inspect and remove {}",
+                "a state that differed from the majority was set aside, and may have writes that the cluster lacks: \
+                 inspect and remove {}",
                 kept.join(", ")
             )
         });
@@ -146,7 +148,12 @@ pub(super) fn compare_states(node: &Node) -> Option<String> {
         let hashes = node.group.store.newest_hashes();
         node.pause(HEAD_START);
         let Some(replica) = node.group.replica.get() else { continue };
-        match compare(node, replica, &hashes).map(|comparison| (comparison.verdict(), comparison)) {
+        let judged = compare(node, replica, &hashes).map(|comparison| (comparison.verdict(), comparison));
+        // A node that does not serve has a better reason to show.
+        let is_blind = matches!(judged, Some((Verdict::Unknown, _))) && node.readiness().is_ok();
+        let reason = is_blind.then(|| "too few voters report a hash for the same index".to_owned());
+        node.group.failures.set(Job::StateCheck, reason);
+        match judged {
             Some((Verdict::Agrees, comparison)) => {
                 disputes = 0;
                 let dispute = node.findings.found.lock(|found| {

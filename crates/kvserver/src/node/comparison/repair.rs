@@ -27,8 +27,8 @@ pub(super) const MAX_KEPT: usize = 3;
 /// How long the listeners wait for their clients. All requests are refused already.
 const GRACE: Duration = Duration::from_millis(200);
 
-/// Ends a node for which [`compare_states`](super::compare_states) has returned `report`, sets its
-/// files aside, and starts it as a node without data. Called in a fiber.
+/// Ends a node whose state or log differs from that of its cluster, as `report` says. Sets its files
+/// aside, and starts it as a node without data. Called in a fiber.
 ///
 /// # Errors
 /// The files cannot be moved, or the node does not start.
@@ -52,10 +52,15 @@ pub(in crate::node) fn repair(
     {
         tracing::warn!(%error, "cannot record why the files were set aside");
     }
-    tracing::warn!(kept = %aside.display(), "the state that differed is set aside. The node resyncs from the others");
+    tracing::warn!(kept = %aside.display(), report, "the state that differed is set aside. The node resyncs from the others");
     // The flag was given for the first start, and would let the empty node vote. Whatever its conf
     // file names, it must not found a cluster.
     start_on(volume, config, id, Options { votes_without_data: false, joins: true, ..options })
+}
+
+/// Whether the node may set its files aside once more.
+pub(in crate::node) fn may_repair(node: &Node) -> bool {
+    kept(node).len() < MAX_KEPT
 }
 
 /// Returns the directories that repairs of this node have left.

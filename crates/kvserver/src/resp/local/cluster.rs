@@ -269,7 +269,7 @@ fn offset(health: &Health, id: u64) -> u64 {
 
 /// A better error than `error`, if there is one. A client of the cluster port is sent to the owner
 /// of its slot, and one of a node that does not forward to the leader: cluster clients go there and
-/// retry the command. Without a leader the client hears what the node waits for.
+/// retry the command. Without a leader the client hears if the node is no member.
 pub(in crate::resp) fn moved(
     door: &Door,
     connection: &Connection<Client>,
@@ -290,8 +290,8 @@ pub(in crate::resp) fn moved(
             leader
         }
         KvError::NotAppended { reason: Refusal::NoLeader, .. } => {
-            let note = door.backend.status().note;
-            return (!note.is_empty()).then(|| format!("{}: {note}", error_text(error)));
+            let outside = door.link.as_ref()?.outside()?;
+            return Some(format!("{}: {outside}", error_text(error)));
         }
         _ => return None,
     };

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 
 use super::{Context, lower};
+use crate::background::Job;
 use crate::command::events::Topic;
 use crate::command::since::COMPATIBLE_REDIS;
 use crate::command::{DatabaseCounts, Role};
@@ -144,14 +145,18 @@ fn human(bytes: u64) -> String {
 
 fn persistence_section(source: &Source<'_>, put: Put<'_>) {
     let status = source.door.backend.status();
+    let failing = source.door.backend.failing_jobs();
+    let verdict =
+        |jobs: [Job; 2]| if jobs.iter().any(|job| failing.contains_key(job.name())) { "err" } else { "ok" };
     put("loading", &u8::from(status.role == Role::Starting));
     put("aof_enabled", &1);
-    put("aof_last_write_status", &"ok");
+    put("aof_last_write_status", &verdict([Job::Log, Job::LogFiles]));
     put("rdb_bgsave_in_progress", &0);
     put("rdb_changes_since_last_save", &status.applied_index.saturating_sub(status.snapshot_index));
     // As `LASTSAVE`: every acknowledged write is on disk.
     put("rdb_last_save_time", &unix_time().as_secs());
-    put("rdb_last_bgsave_status", &"ok");
+    put("rdb_last_bgsave_status", &verdict([Job::SnapshotSave, Job::SnapshotFile]));
+    put("failing_jobs", &Vec::from_iter(failing.keys().copied()).join(","));
     put("wal_fsyncs", &status.fsyncs);
     put("wal_bytes", &status.wal_bytes);
 }

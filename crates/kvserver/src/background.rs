@@ -1,0 +1,162 @@
+//! The background jobs of a node, and which of them keep failing.
+//!
+//! A job that retries has no caller to whom it could return an error. So it reports each outcome to
+//! [`Failures`], the one source for the note of the status, `INFO`, and `kv_job_failing`.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Display};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fiber_runtime::sync::Spin;
+use fiber_runtime::time;
+
+/// For a job whose next attempt may be far off.
+const AT_ONCE: Duration = Duration::ZERO;
+/// Longer than a failover.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// For a job that pauses while a large snapshot is loaded.
+const LONG_PATIENCE: Duration = Duration::from_secs(120);
+
+macro_rules! jobs {
+    ($($job:ident: $name:literal, $patience:ident, $symptom:literal;)*) => {
+        /// Work that a node does by itself. `docs/monitoring.md` says what to do about each.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum Job { $($job),* }
+
+        impl Job {
+            pub(crate) const ALL: &[Job] = &[$(Job::$job),*];
+
+            /// Its name in metrics, `INFO` and `/status`.
+            pub(crate) fn name(self) -> &'static str {
+                match self { $(Job::$job => $name),* }
+            }
+
+            /// How long it may fail before that is shown.
+            fn patience(self) -> Duration {
+                match self { $(Job::$job => $patience),* }
+            }
+
+            fn symptom(self) -> &'static str {
+                match self { $(Job::$job => $symptom),* }
+            }
+        }
+    };
+}
+
+jobs! {
+    Log: "log", PATIENCE, "the log cannot be written";
+    LogFiles: "log_files", PATIENCE, "the files of the log are not whole";
+    Apply: "apply", LONG_PATIENCE, "committed entries are not applied";
+    SnapshotSave: "snapshot_save", AT_ONCE, "snapshots cannot be saved";
+    SnapshotFile: "snapshot_file", PATIENCE, "the snapshot that the next start needs is unusable";
+    SnapshotSend: "snapshot_send", PATIENCE, "a snapshot cannot be sent";
+    SnapshotReceive: "snapshot_receive", PATIENCE, "the leader's snapshot cannot be stored";
+    SnapshotPrune: "snapshot_prune", PATIENCE, "old snapshots cannot be removed";
+    DiskSpace: "disk_space", PATIENCE, "the free disk space cannot be measured";
+    Backup: "backup", AT_ONCE, "the last backup has failed";
+    BackupPrune: "backup_prune", AT_ONCE, "old backups cannot be removed";
+    Expiry: "expiry", PATIENCE, "expired keys cannot be removed";
+    Clock: "clock", PATIENCE, "the clock of the cluster cannot be set";
+    Members: "members", PATIENCE, "the list of members cannot be updated";
+    StateCheck: "state_check", LONG_PATIENCE, "state hashes cannot be compared";
+    Reload: "reload", AT_ONCE, "the last reload has failed";
+    Certificates: "certificates", PATIENCE, "the certificates cannot be reloaded";
+    Accept: "accept", PATIENCE, "connections cannot be accepted";
+    Traces: "traces", PATIENCE, "traces cannot be sent";
+    Logging: "logging", PATIENCE, "log lines cannot be written";
+}
+
+/// The jobs of one node whose last attempt has failed. All clones are the same table.
+#[derive(Clone, Default)]
+pub(crate) struct Failures(Arc<Spin<BTreeMap<Key, Failure>>>);
+
+/// A job, and which of its instances.
+type Key = (Job, u64);
+
+/// A job that has not succeeded for some time. It is displayed as a sentence for operators.
+#[derive(Clone, Debug)]
+pub(crate) struct Failure {
+    pub(crate) job: Job,
+    /// The error of the last attempt.
+    pub(crate) reason: String,
+    since: Instant,
+}
+
+impl Failures {
+    /// Records the outcome of an attempt.
+    pub(crate) fn note<T>(&self, job: Job, result: &Result<T, impl Display>) {
+        self.set(job, result.as_ref().err().map(ToString::to_string));
+    }
+
+    /// Records that a job has succeeded, or has nothing to do.
+    pub(crate) fn clear(&self, job: Job) {
+        self.set(job, None);
+    }
+
+    /// Records why a job fails, or that it does not.
+    pub(crate) fn set(&self, job: Job, reason: Option<String>) {
+        self.set_for(job, 0, reason);
+    }
+
+    /// The same for a job that runs once for each port or shard, whose number is `instance`.
+    pub(crate) fn set_for(&self, job: Job, instance: u64, reason: Option<String>) {
+        let key = (job, instance);
+        let Some(reason) = reason else {
+            self.0.lock(|all| all.remove(&key));
+            return;
+        };
+        let now = time::now();
+        self.0.lock(|all| {
+            let since = all.get(&key).map_or(now, |earlier| earlier.since);
+            all.insert(key, Failure { job, reason, since })
+        });
+    }
+
+    /// Returns the failures that have outlasted the patience of their job, one for each job.
+    pub(crate) fn lasting(&self) -> Vec<Failure> {
+        let mut all: Vec<Failure> = self.0.lock(|all| all.values().cloned().collect());
+        all.retain(|failure| time::now().saturating_duration_since(failure.since) >= failure.job.patience());
+        all.dedup_by_key(|failure| failure.job);
+        all
+    }
+
+    pub(crate) fn is_lasting(&self, job: Job) -> bool {
+        self.lasting().iter().any(|failure| failure.job == job)
+    }
+}
+
+impl Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.job.symptom(), self.reason)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_is_shown_once_it_lasts_and_until_its_own_instance_succeeds() {
+        fiber_runtime::sim::Sim::new(0).run(|| {
+            let failures = Failures::default();
+            for reason in ["first", "second"] {
+                failures.set_for(Job::Accept, 1, Some(reason.to_owned()));
+                assert!(failures.lasting().is_empty());
+                time::sleep(PATIENCE / 2);
+            }
+            failures.set_for(Job::Accept, 2, None);
+            assert_eq!(failures.lasting()[0].to_string(), "connections cannot be accepted: second");
+            failures.set_for(Job::Accept, 1, None);
+            assert!(failures.lasting().is_empty());
+        });
+    }
+
+    #[test]
+    fn the_manual_has_every_job() {
+        let page = include_str!("../../../docs/monitoring.md");
+        for job in Job::ALL {
+            assert!(page.contains(&format!("`{}`", job.name())), "{job:?}");
+        }
+    }
+}
