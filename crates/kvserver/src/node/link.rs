@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::Node;
 use super::shards::Member;
 use crate::command::since::TYPES_SINCE;
-use crate::command::{KvError, Origin, Program, ReadMode};
+use crate::command::{KvError, Origin, Program, ReadMode, Refusal};
 use crate::group::Sockets;
 use crate::keyspace::notices::{Notice, Notices};
 use crate::resp::{Link, LocalReads, Sender};
@@ -146,6 +146,8 @@ impl Link for Node {
             (Member(self, Forwarding::ThroughOthers), [program], terms_until(deadline));
         match shard {
             None => member.run_here(&batch, terms).remove(0),
+            // Until the node has the map, it would take any shard for its own.
+            Some(_) if self.group.store.routes().is_none() => Err(KvError::refused(Refusal::Starting)),
             Some(shard) => Shards(&member).run_in(shard, &batch, terms).remove(0),
         }
     }

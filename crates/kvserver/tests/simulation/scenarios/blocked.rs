@@ -335,3 +335,29 @@ fn a_kept_reply_evicts_no_key() {
         assert_eq!(client.call("SET key value\nDBSIZE"), Value::Integer(2));
     });
 }
+
+/// The log of shard 0 is the longer one, so its index would skip the notices of shard 1.
+#[test]
+fn a_node_that_does_not_know_its_shard_yet_wakes_a_client_of_another() {
+    scenario(Layout { shards: 2, ..Layout::default() }, |cluster| {
+        cluster.move_slot("jobs", 1).unwrap();
+        cluster.await_moves();
+        let mut producer = cluster.leader(0).connect();
+        for _ in 0..50 {
+            producer.call("INCR counter");
+        }
+        let machine = &cluster.followers(0)[0];
+        machine.kill();
+        machine.replace_disk();
+        machine.disk().set_sync_latency(5 * MOMENT, 5 * MOMENT);
+        cluster.boot(machine);
+        within(SETTLE_TIME, || machine.status().and_then(|it| it.leader_id).ok_or("no leader".to_owned()));
+        let mut reader = block(machine, "XREAD BLOCK 0 STREAMS jobs 0");
+        assert_eq!(machine.status().unwrap().applied_index, 0);
+        machine.repair_disk();
+        cluster.await_health();
+        time::sleep(SECOND);
+        producer.call("XADD jobs * name job");
+        assert_job(&mut reader, SECOND);
+    });
+}
