@@ -117,13 +117,6 @@ fn try_seed(seed: u64, search: &Mutex<Search>) {
     }
 }
 
-/// Two nodes vote while their logs wait for room.
-#[test]
-fn a_leader_is_elected_when_full_disks_have_room_again() {
-    let trace = run(6099);
-    assert!(trace.count("the log waits for room") >= 2, "the seed does not fill two disks any more");
-}
-
 #[test]
 fn a_seed_gives_the_same_trace_in_another_process() {
     let first = variable("MOON_FIRST").unwrap_or(USUAL_SEEDS);

@@ -149,3 +149,28 @@ fn a_long_log_is_removed_in_steps_between_batches() {
         assert!(segments(disk).len() <= 2);
     });
 }
+
+#[test]
+fn a_vote_that_arrives_while_the_log_waits_for_room_is_written() {
+    fiber_runtime::sim::Sim::new(1).run(|| {
+        let pause = || fiber_runtime::time::sleep(std::time::Duration::from_secs(1));
+        let disk = SimDisk::new(1);
+        let (wal, _) = open(&disk).unwrap();
+        let (sender, jobs) = channel::bounded(8);
+        fiber_runtime::spawn(move || crate::wal::run(wal, &jobs, drop)).detach();
+        let durable_term = || {
+            let image = disk.fork();
+            image.set_shortage(None, 0);
+            open(&image).unwrap().1.hard_state.term
+        };
+        disk.set_shortage(Some(crate::sim::Shortage::CopyOnWrite), 0);
+        for term in [1, 2] {
+            sender.send(persist(term, vote(term, 2, 0))).unwrap();
+            pause();
+        }
+        assert!(durable_term() < 2);
+        disk.set_shortage(None, 0);
+        pause();
+        assert_eq!(durable_term(), 2);
+    });
+}
