@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use raft_core::core::NodeId;
-use raft_core::wal::RealDisk;
 
 use super::process::Options;
 use super::startup::replica_config;
+use super::volume::Volume;
 use super::{directory, host};
 use crate::config::Config;
 use crate::machine::KvMachine;
@@ -14,7 +14,7 @@ use crate::members::{self, Conf, RecoverError, Recoverable, Survivor};
 
 /// The directory of a stopped node, read and locked. Dropping it changes nothing.
 pub struct Recovery {
-    directory: Recoverable<KvMachine, RealDisk>,
+    directory: Recoverable<KvMachine, Volume>,
     conf: Conf,
 }
 
@@ -24,10 +24,14 @@ impl Recovery {
     /// # Errors
     /// If the node runs, or its directory is empty or damaged.
     pub fn open(config: &Config, id: u64) -> Result<Recovery, RecoverError> {
+        Recovery::open_on(Volume::REAL, config, id)
+    }
+
+    pub(super) fn open_on(volume: Volume, config: &Config, id: u64) -> Result<Recovery, RecoverError> {
         config.nodes.get(&id).ok_or(RecoverError::UnknownNode(id))?;
         let path = directory::path(&config.settings.data, NodeId(id));
         let replica = replica_config(&config.settings, NodeId(id), config, path);
-        let directory = Recoverable::open(replica, KvMachine::new(), Arc::new(RealDisk))?;
+        let directory = Recoverable::open(replica, KvMachine::new(), Arc::new(volume))?;
         Ok(Recovery { directory, conf: host::conf(config, NodeId(id), Options::default()) })
     }
 

@@ -15,7 +15,7 @@ use signal_hook::consts::SIGTERM;
 use super::startup::start_on;
 use super::supervisor::{Event, MAX_EVENTS, Stop, supervise};
 use super::volume::Volume;
-use super::{Node, NodeError, Options};
+use super::{Node, NodeError, Options, RecoverError, Recovery};
 use crate::command::Reply;
 use crate::config::Config;
 use crate::keyspace::{Bounds, Draft, Pending};
@@ -67,6 +67,14 @@ impl Process {
     pub fn node(&self) -> Option<Arc<Node>> {
         self.node.lock(|node| node.upgrade())
     }
+}
+
+/// [`Recovery::open`] on a simulated disk.
+///
+/// # Errors
+/// The same.
+pub fn open_recovery(config: &Config, id: u64, disk: SimDisk) -> Result<Recovery, RecoverError> {
+    Recovery::open_on(Volume::Simulated(disk), config, id)
 }
 
 /// Returns the newest indices of a node's state, with their hashes.

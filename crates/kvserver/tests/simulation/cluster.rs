@@ -82,6 +82,21 @@ impl Cluster {
 
     /// Starts the node of a stopped machine.
     pub(crate) fn boot(&self, machine: &Machine) {
+        let mut options = Options::default();
+        options.joins = machine.id >= self.layout.nodes;
+        machine.start(self.config(machine), options);
+    }
+
+    /// Makes a stopped machine the only member of its shard, and starts it.
+    pub(crate) fn recover(&self, survivor: &Machine) -> Result<(), String> {
+        survivor.recover(self.config(survivor))?;
+        self.members(survivor.shard).iter().for_each(|member| member.set_member(false));
+        survivor.set_member(true);
+        self.boot(survivor);
+        Ok(())
+    }
+
+    fn config(&self, machine: &Machine) -> Config {
         let mut text = format!("data=/simulated\ncluster=shard{}\nrpc_plaintext=anywhere\n", machine.shard);
         for peer in self.machines().iter().filter(|peer| peer.shard == machine.shard) {
             let Machine { id, .. } = **peer;
@@ -90,9 +105,7 @@ impl Cluster {
         }
         text += &self.layout.settings.replace(' ', "\n");
         let (config, _) = Config::parse("simulated.conf".as_ref(), &text, [], []).unwrap();
-        let mut options = Options::default();
-        options.joins = machine.id >= self.layout.nodes;
-        machine.start(config, options);
+        config
     }
 
     fn host_of(&self, machine: &Machine) -> String {
@@ -108,7 +121,7 @@ impl Cluster {
         self.machines().into_iter().filter(|machine| machine.shard == shard && machine.is_member()).collect()
     }
 
-    fn peer_ports(&self, shard: usize) -> Vec<std::net::SocketAddr> {
+    pub(crate) fn peer_ports(&self, shard: usize) -> Vec<std::net::SocketAddr> {
         self.members(shard).iter().map(|machine| machine.rpc_address()).collect()
     }
 
@@ -211,9 +224,7 @@ impl Cluster {
     #[track_caller]
     pub(crate) fn await_moves(&self) {
         let check = || {
-            let response = self.shards_client().list(&ShardsRequest::default(), time::now() + CALL_TIME);
-            let json = response.map_err(|error| error.to_string())?.json;
-            let report: serde_json::Value = serde_json::from_slice(&json).unwrap();
+            let report = self.list_shards(0)?;
             (report["is_settled"] == true).then_some(()).ok_or(format!("slots still move: {report}"))
         };
         if self.layout.shards > 1 {
@@ -221,13 +232,25 @@ impl Cluster {
         }
     }
 
-    fn change_shards(&self, change: &serde_json::Value) -> Result<(), String> {
+    /// `kvctl shard list` at some member of `shard`.
+    pub(crate) fn list_shards(&self, shard: usize) -> Result<serde_json::Value, String> {
+        let response = self.shards_client(shard).list(&ShardsRequest::default(), time::now() + CALL_TIME);
+        let json = response.map_err(|error| error.to_string())?.json;
+        Ok(serde_json::from_slice(&json).unwrap())
+    }
+
+    pub(crate) fn change_shards(&self, change: &serde_json::Value) -> Result<(), String> {
+        self.change_shards_at(0, change)
+    }
+
+    /// Sends a change of the shards to some member of `shard`.
+    pub(crate) fn change_shards_at(&self, shard: usize, change: &serde_json::Value) -> Result<(), String> {
         let request = ShardsRequest { json: change.to_string().into(), dry_run: false };
-        let response = self.shards_client().change(&request, time::now() + CALL_TIME);
+        let response = self.shards_client(shard).change(&request, time::now() + CALL_TIME);
         response.map(drop).map_err(|error| format!("{change}: {error}"))
     }
 
-    fn shards_client(&self) -> KvShardsClient<Channel> {
-        KvShardsClient::new(Channel::new(pick(&self.peer_ports(0)), ChannelConfig::lan()))
+    fn shards_client(&self, shard: usize) -> KvShardsClient<Channel> {
+        KvShardsClient::new(Channel::new(pick(&self.peer_ports(shard)), ChannelConfig::lan()))
     }
 }

@@ -9,7 +9,7 @@ use fiber_runtime::sim::{Host, random_u64};
 use fiber_runtime::sync::Spin;
 use kvserver::command::{Backend, NodeStatus};
 use kvserver::config::Config;
-use kvserver::node::sim::Process;
+use kvserver::node::sim::{Process, open_recovery};
 use kvserver::node::{Node, Options};
 use raft_core::sim::SimDisk;
 
@@ -113,6 +113,14 @@ impl Machine {
             life.enter(State::Exited);
         };
         self.host.spawn(run).detach();
+    }
+
+    /// `kvserver recover --force` on a stopped machine.
+    pub(crate) fn recover(&self, config: Config) -> Result<u64, String> {
+        let id = self.id;
+        let disk = self.disk();
+        let run = move || open_recovery(&config, id, disk)?.run();
+        self.host.spawn(run).join().unwrap().map_err(|error| error.to_string())
     }
 
     /// Cuts the power: peers get no reset, and what is not synced may be lost.
