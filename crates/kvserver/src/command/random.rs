@@ -6,3 +6,8 @@ pub(crate) use fiber_runtime::random as any;
 pub(crate) fn below(bound: usize) -> usize {
     ((u128::from(any()) * bound as u128) >> 64) as usize
 }
+
+/// Returns an id for which 0 has another meaning.
+pub(crate) fn nonzero() -> u64 {
+    any().max(1)
+}

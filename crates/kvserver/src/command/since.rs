@@ -58,6 +58,9 @@ pub(crate) const FOLLOWER_READS_SINCE: u16 = 7;
 /// The first version that reads [`Effect::Kept`](super::effect::Effect::Kept).
 pub(crate) const KEPT_REPLIES_SINCE: u16 = 8;
 
+/// The first version that knows recovered, fenced and lost shards.
+pub(crate) const REPAIRS_SINCE: u16 = 8;
+
 /// The version of the application that all members understand.
 pub(crate) fn lowest_version(members: &raft_core::core::Membership) -> u16 {
     members.application().max(FIRST_APPLICATION_VERSION)

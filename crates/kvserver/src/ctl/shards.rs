@@ -11,7 +11,7 @@ use super::output::Output;
 use super::progress::Progress;
 use super::{Failure, OK, Session};
 use crate::clerk::{BlockingClerk, Clerk, ClerkError};
-use crate::slots::{ShardId, Slots, Wish};
+use crate::slots::{BreachKind, ShardId, Slots, Wish, silence};
 use crate::wire::shards::{Listed, Report};
 
 /// Pause between two looks at the progress.
@@ -247,7 +247,12 @@ pub(super) fn notes(report: &Report) -> Vec<String> {
         let (slots, keys) = (abridged(&it.slots), super::load::counted(it.keys, "copied"));
         notes.push(format!("moving: {slots} from shard {} to shard {}, {keys}", it.from, it.to));
     }
-    if !report.problem.is_empty() {
+    notes.extend(report.breaches.iter().map(|breach| format!("problem: {}", breach.message)));
+    let is_explained = |id| report.breaches.iter().any(|it| it.shard == id && it.kind != BreachKind::Fenced);
+    let silent =
+        report.shards.iter().filter(|it| report.enabled && it.leader.is_none() && !is_explained(it.id));
+    notes.extend(silent.map(|shard| silence(shard.id)));
+    if !report.problem.is_empty() && report.breaches.iter().all(|it| it.message != report.problem) {
         notes.push(format!("problem: {}", report.problem));
     }
     notes

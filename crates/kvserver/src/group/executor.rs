@@ -158,7 +158,8 @@ impl Executor<'_> {
                     &mut self.entry,
                     *time,
                 );
-                let draft = draft.with_audience(audience).with_usage(group.usage.get());
+                let mut draft = draft.with_audience(audience).with_usage(group.usage.get());
+                draft.obey(|| group.permits.present());
                 let output = Output {
                     appender,
                     rounds: &self.rounds,

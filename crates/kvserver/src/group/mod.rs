@@ -32,6 +32,8 @@ mod memory;
 
 mod operation;
 
+mod permits;
+
 mod presence;
 
 mod reads;
@@ -148,6 +150,7 @@ pub(crate) struct Group {
     /// Keys that this node has evicted as the leader.
     pub(crate) evicted: AtomicU64,
     pub(crate) load: Load,
+    pub(crate) permits: permits::Permits,
     pub(crate) sockets: Arc<Sockets>,
     /// See [`Group::round_trip`], in microseconds.
     round_trip_us: AtomicU64,
@@ -178,6 +181,7 @@ impl Group {
             usage: OnceLock::new(),
             evicted: AtomicU64::new(0),
             load: Load::new(),
+            permits: Default::default(),
             sockets: Arc::default(),
             round_trip_us: AtomicU64::new(0),
             has_failed: Arc::default(),

@@ -80,6 +80,7 @@ impl Group {
         let (pin, summary) = self.store.view().pin_with_summary();
         let mut draft =
             Draft::for_reads(&pin, &summary.databases, now, self.config.bounds).with_usage(self.usage.get());
+        draft.obey(|| self.permits.present());
         let answers = execute(&mut draft, context, batch, terms.reply_bytes);
         (!draft.needs_time()).then_some(answers)
     }

@@ -33,7 +33,7 @@ use crate::command::program::{DATABASES, Rules};
 use crate::command::stop::Stop;
 use crate::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use crate::command::{CommandError, DatabaseCounts, Outcome, Session};
-use crate::slots::Ownership;
+use crate::slots::{Ownership, Permit};
 pub(crate) use meter::{CHANGE_WORK, KEY_WORK, MAX_REPLY_BYTES, MAX_WORK};
 
 /// The counts of all databases.
@@ -73,6 +73,7 @@ pub(crate) struct Draft<'a> {
     /// Set in a shard, but not in the state machine: it applies what the leader has decided.
     ownership: Option<Arc<Ownership>>,
     has_changed_ownership: bool,
+    permit: Option<Arc<Permit>>,
     /// See [`Draft::last_slot`].
     last_slot: Cell<Option<u16>>,
 }
@@ -161,6 +162,7 @@ impl<'a> Draft<'a> {
             has_looked_up: Cell::new(false),
             ownership: None,
             has_changed_ownership: false,
+            permit: None,
             last_slot: Cell::new(None),
         }
     }

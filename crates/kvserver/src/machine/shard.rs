@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::KvMachine;
+use crate::command::effect::{self, Effect};
 use crate::keyspace::Draft;
 use crate::keyspace::notices::Notice;
-use crate::keyspace::reserved::{MAP, OWNERSHIP, is_shared};
+use crate::keyspace::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, is_shared};
 use crate::keyspace::tap::Tapped;
-use crate::slots::{Holding, Routes, slot};
+use crate::slots::{self, Holding, Routes, slot};
 
 #[derive(Debug, Default)]
 pub(super) struct Shard {
@@ -36,6 +37,17 @@ impl Shard {
 }
 
 impl KvMachine {
+    /// For a forced recovery: applies an entry `index` that suspends the shard, if this is one.
+    pub(crate) fn mark_recovered(&mut self, index: u64, incarnation: u64) {
+        let Some(routes) = &self.shard.routes else { return };
+        let value = slots::encode(&routes.own.suspended(incarnation, index - 1));
+        let mut entry = Vec::new();
+        effect::put_header(&mut entry, None);
+        Effect::Set { database: RESERVED_DATABASE, key: OWNERSHIP.into(), value, deadline: 0 }
+            .put(&mut entry);
+        self.apply_command(index, entry.into());
+    }
+
     pub(super) fn load_routes(&mut self) {
         let counts = Default::default();
         let mut draft = Draft::for_entry(&self.contents, &counts, self.index, self.time);

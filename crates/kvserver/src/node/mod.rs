@@ -191,6 +191,7 @@ pub struct Node {
     /// Connections to the other nodes, for forwarding.
     pool: Pool,
     remotes: shards::Remotes,
+    hearsay: shards::Hearsay,
     known_scripts: KnownScripts,
     started: Instant,
     metrics: Registry,
@@ -272,6 +273,7 @@ impl Node {
             transport,
             pool,
             remotes: shards::Remotes::default(),
+            hearsay: shards::Hearsay::default(),
             known_scripts: KnownScripts::default(),
             started: time::now(),
             clerk_metrics: service::ClerkMetrics::new(&metrics),

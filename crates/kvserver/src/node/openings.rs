@@ -57,6 +57,14 @@ impl Node {
         self.openings().password.lock(|password| password.reveal().is_some())
     }
 
+    /// Equal for nodes whose configuration files have the same password.
+    pub(super) fn password_proof(&self, nonce: &[u8; 32]) -> Vec<u8> {
+        let password = self.openings().password.lock(|password| password.clone());
+        let key =
+            ring::hmac::Key::new(ring::hmac::HMAC_SHA256, password.reveal().unwrap_or_default().as_bytes());
+        ring::hmac::sign(&key, nonce).as_ref().to_vec()
+    }
+
     /// Notes another password of the conf file.
     pub(super) fn note_password(&self, password: &Password) {
         if let Some(openings) = self.openings.get() {

@@ -8,6 +8,7 @@ use super::process::Options;
 use super::startup::replica_config;
 use super::volume::Volume;
 use super::{directory, host};
+use crate::command::random;
 use crate::config::Config;
 use crate::machine::KvMachine;
 use crate::members::{self, Conf, RecoverError, Recoverable, Survivor};
@@ -50,7 +51,8 @@ impl Recovery {
     ///
     /// # Errors
     /// If the directory cannot be written. It may be opened and recovered again.
-    pub fn run(self) -> Result<u64, RecoverError> {
+    pub fn run(mut self) -> Result<u64, RecoverError> {
+        self.directory.machine.mark_recovered(self.directory.survivor.last.index + 1, random::nonzero());
         members::recover(self.directory, &self.conf)
     }
 }

@@ -22,7 +22,7 @@ use crate::metrics::{Counter, Histogram, Registry};
 use crate::redis::{CROSS_SLOT, Route};
 use crate::service::{ExecuteOptions, Forwarding, Host, KvService};
 use crate::shards::Port;
-use crate::slots::{Elsewhere, ShardId};
+use crate::slots::{Elsewhere, Ownership, ShardId};
 use crate::traces::Traces;
 use crate::wire::proto::{self, ChangeMemberRequest, MemberEntry, TransferRequest};
 use crate::wire::ticks::TickClock;
@@ -112,7 +112,14 @@ impl Node {
 
     /// Executes the first operations of another node, unless it means another shard.
     fn execute_for_node<T: Routed>(&self, batch: &[T], options: ExecuteOptions) -> Vec<Answer<T>> {
-        if options.origin.shard != 0 && !self.is_shard(options.origin.shard) {
+        // The caller looks for another incarnation. A suspended shard 0 still changes its map.
+        let is_available = |own: &Ownership| {
+            own.is_active() || (own.is_suspended() && batch.iter().all(|it| it.route() == Route::Any))
+        };
+        let is_meant =
+            |own: &Ownership| identity(own.cluster, own.shard) == options.origin.shard && is_available(own);
+        if options.origin.shard != 0 && !self.group.store.routes().is_some_and(|routes| is_meant(&routes.own))
+        {
             return vec![Err(KvError::refused(Refusal::NotLeader))];
         }
         self.execute_first(batch, options)

@@ -86,7 +86,9 @@ pub fn state_hashes(node: &Node) -> Vec<(u64, u64)> {
 /// index. A cluster that is no shard serves no slot.
 pub fn serves(node: &Node, slot: u16) -> (u64, bool) {
     let store = &node.group.store;
-    (store.summary().applied_index, store.routes().is_some_and(|routes| routes.own.serves(slot)))
+    let permit = node.group.permits.present().expect("a node has one");
+    let serves = store.routes().is_some_and(|it| it.own.serves(slot) && permit.allows(&it.own, slot));
+    (store.summary().applied_index, serves)
 }
 
 /// Whether a reader keeps a past revision of a node's state in memory.

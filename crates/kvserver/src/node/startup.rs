@@ -27,7 +27,7 @@ use super::outside::follow_members;
 use super::peers::{LateRaftService, PeerService};
 use super::process::{NodeError, Options};
 use super::running::Running;
-use super::shards::{ShardsService, record_members};
+use super::shards::{ShardsService, audit_shards, record_members, renew_permit};
 use super::storage::check_storage;
 use super::surroundings::ClockService;
 use super::vanished::leave_vanished_leaders;
@@ -41,9 +41,10 @@ use crate::members::Agent;
 use crate::service::KvService;
 use crate::service::gate::Gate;
 use crate::service::login::LoginService;
+use crate::slots::Permit;
 use crate::traces::Traces;
 use crate::tunable::Tunable;
-use crate::wire::proto::{KvClockServer, KvShardsServer};
+use crate::wire::proto::{KvClockServer, KvOwnersServer, KvShardsServer};
 use crate::{http, resp};
 
 /// What a frame with one entry takes beside it, at most.
@@ -100,6 +101,7 @@ pub(super) fn start_on(
     if let Some(tls) = &tls {
         assert!(node.tls.set(tls.clone()).is_ok(), "a node starts once");
     }
+    node.group.permits.set(Permit::none(), node.started);
     let limits = limit_connections(&settings, config.nodes.len() - 1);
     let http = match addresses.http {
         None => None,
@@ -150,6 +152,7 @@ pub(super) fn start_on(
         .service(KvService::members(Arc::clone(&node)))
         .service(KvService::health(Arc::clone(&node)))
         .service(KvService::backups(Arc::clone(&node)))
+        .service(KvOwnersServer::new(ShardsService(Arc::clone(&node))))
         .service(KvShardsServer::new(ShardsService(Arc::clone(&node))))
         .service(KvService::watches(Arc::clone(&node)))
         .workers(crate::runtime::client_workers())
@@ -200,6 +203,8 @@ pub(super) fn start_on(
         ("write-backups", write_backups),
         ("move-slots", |node| node.with_shards(|shards| shards.drive())),
         ("keep-copies", |node| node.with_shards(|shards| shards.keep_copies())),
+        ("audit-shards", audit_shards),
+        ("renew-permit", renew_permit),
         ("watch-freezes", |node| node.with_shards(|shards| shards.watch_freezes())),
         ("record-members", record_members),
     ];

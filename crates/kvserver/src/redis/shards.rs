@@ -11,15 +11,15 @@ use super::spec::*;
 use super::{Draft, Reply, Result, SYNTAX, Words, count, evaluated, flag, keep_scripts, optional};
 use crate::command::effect::{self, Effect};
 use crate::command::program::DATABASES;
-use crate::command::since::SHARDS_SINCE;
+use crate::command::since::{REPAIRS_SINCE, SHARDS_SINCE};
 use crate::command::stop::Stop;
 use crate::keyspace::reserved::{self, MAP, RESERVED, RESERVED_DATABASE, SCRIPT, is_hidden, is_shared};
-use crate::slots::{self, FIRST_SHARD, Map, Ownership, Phase, SLOTS, Slots, Step, slot};
+use crate::slots::{self, FIRST_SHARD, Map, Ownership, Phase, SLOTS, Slots, Standing, Step, slot};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     let own = |row: Spec| row.flags(INTERNAL | NOSCRIPT | ADMIN);
-    family("server", "", SHARDS_SINCE, [
+    let mut rows = family("server", "", SHARDS_SINCE, [
         own(write("shardjoin cluster shard", join)),
         own(write("shardstep step [effects...]", step)),
         own(write("shardmap [map]", map)),
@@ -29,7 +29,12 @@ pub(super) fn rows() -> Vec<Spec> {
         own(read("sharddiff [key digest...]", difference)),
         own(write("shardcopy former revision [effects...]", copy)),
         own(write("shardscript digest [text]", script)),
-    ])
+    ]);
+    rows.extend(family("server", "", REPAIRS_SINCE, [
+        own(write("shardreplace cluster shard incarnation", replace)),
+        own(write("shardcorrect cluster shard incarnation correction", correct)),
+    ]));
+    rows
 }
 
 /// Whether a request is one of these commands. Its words are within the limits of frames, and not
@@ -56,7 +61,7 @@ fn effects(words: Words<'_>, first: usize) -> Result<effect::Effects> {
 
 /// Makes a cluster shard 0 with all slots, or an empty one another shard without any.
 fn join(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (cluster, shard) = (words.integer(1)? as u64, u16::try_from(words.integer(2)?).map_err(|_| SYNTAX)?);
+    let (cluster, shard) = named_shard(words)?;
     match draft.ownership() {
         Some(own) if (own.cluster, own.shard) == (cluster, shard) => return Ok(Reply::OK),
         // Another cluster has taken the id before this one was in the map.
@@ -67,13 +72,52 @@ fn join(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
         Some(_) => return Err("ERR it is a shard of another cluster".into()),
         None => {}
     }
-    let keys: u64 = (0..DATABASES).map(|database| draft.within(database, |draft| draft.len())).sum();
-    if shard != FIRST_SHARD && keys > 0 {
-        return Err(failure(format!("it is not empty: it has {keys} keys")));
+    if shard != FIRST_SHARD {
+        require_no_keys(draft)?;
     }
     let slots = if shard == FIRST_SHARD { Slots::all() } else { Slots::default() };
     draft.set_ownership(Ownership { cluster, shard, slots, ..Ownership::default() });
     Ok(Reply::OK)
+}
+
+/// The cluster and the shard in the first two arguments.
+fn named_shard(words: Words<'_>) -> Result<(u64, slots::ShardId)> {
+    Ok((words.integer(1)? as u64, u16::try_from(words.integer(2)?).map_err(|_| SYNTAX)?))
+}
+
+fn require_no_keys(draft: &mut Draft<'_>) -> Result<()> {
+    let keys: u64 = (0..DATABASES).map(|database| draft.within(database, |draft| draft.len())).sum();
+    if keys > 0 { Err(failure(format!("it is not empty: it has {keys} keys"))) } else { Ok(()) }
+}
+
+/// Makes an empty cluster the replacement of a lost shard.
+fn replace(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (cluster, shard) = named_shard(words)?;
+    match draft.ownership() {
+        Some(own) if (own.cluster, own.shard) == (cluster, shard) => return Ok(Reply::OK),
+        Some(own) => return Err(failure(format!("it is or was shard {}", own.shard))),
+        None => require_no_keys(draft)?,
+    }
+    let incarnation = words.integer(3)? as u64;
+    let standing = Standing::Replacement;
+    draft.set_ownership(Ownership { cluster, shard, incarnation, standing, ..Ownership::default() });
+    Ok(Reply::OK)
+}
+
+/// Takes a [`Correction`](slots::Correction), and returns the ownership after it.
+fn correct(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    draft.allow_effects();
+    let own = ownership(draft)?;
+    if named_shard(words)? != (own.cluster, own.shard) || words.integer(3)? as u64 != own.incarnation {
+        return Err("ERR a correction is meant for another shard or incarnation".into());
+    }
+    let correction = slots::decode(words.get(4)).map_err(failure)?;
+    let next = own.corrected(&correction, draft.seen_revision()).map_err(failure)?;
+    let record = slots::encode(&next);
+    if next != own {
+        draft.set_ownership(next);
+    }
+    Ok(Reply::Bulk(record))
 }
 
 /// Takes a [`Step`], and returns the ownership after it.
@@ -141,7 +185,7 @@ pub(super) fn prepare_flush(draft: &mut Draft<'_>, databases: std::ops::Range<u8
 /// Returns the map. With an argument, sets it if it has the version before, and returns whether it
 /// has.
 fn map(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    if ownership(draft)?.shard != FIRST_SHARD {
+    if !ownership(draft)?.keeps_map() {
         return Err("ERR only shard 0 has the original of the map".into());
     }
     let [_, value] = words.0 else { return Ok(Reply::Bulk(slots::encode(&*draft.map()))) };
@@ -188,6 +232,12 @@ fn list(draft: &Draft<'_>, _: Words<'_>) -> Result {
 
 /// Returns a revision, effects that bring a copy nearer to it, and whether they reach it.
 fn difference(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let own = ownership(draft)?;
+    let revision = match own.shard {
+        FIRST_SHARD if draft.map().recognises(&own) => draft.seen_revision(),
+        FIRST_SHARD => return Err("ERR shard 0 waits for a repair, or is fenced".into()),
+        _ => own.copied,
+    };
     let mut copy: BTreeMap<_, _> = words.tail(1).chunks_exact(2).map(|pair| (&pair[0], &pair[1])).collect();
     let (mut effects, mut is_all, database) = (Vec::new(), true, RESERVED_DATABASE);
     for (key, value) in shared(draft).filter(|(key, value)| copy.remove(key) != Some(&digest(value))) {
@@ -197,11 +247,7 @@ fn difference(draft: &Draft<'_>, words: Words<'_>) -> Result {
         }
     }
     copy.into_keys().for_each(|key| Effect::Remove { database, key: key.clone() }.put(&mut effects));
-    Ok(Reply::Array(vec![
-        Reply::Integer(draft.seen_revision() as i64),
-        Reply::Bulk(effects.into()),
-        flag(is_all),
-    ]))
+    Ok(Reply::Array(vec![Reply::Integer(revision as i64), Reply::Bulk(effects.into()), flag(is_all)]))
 }
 
 /// Applies such effects if the copy is still the one that they were made for. Returns whether it
@@ -212,10 +258,17 @@ fn copy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let (former, revision) = (words.integer(1)? as u64, words.integer(2)? as u64);
     let fits =
         |effect: &Effect| effect.key().is_some_and(|(it, key)| it == RESERVED_DATABASE && is_shared(key));
-    if own.shard == FIRST_SHARD || !effects.iter().all(fits) {
+    if (own.shard == FIRST_SHARD && !own.is_suspended()) || !effects.iter().all(fits) {
         return Err(SYNTAX);
     }
     let is_same = own.copied == former;
+    let is_older_map = |effect: &Effect| {
+        matches!(effect, Effect::Set { key, value, .. }
+            if key == MAP && slots::decode::<Map>(value).is_ok_and(|new| new.rank() < draft.map().rank()))
+    };
+    if is_same && effects.iter().any(is_older_map) {
+        return Err(failure(format!("shard {} has a newer map", own.shard)));
+    }
     if is_same {
         effects.into_iter().for_each(|effect| draft.apply(effect));
         draft.set_ownership(Ownership { copied: revision, ..own });

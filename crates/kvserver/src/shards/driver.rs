@@ -10,7 +10,10 @@ use fiber_runtime::time;
 
 use super::{Chore, Shards, at_once, command, unexpected};
 use crate::command::Reply;
-use crate::slots::{self, Decision, FIRST_SHARD, Map, Move, Ownership, Phase, Routes, ShardId, Step, Task};
+use crate::command::since::REPAIRS_SINCE;
+use crate::slots::{
+    self, Decision, FIRST_SHARD, Map, Move, Ownership, Phase, Routes, ShardId, Standing, Step, Task,
+};
 
 /// Pause between two looks for work.
 const PERIOD: Duration = Duration::from_millis(50);
@@ -45,8 +48,12 @@ impl Shards<'_> {
     pub(crate) fn drive(self) {
         // The version of the map at the last failure, the pause after it, and its end.
         let mut failed: Option<(u64, Duration, Instant)> = None;
+        let mut failures = 0;
         self.as_leader(|routes| {
-            let task = routes.map.task().filter(|_| routes.own.shard == FIRST_SHARD);
+            let may_drive = routes.own.shard == FIRST_SHARD
+                && routes.own.is_active()
+                && self.0.group().permits.is_newest(&routes.map);
+            let task = may_drive.then(|| routes.map.task_after(failures)).flatten();
             let Some(task) = task else { return false };
             // Only a new move is expensive, and the others may hold up clients.
             let is_start = matches!(task, Task::Start(_));
@@ -55,10 +62,11 @@ impl Shards<'_> {
             {
                 return false;
             }
-            let Err(problem) = self.do_task(&task) else {
+            let Err(problem) = self.do_task(&task, &routes.map, failures) else {
                 failed = failed.filter(|_| !is_start);
                 return true;
             };
+            failures += usize::from(self.routes().is_some_and(|now| now.map.finished == routes.map.finished));
             if problem != routes.map.problem {
                 tracing::warn!(problem, "slots cannot be moved now; it is retried");
             }
@@ -74,14 +82,18 @@ impl Shards<'_> {
         });
     }
 
-    fn do_task(self, task: &Task) -> Result<(), String> {
+    fn do_task(self, task: &Task, known: &Map, failures: usize) -> Result<(), String> {
         match task {
             Task::Start(new) => {
                 for shard in [new.from, new.to] {
                     self.copy_shared(shard, self.deadline())?;
+                    let served = self.call(shard, command("shardslots", []), self.deadline())?;
+                    if served != Reply::text(known.shards[&shard].held().to_string()) {
+                        return Err(format!("shard {shard} has other slots than the map shows"));
+                    }
                 }
                 let start = |map: &mut Map| {
-                    if map.task().as_ref() == Some(task) {
+                    if map.task_after(failures).as_ref() == Some(task) {
                         map.moving = Some(new.clone());
                     }
                     Ok(())
@@ -108,6 +120,15 @@ impl Shards<'_> {
                 };
                 self.change_map(clean).map(drop)
             }
+            Task::Discard(ended) => {
+                self.step(ended.to, &Step::Abort(ended.clone()))?;
+                self.perform_in(ended.to, &Chore::Clean(ended.number))?;
+                let forget = |map: &mut Map| {
+                    map.shards.get_mut(&ended.to).and_then(|it| it.withdrawn.take_if(|it| it == ended));
+                    Ok(())
+                };
+                self.change_map(forget).map(drop)
+            }
             Task::Retire(shard) => {
                 // The others must not send anything to it when its operator sees that it is gone.
                 at_once(self.ids(false), |shard| {
@@ -125,13 +146,16 @@ impl Shards<'_> {
         }
     }
 
-    fn perform_in(self, shard: ShardId, chore: &Chore) -> Result<(), String> {
+    pub(crate) fn perform_in(self, shard: ShardId, chore: &Chore) -> Result<(), String> {
         if self.is_own(shard) { self.perform(chore) } else { self.0.perform_there(shard, chore) }
     }
 
     /// Ends a move, and records how.
     fn finish(self, ended: &Move) -> Result<Decision, String> {
-        let decision = self.settle(ended)?;
+        let decision = match self.settle(ended) {
+            Ok(decision) => decision,
+            Err(problem) => return self.withdraw(ended).ok_or(problem),
+        };
         let record = |map: &mut Map| {
             map.finish(ended, &decision);
             if decision != Decision::Aborted {
@@ -140,6 +164,19 @@ impl Shards<'_> {
             Ok(())
         };
         self.change_map(record).map(|_| decision)
+    }
+
+    /// Has the source abort a move without its target. `None` if it is frozen or does not answer.
+    fn withdraw(self, open: &Move) -> Option<Decision> {
+        if !self.0.group().understands(REPAIRS_SINCE) {
+            return None;
+        }
+        self.step(open.from, &Step::Withdraw(open.clone())).ok()?;
+        let record = |map: &mut Map| {
+            map.withdraw(open);
+            Ok(())
+        };
+        self.change_map(record).ok().map(|_| Decision::Aborted)
     }
 
     /// Aborts a move unless its target owns the slots, and tells the source which it is.
@@ -189,12 +226,14 @@ impl Shards<'_> {
         let copy = |shard| self.copy_shared(shard, group.call_deadline(COPY_TIME)).map(|()| shard);
         self.as_leader(|routes| {
             let own = routes.own.shard;
-            if own == FIRST_SHARD {
+            let is_outside = routes.own.standing == Standing::Fenced
+                || routes.map.shards.get(&own).is_none_or(|it| it.is_leaving);
+            if own == FIRST_SHARD && routes.map.recognises(&routes.own) {
                 let changes = group.store.notices.shared_changes.load(Ordering::SeqCst);
                 let behind = self.ids(false).into_iter().filter(|it| copied.get(it) != Some(&changes));
                 let done = at_once(behind, copy);
                 copied.extend(done.into_iter().flatten().map(|shard| (shard, changes)));
-            } else if routes.own.copied > 0 && routes.map.shards.get(&own).is_none_or(|it| it.is_leaving) {
+            } else if routes.own.copied > 0 && is_outside {
                 // A removed shard forwards as long as it runs, so it must know the users and the
                 // map.
                 let _ = copy(own);
@@ -209,7 +248,9 @@ impl Shards<'_> {
     pub(crate) fn watch_freezes(self) {
         let mut since: Option<(u64, Instant)> = None;
         self.as_leader(|routes| {
-            let Some(frozen) = routes.own.moving(Phase::Frozen) else { return false };
+            let Some(frozen) = routes.own.moving(Phase::Frozen).filter(|_| routes.own.is_active()) else {
+                return false;
+            };
             since.take_if(|(number, _)| *number != frozen.number);
             let (_, since) = *since.get_or_insert((frozen.number, time::now()));
             #[cfg(test)]
@@ -230,6 +271,6 @@ fn goal_of(map: &Map) -> u64 {
     ))
 }
 
-pub(super) fn record<T: serde::de::DeserializeOwned>(reply: &Reply) -> Result<T, String> {
+pub(crate) fn record<T: serde::de::DeserializeOwned>(reply: &Reply) -> Result<T, String> {
     if let Reply::Bulk(bytes) = reply { slots::decode(bytes) } else { Err(unexpected(reply)) }
 }

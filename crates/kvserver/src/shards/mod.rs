@@ -33,8 +33,9 @@ use crate::command::{Call, KvError, Origin, Program, ReadMode, Reply};
 use crate::group::{Answer, Group, Terms};
 use crate::keyspace::RESERVED_DATABASE;
 use crate::slots::{Move, Routes, ShardId};
+pub(crate) use driver::record;
 pub(crate) use router::{Backoff, Port, cross_slot_counter};
-pub(crate) use shared::KnownScripts;
+pub(crate) use shared::{KnownScripts, copy_between};
 
 /// Time for one command between shards, with its retries. It covers an election.
 const CALL_TIME: Duration = Duration::from_secs(5);

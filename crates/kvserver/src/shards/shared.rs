@@ -76,25 +76,7 @@ impl Shards<'_> {
         if shard == FIRST_SHARD {
             return Ok(());
         }
-        loop {
-            let listed = self.call(shard, command("shardlist", []), deadline)?;
-            let Reply::Array(parts) = &listed else { return Err(unexpected(&listed)) };
-            let [Reply::Integer(former), pairs @ ..] = &parts[..] else { return Err(unexpected(&listed)) };
-            let pairs =
-                pairs.iter().filter_map(|it| if let Reply::Bulk(it) = it { Some(it.clone()) } else { None });
-            let reply = self.call(FIRST_SHARD, command("sharddiff", pairs), deadline)?;
-            let Reply::Array(parts) = &reply else { return Err(unexpected(&reply)) };
-            let [Reply::Integer(revision), Reply::Bulk(effects), Reply::Integer(is_all)] = &parts[..] else {
-                return Err(unexpected(&reply));
-            };
-            let arguments =
-                [word(*former as u64), word(*revision as u64)].into_iter().chain(words(effects.clone()));
-            if self.call(shard, command("shardcopy", arguments), deadline)? == Reply::Integer(1)
-                && *is_all == 1
-            {
-                return Ok(());
-            }
-        }
+        copy_between(|it| self.call(FIRST_SHARD, it, deadline), |it| self.call(shard, it, deadline))
     }
 
     /// Gives a shard the texts for the `EVALSHA` at some places of a batch. A client sends a text
@@ -137,5 +119,29 @@ impl Shards<'_> {
         text.is_some_and(|text| {
             self.call(shard, command("shardscript", [name.clone(), text]), terms.deadline).is_ok()
         })
+    }
+}
+
+/// Gives one shard the shared keys of another. Each function has its shard execute a command.
+pub(crate) fn copy_between(
+    original: impl Fn(Program) -> Result<Reply, String>,
+    copy: impl Fn(Program) -> Result<Reply, String>,
+) -> Result<(), String> {
+    loop {
+        let listed = copy(command("shardlist", []))?;
+        let Reply::Array(parts) = &listed else { return Err(unexpected(&listed)) };
+        let [Reply::Integer(former), pairs @ ..] = &parts[..] else { return Err(unexpected(&listed)) };
+        let pairs =
+            pairs.iter().filter_map(|it| if let Reply::Bulk(it) = it { Some(it.clone()) } else { None });
+        let reply = original(command("sharddiff", pairs))?;
+        let Reply::Array(parts) = &reply else { return Err(unexpected(&reply)) };
+        let [Reply::Integer(revision), Reply::Bulk(effects), Reply::Integer(is_all)] = &parts[..] else {
+            return Err(unexpected(&reply));
+        };
+        let arguments =
+            [word(*former as u64), word(*revision as u64)].into_iter().chain(words(effects.clone()));
+        if copy(command("shardcopy", arguments))? == Reply::Integer(1) && *is_all == 1 {
+            return Ok(());
+        }
     }
 }

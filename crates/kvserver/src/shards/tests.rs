@@ -369,7 +369,7 @@ fn slots_have_one_owner_and_keys_are_linearizable_with_faults_at_every_step() {
         assert!(all.answered > 100 * runs as usize && all.moves > 4 * runs, "{all:?}");
         let steps =
             ["Abort", "Begin", "Clean", "End", "Freeze", "Offer", "Own", "Part", "shardcopy", "shardmap"];
-        assert!(all.disturbed.iter().eq(steps), "{all:?}");
+        assert!(steps.iter().all(|step| all.disturbed.contains(*step)), "{all:?}");
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Decision, FIRST_SHARD, Move, SLOTS, ShardId, Slots};
+use super::{Decision, FIRST_SHARD, Loss, Move, Repair, SLOTS, ShardId, Slots, is_default};
 
 /// Most slots of one move. Each move passes over all keys of its source, and an aborted one is lost
 /// work.
@@ -34,6 +34,9 @@ pub(crate) struct Map {
     pub(crate) unclean: Option<ShardId>,
     /// Why the last attempt has failed, for people.
     pub(crate) problem: String,
+    /// Oldest first.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) losses: Vec<Loss>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +49,20 @@ pub(crate) struct Shard {
     pub(crate) goal: Slots,
     /// It leaves the map when it has no slot.
     pub(crate) is_leaving: bool,
+    /// It is fenced, and leaves the map with the next repair.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_given_up: bool,
+    /// The one that counts. 0 stands for any that is active.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) incarnation: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) repair: Option<Repair>,
+    /// Those of its slots whose keys it has lost. No shard serves them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) lost: Slots,
+    /// A move to it that has ended while it did not answer.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) withdrawn: Option<Move>,
 }
 
 /// What an operator asks for. Each may be repeated.
@@ -55,6 +72,12 @@ pub(crate) enum Wish {
     /// Some peer ports of an empty cluster.
     Add(Vec<String>),
     Remove(ShardId),
+    /// Removes a lost shard without its keys.
+    GiveUp(ShardId),
+    /// A lost shard, and some peer ports of the empty cluster that takes its place.
+    Replace(ShardId, Vec<String>),
+    /// Lost slots are to serve again, empty.
+    Reopen(Slots),
     Rebalance,
     Move(Slots, ShardId),
 }
@@ -68,6 +91,8 @@ pub(crate) enum Task {
     Settle(Move),
     /// Has a shard remove the foreign keys of a move.
     Clean(ShardId, u64),
+    /// Has the target of a withdrawn move abort it, and remove its keys.
+    Discard(Move),
     /// Takes a shard without slots out of the map.
     Retire(ShardId),
 }
@@ -75,7 +100,7 @@ pub(crate) enum Task {
 impl Map {
     /// The map of a cluster that becomes shard 0.
     pub(crate) fn first(name: String, nodes: Vec<String>) -> Map {
-        let first = Shard { name, nodes, slots: Slots::all(), goal: Slots::all(), is_leaving: false };
+        let first = Shard { name, nodes, slots: Slots::all(), goal: Slots::all(), ..Shard::default() };
         Map { shards: [(FIRST_SHARD, first)].into(), ..Map::default() }
     }
 
@@ -165,6 +190,11 @@ impl Map {
 
     /// `None` if the goal is reached.
     pub(crate) fn task(&self) -> Option<Task> {
+        self.task_after(0)
+    }
+
+    /// The next task after so many have failed without using the number of a move.
+    pub(crate) fn task_after(&self, failures: usize) -> Option<Task> {
         if let Some(moving) = &self.moving {
             return Some(Task::Settle(moving.clone()));
         }
@@ -177,13 +207,29 @@ impl Map {
             let slots = targets.map(|(to, target)| (*from, *to, source.slots.within(&target.goal)));
             moves.extend(slots.filter(|(.., slots)| !slots.is_empty()));
         }
-        // In turns, so that a shard that is full does not hold up the others.
-        let chosen = moves.get(self.finished as usize % moves.len().max(1)).map(|(from, to, slots)| {
-            let slots = slots.iter().rev().take(MOVE_SLOTS).collect();
-            Task::Start(Move { number: self.finished + 1, from: *from, to: *to, slots })
+        let starts = moves.into_iter().filter_map(|(from, to, slots)| {
+            let slots = slots.without(&self.shards[&from].lost);
+            let can_start = !slots.is_empty() && self.shards[&from].can_move() && self.shards[&to].can_move();
+            can_start.then_some(Task::Start(Move { number: self.finished + 1, from, to, slots }))
         });
+        let discards = self.shards.values().filter_map(|shard| shard.withdrawn.clone().map(Task::Discard));
+        let tasks: Vec<Task> = starts.chain(discards).collect();
+        // In turns, so that a shard that is full or down does not hold up the others.
+        let mut chosen = tasks.get((self.finished as usize + failures) % tasks.len().max(1)).cloned();
+        if let Some(Task::Start(new)) = &mut chosen {
+            new.slots = new.slots.iter().rev().take(MOVE_SLOTS).collect();
+        }
         let empty = self.shards.iter().find(|(_, shard)| shard.is_leaving && shard.slots.is_empty());
         empty.map(|(id, _)| Task::Retire(*id)).or(chosen)
+    }
+
+    /// Shows that the source has aborted a move alone. Other moves do not wait for its target.
+    pub(crate) fn withdraw(&mut self, ended: &Move) {
+        if ended.number > self.finished {
+            self.finish(ended, &Decision::Aborted);
+            self.unclean = None;
+            self.shards.entry(ended.to).and_modify(|target| target.withdrawn = Some(ended.clone()));
+        }
     }
 
     /// Shows the end of a move, unless it does already.

@@ -5,15 +5,23 @@
 //! - `ownership`: what the log of one shard says about its slots. Only this decides who serves a
 //!   key.
 //! - `holding`: the slots of a shard at a place of its log, for watches.
-//! - `map`: all shards, and the goal of their slots. Shard 0 has the original. It is only a hint.
+//! - `map`: all shards, and the goal of their slots. Shard 0 has the original. It is only a hint
+//!   until a log goes back or a shard is lost.
+//! - `audit`: compares these records, and repairs them. `breach`: what it reports. `standing` and
+//!   `repair`: what it changes in them. `permit`: what stops a shard that has missed a repair.
 //!
 //! Both records are JSON in [reserved keys](crate::keyspace::reserved), so logs and snapshots need
 //! no other format for them.
 
+mod audit;
+mod breach;
 mod holding;
 mod map;
 mod ownership;
+mod permit;
+mod repair;
 mod set;
+mod standing;
 
 #[cfg(test)]
 mod tests;
@@ -24,10 +32,15 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub(crate) use crate::command::elsewhere::{Elsewhere, ShardId};
+pub(crate) use audit::{Action, Facts, Witness};
+pub(crate) use breach::{Breach, BreachKind, silence};
 pub(crate) use holding::Holding;
 pub(crate) use map::{Map, Shard, Task, Wish};
 pub(crate) use ownership::{Decision, Move, Ownership, Phase, Step};
+pub(crate) use permit::{PERMIT_TIME, Permit};
+pub(crate) use repair::{Loss, Rank, Repair};
 pub(crate) use set::{SLOTS, Slots, slot};
+pub(crate) use standing::{Correction, Standing};
 
 /// The shard that was the whole cluster before. It keeps the map, the users and the functions.
 pub(crate) const FIRST_SHARD: ShardId = 0;
@@ -51,13 +64,18 @@ impl Routes {
     /// older than itself, and no two shards point at each other.
     pub(crate) fn owner(&self, slot: u16) -> Option<ShardId> {
         match &self.own.last {
-            _ if self.own.slots.contains(slot) => Some(self.own.shard),
+            _ if self.own.slots.contains(slot) && self.own.is_active() => Some(self.own.shard),
             Some((last, Phase::Released)) if last.number > self.map.finished && last.slots.contains(slot) => {
                 Some(last.to)
             }
             _ => self.map.owner(slot).filter(|owner| *owner != self.own.shard),
         }
     }
+}
+
+/// A field that 0.3.0 does not know is stored only while it is in use.
+fn is_default<T: Default + PartialEq>(field: &T) -> bool {
+    *field == T::default()
 }
 
 /// The stored form of a record.

@@ -13,11 +13,12 @@
 //!
 //! The source learns the decision only from the target's log, never from a timer. So no slot is
 //! served by two shards. Every step may be repeated or come late: it names its move, and a shard
-//! refuses the steps of earlier ones.
+//! refuses the steps of earlier ones. `Own` needs `Freeze`, so until then the source can `Withdraw`
+//! without its target.
 
 use serde::{Deserialize, Serialize};
 
-use super::{ShardId, Slots};
+use super::{ShardId, Slots, Standing, is_default};
 use crate::command::program::DATABASES;
 
 /// A number of keys for each database.
@@ -75,6 +76,7 @@ pub(crate) enum Step {
     },
     Abort(Move),
     End(Move, Decision),
+    Withdraw(Move),
     /// Comes with the effects that remove foreign keys. After the last one there is none.
     Clean {
         number: u64,
@@ -101,22 +103,33 @@ pub(crate) struct Ownership {
     pub(crate) imported: Keys,
     /// The revision of shard 0 from which it has copied the shared keys.
     pub(crate) copied: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) standing: Standing,
+    /// 0 at first, and random after each recovery or replacement.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) incarnation: u64,
 }
 
 impl Ownership {
     /// Whether commands for a slot are executed here.
     pub(crate) fn serves(&self, slot: u16) -> bool {
-        self.slots.contains(slot) && self.moving(Phase::Frozen).is_none_or(|it| !it.slots.contains(slot))
+        self.is_active()
+            && self.slots.contains(slot)
+            && self.moving(Phase::Frozen).is_none_or(|it| !it.slots.contains(slot))
     }
 
     /// All such slots.
     pub(crate) fn served(&self) -> Slots {
-        self.moving(Phase::Frozen).map_or_else(|| self.slots.clone(), |it| self.slots.without(&it.slots))
+        match self.moving(Phase::Frozen) {
+            _ if !self.is_active() => Slots::default(),
+            Some(frozen) => self.slots.without(&frozen.slots),
+            None => self.slots.clone(),
+        }
     }
 
     /// Whether some keys may be of slots that it does not serve.
     pub(crate) fn hides_keys(&self) -> bool {
-        self.foreign.is_some() || self.moving(Phase::Frozen).is_some()
+        self.foreign.is_some() || self.moving(Phase::Frozen).is_some() || !self.is_active()
     }
 
     /// Its last move, if that is in a phase.
@@ -132,6 +145,12 @@ impl Ownership {
     /// Whether its last move is not over for it.
     pub(crate) fn is_moving(&self) -> bool {
         matches!(self.last, Some((_, Phase::Exporting | Phase::Frozen | Phase::Importing)))
+    }
+
+    /// Whether steps of a move that are on their way could still make it the owner.
+    pub(super) fn may_yet_own(&self, open: &Move) -> bool {
+        let may_begin = self.number() < open.number && !self.is_moving();
+        self.is_active() && (may_begin || self.moving(Phase::Importing) == Some(open))
     }
 
     /// What it has decided as the target of its last move.
@@ -152,6 +171,9 @@ impl Ownership {
         // That of the step's move; `None` if it is a later one.
         let phase = self.last.as_ref().filter(|(last, _)| last.number == number).map(|(_, phase)| *phase);
         let refusal = |why: &str| Err(format!("shard {} refuses a step of move {number}: {why}", self.shard));
+        if !self.is_active() {
+            return refusal("it waits for a repair, or is fenced");
+        }
         if number < self.number() {
             return refusal("a later move has begun");
         }
@@ -191,7 +213,8 @@ impl Ownership {
                 (next.slots, next.foreign) = (self.slots.without(&present().slots), Some(*keys));
                 next.last = Some((present(), Phase::Released));
             }
-            (Step::End(new, Decision::Aborted), None | Some(Phase::Exporting | Phase::Frozen)) => {
+            (Step::End(new, Decision::Aborted), None | Some(Phase::Exporting | Phase::Frozen))
+            | (Step::Withdraw(new), None | Some(Phase::Exporting)) => {
                 next.last = Some((new.clone(), Phase::Thawed));
             }
             (Step::Clean { is_last, .. }, Some(Phase::Released | Phase::Aborted)) => {
@@ -203,7 +226,7 @@ impl Ownership {
             | (Step::Own { .. } | Step::Abort(_), Some(Phase::Owned))
             | (Step::Abort(_), Some(Phase::Aborted))
             | (Step::End(_, Decision::Owned(_)), Some(Phase::Released))
-            | (Step::End(_, Decision::Aborted), Some(Phase::Thawed)) => {}
+            | (Step::End(_, Decision::Aborted) | Step::Withdraw(_), Some(Phase::Thawed)) => {}
             (_, Some(Phase::Aborted | Phase::Thawed)) => return refusal("the move is aborted"),
             _ => return refusal("it is out of order"),
         }
@@ -215,7 +238,9 @@ impl Step {
     /// That of its move.
     pub(crate) fn number(&self) -> u64 {
         match self {
-            Step::Offer(it) | Step::Begin(it) | Step::Abort(it) | Step::End(it, _) => it.number,
+            Step::Offer(it) | Step::Begin(it) | Step::Abort(it) | Step::End(it, _) | Step::Withdraw(it) => {
+                it.number
+            }
             Step::Part { number, .. }
             | Step::Freeze { number }
             | Step::Own { number, .. }

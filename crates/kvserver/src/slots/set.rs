@@ -47,6 +47,11 @@ impl Slots {
         (0..SLOTS).filter(|slot| self.contains(*slot))
     }
 
+    pub(crate) fn first(&self) -> Option<u16> {
+        let place = self.0.iter().position(|word| *word != 0)?;
+        Some(place as u16 * 64 + self.0[place].trailing_zeros() as u16)
+    }
+
     /// The runs of neighbouring slots, in ascending order.
     pub(crate) fn ranges(&self) -> Vec<RangeInclusive<u16>> {
         // A bit for each slot that differs from the one before it.

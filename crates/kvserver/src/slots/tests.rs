@@ -65,6 +65,7 @@ fn no_order_of_steps_gives_a_slot_two_servers_or_loses_it() {
         let mut steps = vec![
             (0, Step::Offer(moved.clone())),
             (0, Step::Freeze { number: 1 }),
+            (0, Step::Withdraw(moved.clone())),
             (1, Step::Begin(moved.clone())),
             (1, Step::Part { number: 1, part: 1, checksum: 7 }),
             (1, Step::Abort(moved.clone())),
@@ -103,6 +104,7 @@ fn reach_goal(map: &mut Map) -> usize {
                 map.finish(&ended, &Decision::Owned(Default::default()));
             }
             Task::Clean(..) => map.unclean = None,
+            Task::Discard(_) => unreachable!("no move is withdrawn"),
             Task::Retire(id) => drop(map.shards.remove(&id)),
         }
         assert_eq!(map.shards.values().map(|shard| shard.slots.len()).sum::<usize>(), usize::from(SLOTS));

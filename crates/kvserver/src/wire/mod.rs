@@ -2,6 +2,7 @@
 //! `service` has the serving side.
 
 pub(crate) mod login;
+pub(crate) mod owners;
 pub(crate) mod programs;
 pub(crate) mod requests;
 pub(crate) mod shards;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::proto::{KvShardsClient, ShardsRequest, ShardsResponse};
 use crate::command::{Health, Member, NodeStatus};
-use crate::slots::{self, Map, Ownership, ShardId, Slots, Wish};
+use crate::slots::{self, Breach, Loss, Map, Ownership, ShardId, Slots, Wish};
 
 /// Name of the metadata with which a caller names a shard.
 ///
@@ -84,10 +84,15 @@ pub(crate) struct Report {
     /// That of the map.
     pub(crate) version: u64,
     pub(crate) slots_to_move: usize,
-    /// Whether the goal is reached: no slot moves, no shard leaves, and no foreign key is left.
+    /// Whether the goal is reached: no slot moves, no shard leaves, no foreign key is left, and no
+    /// slot waits for a repair.
     pub(crate) is_settled: bool,
-    /// Why the last attempt has failed.
+    /// The first breach, or why the last attempt has failed.
     pub(crate) problem: String,
+    pub(crate) breaches: Vec<Breach>,
+    /// The last slots that were emptied, oldest first.
+    pub(crate) losses: Vec<Loss>,
+    pub(crate) warnings: Vec<String>,
     #[serde(rename = "move")]
     pub(crate) moving: Option<Progress>,
     pub(crate) shards: Vec<Listed>,
@@ -122,7 +127,7 @@ pub(crate) struct Listed {
     pub(crate) max_memory: Option<u64>,
 }
 
-fn read<T: DeserializeOwned>(response: ShardsResponse) -> Result<T, CallError> {
+pub(super) fn read<T: DeserializeOwned>(response: ShardsResponse) -> Result<T, CallError> {
     slots::decode(&response.json).map_err(|problem| CallError::Remote(Status::new(Code::Internal, problem)))
 }
 

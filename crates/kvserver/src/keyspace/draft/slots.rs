@@ -10,7 +10,7 @@ use super::Draft;
 use crate::command::effect::{self, Effect};
 use crate::command::stop::Stop;
 use crate::keyspace::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, is_hidden};
-use crate::slots::{self, Elsewhere, Map, Ownership, Phase, Routes, SHARD_BIT, slot};
+use crate::slots::{self, Elsewhere, Map, Ownership, Permit, Phase, Routes, SHARD_BIT, slot};
 
 /// Reads a record, unless this thread has read the same one last.
 macro_rules! parsed {
@@ -35,6 +35,13 @@ impl Draft<'_> {
         let may_exist = self.writer.is_some() || self.contents.database(RESERVED_DATABASE).versions() > 0;
         let record = may_exist.then(|| self.record(OWNERSHIP)).flatten();
         (self.ownership, self.has_changed_ownership) = (record.map(|it| parsed!(Ownership, it)), false);
+    }
+
+    /// In a shard, admits only the slots of the node's permit.
+    pub(crate) fn obey(&mut self, permit: impl FnOnce() -> Option<Arc<Permit>>) {
+        if self.ownership.is_some() {
+            self.permit = permit();
+        }
     }
 
     /// `None` in a cluster without shards.
@@ -72,15 +79,23 @@ impl Draft<'_> {
 
     /// Where a slot is, unless it is served here.
     pub(crate) fn elsewhere(&self, slot: u16) -> Option<Elsewhere> {
-        let own = self.ownership.as_ref().filter(|own| !own.serves(slot))?;
+        let own = self.ownership.as_ref()?;
+        if own.serves(slot) && self.permit.as_ref().is_none_or(|permit| permit.allows(own, slot)) {
+            return None;
+        }
         let owner = self.routes().and_then(|routes| routes.owner(slot)).filter(|owner| *owner != own.shard);
         Some(Elsewhere { slot, owner })
     }
 
-    /// The same for a command on all keys: it waits while some are frozen.
+    /// The same for a command on all keys: it waits while some of its slots are not served.
     pub(crate) fn admit_all(&self) -> bool {
-        let frozen = self.ownership.as_ref().and_then(|own| own.moving(Phase::Frozen)?.slots.iter().next());
-        frozen.inspect(|slot| self.stop(Stop::Elsewhere(Elsewhere { slot: *slot, owner: None }))).is_none()
+        let Some(own) = &self.ownership else { return true };
+        let stopped = match own.moving(Phase::Frozen) {
+            _ if !own.is_active() => own.slots.first(),
+            Some(frozen) => frozen.slots.first(),
+            None => self.permit.as_ref().and_then(|permit| permit.objection(own)),
+        };
+        stopped.inspect(|slot| self.stop(Stop::Elsewhere(Elsewhere { slot: *slot, owner: None }))).is_none()
     }
 
     /// The slot of the last key that the entry was admitted to.

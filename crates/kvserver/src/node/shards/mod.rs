@@ -2,10 +2,14 @@
 //!
 //! - `remote`: the way to the leaders of the other shards.
 //! - `requests`: the requests of clerks. `backup`: one backup of all shards.
-//! - `wishes`: what operators ask for and see.
+//! - `wishes`: what operators ask for and see. `joining`: the checks of a new shard.
+//! - `auditor`: checks that each slot has one owner. `inquiries`: how nodes learn the result.
 //! - `service`: `KvShards`.
 
+mod auditor;
 mod backup;
+mod inquiries;
+mod joining;
 mod remote;
 mod requests;
 mod service;
@@ -22,6 +26,8 @@ use crate::service::{ExecuteOptions, Forwarding};
 use crate::shards::{Chore, Host, KnownScripts, Port, Shards};
 use crate::slots::{FIRST_SHARD, Ownership, ShardId};
 use crate::wire::shards::Description;
+pub(super) use auditor::audit_shards;
+pub(super) use inquiries::{Hearsay, renew_permit};
 pub(super) use remote::Remotes;
 pub(super) use service::ShardsService;
 
@@ -108,6 +114,11 @@ impl Node {
         text.gauge("kv_shard_id", "The shard of this node.", u64::from(routes.own.shard));
         text.gauge("kv_shard_slots", "Slots that the shard owns.", routes.own.slots.len());
         text.gauge("kv_shard_moving", "1 while slots move to or from the shard.", u64::from(is_moving));
+        text.gauge(
+            "kv_shard_breaches",
+            "Known breaches of the rule that one shard serves each slot.",
+            self.breaches(&routes.map).len(),
+        );
         text.counter(
             "kv_shard_writes_total",
             "Writes of clients that this node executed as the leader.",
@@ -126,7 +137,11 @@ impl Node {
 pub(super) fn record_members(node: &Arc<Node>) {
     while !node.is_stopping() {
         node.pause(MEMBERS_PERIOD);
-        let routes = node.group.store.routes().filter(|it| it.own.shard == FIRST_SHARD && node.group.leads());
+        let routes = node
+            .group
+            .store
+            .routes()
+            .filter(|it| it.own.shard == FIRST_SHARD && it.own.is_active() && node.group.leads());
         let Some(routes) = routes else { continue };
         for (id, description) in node.describe_all(&routes.map, MEMBERS_PERIOD) {
             let places = description.filter(|it| it.leader == Some(it.node)).map(|it| it.places());

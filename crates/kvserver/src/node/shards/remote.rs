@@ -122,9 +122,9 @@ impl Node {
                 places.sort_unstable();
                 places.dedup();
                 let fits = |it: &Description| {
-                    it.ownership
-                        .as_ref()
-                        .is_some_and(|it| (it.cluster, it.shard) == (routes.own.cluster, shard))
+                    it.ownership.as_ref().is_some_and(|it| {
+                        (it.cluster, it.shard) == (routes.own.cluster, shard) && it.is_active()
+                    })
                 };
                 let description = self.describe_nodes(&places, fits).ok().map(Arc::new);
                 let leader =

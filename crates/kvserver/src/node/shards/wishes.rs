@@ -1,17 +1,15 @@
-//! What operators ask of the shards, and the report that they see. A wish only changes the map.
+//! What operators ask of the shards, and the report that they see. A wish only sets a goal.
 
 use std::time::Duration;
 
 use fiber_rpc::{Code, Status};
-use fiber_runtime::time;
 
+use super::joining::Candidate;
 use crate::command::since::SHARDS_SINCE;
-use crate::command::{Origin, Program, ReadMode, Reply, random};
+use crate::command::{Program, Reply, random};
 use crate::node::Node;
 use crate::shards::{command, terms_until, word};
-use crate::slots::{self, FIRST_SHARD, Map, ShardId, Wish};
-use crate::wire::programs;
-use crate::wire::requests::Options;
+use crate::slots::{self, BreachKind, FIRST_SHARD, Map, Routes, ShardId, Standing, Wish};
 use crate::wire::shards::{Description, Listed, Progress, Report};
 
 /// Time for one step of a wish.
@@ -20,7 +18,7 @@ const STEP_TIME: Duration = Duration::from_secs(3);
 /// A report uses descriptions that are younger than this.
 const REPORT_AGE: Duration = Duration::from_millis(20);
 
-fn unavailable(problem: impl ToString) -> Status {
+pub(super) fn unavailable(problem: impl ToString) -> Status {
     Status::new(Code::Unavailable, problem.to_string())
 }
 
@@ -72,12 +70,17 @@ impl Node {
             let keys = target.map_or(0, |it| it.foreign.unwrap_or(it.imported).iter().sum());
             Progress { number: open.number, from: open.from, to: open.to, slots: open.slots.clone(), keys }
         });
+        let breaches = self.breaches(map);
+        let failure = map.task().map(|_| &map.problem);
         Report {
             enabled,
             version: map.version,
             slots_to_move: map.slots_to_move(),
-            is_settled: map.task().is_none(),
-            problem: if map.task().is_some() { map.problem.clone() } else { String::new() },
+            is_settled: failure.is_none() && breaches.iter().all(|it| it.kind == BreachKind::Fenced),
+            problem: breaches.first().map(|it| &it.message).or(failure).cloned().unwrap_or_default(),
+            breaches,
+            losses: map.losses.clone(),
+            warnings: Vec::new(),
             moving,
             shards: map.shards.iter().map(listed).collect(),
         }
@@ -101,20 +104,53 @@ impl Node {
                 }
             };
         };
-        let cluster = routes.own.cluster;
-        let new = if let Wish::Add(places) = wish { Some(self.candidate(places, cluster)?) } else { None };
+        let new = match wish {
+            Wish::Add(places) | Wish::Replace(_, places) => Some(self.candidate(places, routes.own.cluster)?),
+            _ => None,
+        };
+        let unchanged = |()| Map::clone(&routes.map);
+        let map = match (wish, &new) {
+            (Wish::Replace(id, _), Some(new)) => self.replace(&routes, *id, new, dry_run).map(unchanged),
+            (_, Some(new)) if new.standing() == Standing::Fenced => {
+                self.readmit(&routes, new, dry_run).map(unchanged)
+            }
+            _ => self.set_goal(&routes, wish, new.as_ref(), dry_run),
+        };
+        let mut report = self.report_on(&map?, true);
+        report.warnings.extend(new.into_iter().flat_map(|new| new.warnings));
+        Ok(report)
+    }
+
+    /// Returns the map after a wish, and records it unless `dry_run` is set.
+    fn set_goal(
+        &self,
+        routes: &Routes,
+        wish: &Wish,
+        new: Option<&Candidate>,
+        dry_run: bool,
+    ) -> Result<Map, Status> {
+        if let Wish::GiveUp(shard @ 1..) = wish {
+            let newest = self.with_shards(|shards| shards.change_map(|_| Ok(()))).map_err(unavailable)?;
+            self.require_silence(&newest, *shard, &routes.own, &[])?;
+            self.require_upgrade(&newest, &routes.own)?;
+        }
         let (mut refusal, mut wanted) = (None, None);
         let change = |map: &mut Map| {
             let mut changed = map.clone();
-            let result = match (wish, &new) {
-                (Wish::Add(_), Some(new)) => self.add(&mut changed, new, cluster, dry_run),
+            let result = match (wish, new) {
+                (Wish::Add(_), Some(new)) => self.add(&mut changed, new, &routes.own, dry_run),
                 (Wish::Remove(shard), _) => changed.remove(*shard).map_err(Status::invalid_argument),
                 (Wish::Move(slots, to), _) => changed.assign(slots, *to).map_err(Status::invalid_argument),
                 (Wish::Rebalance, _) => {
                     changed.rebalance();
                     Ok(())
                 }
-                (Wish::Enable | Wish::Add(_), _) => Ok(()),
+                (Wish::GiveUp(shard), _) => changed.give_up(*shard).map_err(Status::invalid_argument),
+                (Wish::Reopen(slots), _) => {
+                    changed.reopen(slots);
+                    Ok(())
+                }
+                (Wish::Enable | Wish::Add(_) | Wish::Replace(..), _) => Ok(()),
             };
             result.map_err(|status| refusal.insert(status).to_string())?;
             if changed != *map {
@@ -129,21 +165,21 @@ impl Node {
         };
         let map = self.with_shards(|shards| shards.change_map(change));
         let map = map.map_err(|problem| refusal.unwrap_or_else(|| unavailable(problem)))?;
-        if !dry_run {
+        if !dry_run && routes.own.is_active() {
             // The report needs the places of a new shard, and that needs the users before its
             // clients come.
             let deadline = self.group.call_deadline(STEP_TIME);
             self.with_shards(|shards| {
                 shards.copy_shared(routes.own.shard, deadline)?;
                 self.await_own_state(deadline);
-                let added = new.and_then(|new| {
-                    map.shards.iter().find(|(_, it)| it.nodes == new.places()).map(|it| *it.0)
+                let added = new.filter(|new| new.standing() == Standing::Active).and_then(|new| {
+                    map.shards.iter().find(|(_, it)| it.nodes == new.description.places()).map(|it| *it.0)
                 });
                 added.map_or(Ok(()), |added| shards.copy_shared(added, deadline))
             })
             .map_err(unavailable)?;
         }
-        Ok(self.report_on(&wanted.unwrap_or(map), true))
+        Ok(wanted.unwrap_or(map))
     }
 
     fn enable(&self) -> Result<Report, Status> {
@@ -161,91 +197,5 @@ impl Node {
             .map_err(unavailable)?;
         self.await_own_state(deadline);
         Ok(self.report_on(&map, true))
-    }
-
-    /// Describes a cluster that is to become a shard, by its leader.
-    fn candidate(&self, places: &[String], cluster: u64) -> Result<Description, Status> {
-        let not_ready = |problem: String| Status::not_executed(Code::Unavailable, problem);
-        let problem = |problem: String| {
-            let advice =
-                if problem.contains("unknown service") { ". Upgrade it to 0.3.0 or later" } else { "" };
-            not_ready(format!("the new shard does not answer: {problem}{advice}"))
-        };
-        let found = self.describe_nodes(places, |_| true).map_err(problem)?;
-        match &found.ownership {
-            Some(own) if own.cluster != cluster => {
-                Err(Status::invalid_argument("these nodes are a shard of another cluster"))
-            }
-            _ if found.leader_place().is_none() => Err(not_ready("the new shard has no leader".to_owned())),
-            None if self.has_conf_password() && !found.has_password => Err(Status::invalid_argument(
-                "the new shard has no password, and would open the keys of all shards: give it that of this cluster",
-            )),
-            None if found.keys > 0 => Err(Status::invalid_argument(format!(
-                "a new shard must be empty, and this one has {} keys",
-                found.keys
-            ))),
-            _ => Ok(found),
-        }
-    }
-
-    /// Gives a cluster the next id, first in its own log and then in `map`.
-    fn add(&self, map: &mut Map, new: &Description, cluster: u64, dry_run: bool) -> Result<(), Status> {
-        let places = new.places();
-        let is_same = |(id, shard): (&ShardId, &slots::Shard)| {
-            let is_there = shard.nodes.iter().any(|place| places.contains(place));
-            new.ownership.as_ref().map_or(is_there, |own| own.shard == *id && (is_there || own.copied > 0))
-        };
-        if let Some((&id, _)) = map.shards.iter().find(|it| is_same(*it)) {
-            // If they answer and have not joined, they have lost the data of that shard.
-            let found = self.describe_nodes(&places, |it| it.ownership.is_some());
-            let found = found.or_else(|_| self.describe_nodes(&places, |_| true)).map_err(unavailable)?;
-            if found.ownership.is_none() {
-                let message = format!("shard {id} has these addresses, and these nodes do not have its data");
-                return Err(Status::invalid_argument(message));
-            }
-            map.keep(id);
-            return Ok(());
-        }
-        let id = map.add(new.name.clone(), places).map_err(Status::invalid_argument)?;
-        if dry_run {
-            return Ok(());
-        }
-        let channel = new
-            .leader_place()
-            .and_then(|place| self.pooled_channel(place))
-            .ok_or_else(|| unavailable("no leader"))?;
-        let options = Options {
-            no_forward: false,
-            read_mode: ReadMode::Configured,
-            reply_bytes: usize::MAX,
-            frame_bytes: self.config.settings.max_frame_bytes,
-            deadline: time::now() + STEP_TIME,
-        };
-        let answers = programs::forward(
-            &channel,
-            &[command("shardjoin", [word(cluster), word(id)])],
-            options,
-            Origin::default(),
-            None,
-        );
-        let refusal = |why: &str| {
-            Status::invalid_argument(format!(
-                "the cluster cannot be added: {}",
-                why.trim_start_matches("ERR ")
-            ))
-        };
-        match answers
-            .map_err(|failure| unavailable(format!("the new shard does not answer: {failure}")))?
-            .0
-            .remove(0)
-        {
-            Ok(Reply::Error(error)) if error.contains("unknown command") => {
-                Err(refusal("upgrade all its nodes to 0.3.0 or later"))
-            }
-            Ok(Reply::Error(error)) => Err(refusal(&error)),
-            Ok(_) => Ok(()),
-            Err(crate::command::KvError::Invalid { message }) => Err(refusal(&message)),
-            Err(error) => Err(unavailable(error)),
-        }
     }
 }

@@ -1,0 +1,268 @@
+//! The auditor: the leader of shard 0 gathers the [`Facts`], and carries out what they lead to. It
+//! keeps only timers in memory, so the next leader goes on wherever this one has stopped.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fiber_runtime::time;
+
+use crate::command::{KvError, Origin, Program, ReadMode, Reply, random};
+use crate::node::Node;
+use crate::shards::{Chore, at_once, command, copy_between, record, word};
+use crate::slots::{
+    self, Action, Breach, BreachKind, Correction, FIRST_SHARD, Facts, Map, Ownership, PERMIT_TIME, Routes,
+    ShardId, Slots, Standing, Step, Witness,
+};
+use crate::wire::owners::Inquiry;
+use crate::wire::programs;
+use crate::wire::requests::Options;
+
+/// Pause between two audits, and the same while there is something to do.
+const PERIOD: Duration = Duration::from_secs(1);
+const BUSY_PERIOD: Duration = Duration::from_millis(250);
+
+/// Time for an answer to an inquiry, and for a command.
+const ANSWER_TIME: Duration = Duration::from_secs(1);
+const COMMAND_TIME: Duration = Duration::from_secs(3);
+
+/// A breach must last so long before a repair begins. The shards answer at different moments, and
+/// one that a recovered shard 0 has never heard of needs time to call.
+const CONFIRM_TIME: Duration = Duration::from_secs(2);
+
+/// From a revision of the map until the shards are aligned. It leaves room for clocks that drift.
+const FENCE_TIME: Duration = PERMIT_TIME.saturating_add(Duration::from_millis(500));
+
+/// Since when some things have been seen without a break.
+struct Sightings<K>(BTreeMap<K, Instant>);
+
+impl<K: Ord> Sightings<K> {
+    fn update(&mut self, seen: impl Iterator<Item = K>) {
+        let with_time = |key| {
+            let since = self.0.get(&key).copied().unwrap_or_else(time::now);
+            (key, since)
+        };
+        self.0 = seen.map(with_time).collect();
+    }
+
+    fn has_lasted(&self, key: &K, duration: Duration) -> bool {
+        self.0.get(key).is_some_and(|since| time::now() >= *since + duration)
+    }
+}
+
+struct Auditor<'a> {
+    node: &'a Node,
+    breaches: Sightings<(BreachKind, ShardId)>,
+    /// By their numbers.
+    repairs: Sightings<u64>,
+    /// The breaches that the log has reported.
+    logged: Vec<Breach>,
+}
+
+/// Audits the shards whenever this node leads shard 0, until it stops.
+pub(in crate::node) fn audit_shards(node: &Arc<Node>) {
+    let mut auditor = Auditor::new(node);
+    while !node.is_stopping() {
+        let result = match node.group.store.routes().filter(|_| node.group.leads()) {
+            Some(routes) if routes.own.keeps_map() => auditor.audit(&routes),
+            Some(routes) if routes.own.standing == Standing::Recovered => {
+                node.align_alone(&routes).map(|()| PERIOD)
+            }
+            _ => {
+                auditor = Auditor::new(node);
+                Ok(PERIOD)
+            }
+        };
+        if let Err(problem) = &result {
+            tracing::warn!(problem, "a repair of the shards has failed; it is retried");
+        }
+        node.pause(result.unwrap_or(PERIOD));
+    }
+}
+
+impl<'a> Auditor<'a> {
+    fn new(node: &'a Node) -> Auditor<'a> {
+        Auditor {
+            node,
+            breaches: Sightings(BTreeMap::new()),
+            repairs: Sightings(BTreeMap::new()),
+            logged: Vec::new(),
+        }
+    }
+
+    /// Does one audit, and returns the pause before the next.
+    fn audit(&mut self, routes: &Routes) -> Result<Duration, String> {
+        let node = self.node;
+        let Some(facts) = node.gather_facts(routes) else { return Ok(BUSY_PERIOD) };
+        if let Some(donor) = facts.donor() {
+            node.copy_at(&donor.leader, &facts.witnesses[0].leader)?;
+        }
+        let verdict = facts.judge();
+        self.breaches.update(verdict.breaches.iter().map(|it| (it.kind, it.shard)));
+        self.repairs.update(facts.map.shards.values().filter_map(|it| Some(it.repair.as_ref()?.number)));
+        self.publish(&verdict.breaches, &facts.map);
+        let mut causes =
+            self.breaches.0.keys().filter(|it| matches!(it.0, BreachKind::Recovered | BreachKind::Differs));
+        let is_confirmed = causes.all(|key| self.breaches.has_lasted(key, CONFIRM_TIME));
+        let is_due = |action: &&Action<'_>| match action {
+            Action::Fence(_) | Action::Relocate(_) => true,
+            Action::Suspend(_) | Action::Decide(..) | Action::Revise(_) => is_confirmed,
+            Action::Align(it) => {
+                let repair = facts.map.shards[&it.own.shard].repair.as_ref();
+                repair.is_some_and(|repair| self.repairs.has_lasted(&repair.number, FENCE_TIME))
+            }
+        };
+        let results = at_once(verdict.actions.iter().filter(is_due), |action| node.act(action, &facts));
+        results.into_iter().collect::<Result<(), _>>()?;
+        Ok(if verdict.actions.is_empty() { PERIOD } else { BUSY_PERIOD })
+    }
+
+    /// Shows the breaches that two audits have found, and logs each once.
+    fn publish(&mut self, found: &[Breach], map: &Map) {
+        let lasts = |it: &&Breach| {
+            it.kind == BreachKind::Recovered || self.breaches.has_lasted(&(it.kind, it.shard), BUSY_PERIOD)
+        };
+        self.node.hearsay.set_breaches(found.iter().filter(lasts).cloned().collect());
+        let all = self.node.breaches(map);
+        all.iter().filter(|it| !self.logged.contains(it)).for_each(|it| tracing::warn!("{}", it.message));
+        self.logged = all;
+    }
+}
+
+impl Node {
+    /// `None` if the map has changed meanwhile, or this node does not lead any more.
+    fn gather_facts(&self, Routes { own, map }: &Routes) -> Option<Facts> {
+        let inquiry = || Inquiry { is_linearizable: true, ..Inquiry::default() };
+        let deadline = self.group.call_deadline(ANSWER_TIME);
+        let answers = self.inquire_at(&self.hearsay.places(map), own, inquiry(), deadline);
+        let auditor = self.testimony(&inquiry()).into_witness().filter(|it| it.rank == map.rank())?;
+        let mut facts = Facts { map: Map::clone(map), witnesses: vec![auditor], ..Facts::default() };
+        let identity = |it: &Witness| (it.own.shard, it.own.incarnation);
+        for (expected, answer) in answers.into_iter().filter(|(_, answer)| answer.leader.is_some()) {
+            match answer.into_witness() {
+                Some(new) if facts.witnesses.iter().any(|it| identity(it) == identity(&new)) => {}
+                Some(new) => facts.witnesses.push(new),
+                None => facts.emptied.extend([expected]),
+            }
+        }
+        Some(facts)
+    }
+
+    fn act(&self, action: &Action<'_>, facts: &Facts) -> Result<(), String> {
+        match action {
+            Action::Suspend(it) => self.suspend(&it.leader, &it.own),
+            Action::Fence(it) => self.correct(&it.leader, &it.own, &Correction::Fence).map(drop),
+            Action::Relocate(it) => self.relocate(it.own.shard, &it.nodes),
+            Action::Decide(target, open) => {
+                let abort = command("shardstep", [slots::encode(&Step::Abort(open.clone()))]);
+                self.call_at(&target.leader, abort).map(drop)
+            }
+            Action::Revise(revised) => self.edit_map(|map| {
+                if *map == facts.map {
+                    map.clone_from(revised);
+                }
+            }),
+            Action::Align(it) => {
+                let shard = &facts.map.shards[&it.own.shard];
+                let repair = shard.repair.as_ref().expect("only such a shard is aligned");
+                self.align(it, &facts.witnesses[0].leader, repair.number, &shard.slots)?;
+                let take = Correction::Take { number: repair.number, slots: repair.empty.clone() };
+                let own = self.correct(&it.leader, &it.own, &take)?;
+                let dropped = it.own.slots.without(&own.slots);
+                tracing::warn!(shard = own.shard, %dropped, emptied = %repair.empty, "a shard is repaired");
+                self.edit_map(|map| map.finish_repair(repair, &own))
+            }
+        }
+    }
+
+    pub(super) fn relocate(&self, id: ShardId, places: &[String]) -> Result<(), String> {
+        self.edit_map(|map| {
+            map.shards.entry(id).and_modify(|shard| shard.nodes = places.to_vec());
+        })
+    }
+
+    fn edit_map(&self, edit: impl Fn(&mut Map)) -> Result<(), String> {
+        let change = |map: &mut Map| {
+            edit(map);
+            Ok(())
+        };
+        self.with_shards(|shards| shards.change_map(change)).map(drop)
+    }
+
+    /// Gives a shard the shared keys of the leader of shard 0 at `original`, makes it active with
+    /// no other slots than `slots`, and removes the keys of the others.
+    fn align(&self, shard: &Witness, original: &str, number: u64, slots: &Slots) -> Result<(), String> {
+        if shard.own.shard != FIRST_SHARD {
+            self.copy_at(original, &shard.leader)?;
+        }
+        let own =
+            self.correct(&shard.leader, &shard.own, &Correction::Align { number, slots: slots.clone() })?;
+        own.foreign.map_or(Ok(()), |_| self.with_shards(|it| it.perform_in(own.shard, &Chore::Clean(number))))
+    }
+
+    /// A shard 0 with nodes of 0.3.0 repairs nothing. Then a recovered shard aligns itself with the
+    /// map, unless it has a part in the open move.
+    fn align_alone(&self, Routes { own, map }: &Routes) -> Result<(), String> {
+        let inquiry =
+            Inquiry { is_linearizable: true, map_after: Some(Default::default()), ..Inquiry::default() };
+        let Some(witness) = self.testimony(&inquiry).into_witness() else { return Ok(()) };
+        let places = self.hearsay.places(map);
+        let places = places.iter().filter(|(id, _)| *id == FIRST_SHARD);
+        let answers = self.inquire_at(places, own, inquiry, self.group.call_deadline(ANSWER_TIME));
+        let mut older = answers
+            .into_iter()
+            .filter(|(_, it)| !it.is_upgraded && it.own.as_ref().is_some_and(Ownership::keeps_map));
+        let Some((leader, map)) = older.find_map(|(_, it)| it.leader.zip(it.map)) else { return Ok(()) };
+        let is_moving = map.moving.is_some_and(|open| [open.from, open.to].contains(&own.shard));
+        match map.shards.get(&own.shard).filter(|_| !is_moving) {
+            Some(shard) => self.align(&witness, &leader, map.finished, &shard.slots),
+            None => Err(Breach::new(BreachKind::Outdated, FIRST_SHARD, Slots::default()).message),
+        }
+    }
+
+    /// Makes the shard at `place` a new incarnation, which waits for the audit.
+    pub(super) fn suspend(&self, place: &str, own: &Ownership) -> Result<(), String> {
+        self.correct(place, own, &Correction::Suspend { incarnation: random::nonzero() }).map(drop)
+    }
+
+    /// Has the incarnation of `own` commit a correction, and returns its ownership after that.
+    pub(super) fn correct(
+        &self,
+        place: &str,
+        own: &Ownership,
+        correction: &Correction,
+    ) -> Result<Ownership, String> {
+        let words = [word(own.cluster), word(own.shard), word(own.incarnation), slots::encode(correction)];
+        record(&self.call_at(place, command("shardcorrect", words))?)
+    }
+
+    /// Copies the shared keys from the shard at one peer port to that at another.
+    pub(super) fn copy_at(&self, from: &str, to: &str) -> Result<(), String> {
+        copy_between(|program| self.call_at(from, program), |program| self.call_at(to, program))
+    }
+
+    /// As [`Node::run_at`], but an error reply is an error.
+    pub(super) fn call_at(&self, place: &str, program: Program) -> Result<Reply, String> {
+        match self.run_at(place, program)? {
+            Reply::Error(error) => Err(error.trim_start_matches("ERR ").to_owned()),
+            reply => Ok(reply),
+        }
+    }
+
+    /// Has the cluster at a peer port execute a command, once. A final refusal is an error reply.
+    pub(super) fn run_at(&self, place: &str, program: Program) -> Result<Reply, String> {
+        let channel = self.pooled_channel(place).ok_or_else(|| format!("{place} is no host:port"))?;
+        let options = Options {
+            no_forward: false,
+            read_mode: ReadMode::Configured,
+            reply_bytes: usize::MAX,
+            frame_bytes: self.config.settings.max_frame_bytes,
+            deadline: self.group.call_deadline(COMMAND_TIME),
+        };
+        let answers = programs::forward(&channel, &[program], options, Origin::default(), None);
+        match answers.map_err(|failure| format!("{place} does not answer: {failure}"))?.0.remove(0) {
+            Err(KvError::Invalid { message }) => Ok(Reply::Error(message.into())),
+            answer => answer.map_err(|error| format!("{place}: {error}")),
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! Inquiries: each node asks other shards for a newer map, renews its [`Permit`] by their answers,
+//! and learns what the audit has found. They go to addresses and not through the router, because
+//! several clusters may claim to be one shard.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fiber_rpc::{CallContext, Status};
+use fiber_runtime::sync::Spin;
+use fiber_runtime::time;
+use raft_core::replica::Replica;
+
+use super::ShardsService;
+use crate::command::ReadMode;
+use crate::command::since::REPAIRS_SINCE;
+use crate::node::Node;
+use crate::shards::at_once;
+use crate::slots::{
+    self, Breach, BreachKind, Correction, FIRST_SHARD, Map, Ownership, PERMIT_TIME, Permit, Routes, ShardId,
+    Slots, Standing,
+};
+use crate::wire::owners::{Inquiry, Testimony, Visitor, inquire};
+use crate::wire::proto::{KvOwners, ShardsRequest, ShardsResponse};
+
+/// From the beginning of one round to that of the next.
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// Pause between two looks whether a node that starts has caught up.
+const START_PAUSE: Duration = Duration::from_millis(25);
+
+/// Time for an answer. A round may wait twice, and two rounds must fit into [`PERMIT_TIME`].
+const ANSWER_TIME: Duration = Duration::from_millis(700);
+
+/// A round asks so many shards, and all only if none of these has an active leader.
+const USUAL_SHARDS: usize = 2;
+
+/// How long a visitor is remembered, and how many are. Further ones are ignored.
+const VISIT_TIME: Duration = Duration::from_secs(5);
+const MAX_VISITORS: usize = 1024;
+
+/// What a node has heard from other shards.
+#[derive(Default)]
+pub(in crate::node) struct Hearsay {
+    /// The leaders that have called from an address that the map lacks, and when.
+    visitors: Spin<BTreeMap<Visitor, Instant>>,
+    /// What the last audit has found.
+    breaches: Spin<Vec<Breach>>,
+}
+
+impl Hearsay {
+    pub(super) fn set_breaches(&self, breaches: Vec<Breach>) {
+        drop(self.breaches.lock(|own| std::mem::replace(own, breaches)));
+    }
+
+    fn note_visit(&self, visitor: Visitor) {
+        let now = time::now();
+        self.visitors.lock(|all| {
+            all.retain(|_, at| now < *at + VISIT_TIME);
+            if all.len() < MAX_VISITORS {
+                all.insert(visitor, now);
+            }
+        });
+    }
+
+    /// The peer ports at which shards may answer: first those of `map`, then those of visitors.
+    pub(super) fn places(&self, map: &Map) -> Vec<(ShardId, String)> {
+        let listed = map.shards.iter().flat_map(|(id, it)| it.nodes.iter().map(|place| (*id, place.clone())));
+        let visitors = self.visitors.lock(|all| all.clone());
+        let recent = visitors.into_iter().filter(|(_, at)| time::now() < *at + VISIT_TIME);
+        listed.chain(recent.map(|(it, _)| (it.shard, it.place))).collect()
+    }
+}
+
+impl KvOwners for ShardsService {
+    fn inquire(&self, _: &CallContext, request: ShardsRequest) -> Result<ShardsResponse, Status> {
+        let inquiry: Inquiry = slots::decode(&request.json).map_err(Status::invalid_argument)?;
+        if let Some((caller, routes)) = inquiry.caller.as_ref().zip(self.0.group.store.routes())
+            && caller.cluster == routes.own.cluster
+            && routes.map.shards.get(&caller.shard).is_none_or(|it| !it.nodes.contains(&caller.place))
+        {
+            self.0.hearsay.note_visit(caller.clone());
+        }
+        Ok(ShardsResponse { json: slots::encode(&self.0.testimony(&inquiry)) })
+    }
+}
+
+impl Node {
+    pub(super) fn testimony(&self, inquiry: &Inquiry) -> Testimony {
+        let confirm = || self.group.confirm(self.group.call_deadline(ANSWER_TIME), ReadMode::Quorum);
+        let leader = self.place_as_leader().filter(|_| !inquiry.is_linearizable || confirm().is_ok());
+        let routes = self.group.store.routes();
+        // The map of a recovered shard 0 is a draft until it names that incarnation.
+        let has_news = |Routes { own, map }: &&Routes| {
+            (own.shard != FIRST_SHARD || map.recognises(own))
+                && inquiry.map_after.is_some_and(|it| map.rank() > it)
+        };
+        Testimony {
+            own: routes.as_ref().map(|it| Ownership::clone(&it.own)),
+            rank: routes.as_ref().map(|it| it.map.rank()).unwrap_or_default(),
+            is_upgraded: self.group.understands(REPAIRS_SINCE),
+            name: self.config.settings.cluster.clone(),
+            leader,
+            nodes: self.members_now().into_iter().map(|it| it.rpc).filter(|it| !it.is_empty()).collect(),
+            map: routes.as_deref().filter(has_news).map(|it| Map::clone(&it.map)),
+            breaches: self.hearsay.breaches.lock(|all| all.clone()),
+            password_proof: inquiry.nonce.map(|nonce| self.password_proof(&nonce)),
+        }
+    }
+
+    /// This node's peer port, if it leads and has applied its log.
+    fn place_as_leader(&self) -> Option<String> {
+        let members = (self.group.leads() && self.group.replica().caught_up()).then(|| self.members_now())?;
+        members.into_iter().find(|member| member.id == self.id.0).map(|member| member.rpc)
+    }
+
+    /// Asks nodes at the same time. Returns each answer with the shard that was expected there, and
+    /// leaves out the shards of other clusters.
+    pub(super) fn inquire_at<'a>(
+        &self,
+        places: impl IntoIterator<Item = &'a (ShardId, String)>,
+        own: &Ownership,
+        inquiry: Inquiry,
+        deadline: Instant,
+    ) -> Vec<(ShardId, Testimony)> {
+        let caller =
+            self.place_as_leader().map(|place| Visitor { cluster: own.cluster, shard: own.shard, place });
+        let inquiry = Inquiry { caller, ..inquiry };
+        let answers = at_once(places, |(shard, place)| {
+            let answer = inquire(self.pooled_channel(place)?, &inquiry, deadline).ok()?;
+            answer.own.as_ref().is_none_or(|it| it.cluster == own.cluster).then_some((*shard, answer))
+        });
+        answers.into_iter().flatten().collect()
+    }
+
+    /// Asks the usual shards, and the rest if `asks_all` or if that is not enough.
+    fn ask_for_news(&self, Routes { own, map }: &Routes, asks_all: bool) -> Vec<Testimony> {
+        let others = map.shards.keys().filter(|id| **id != own.shard);
+        let usual: Vec<_> = others.take(USUAL_SHARDS).chain([&FIRST_SHARD]).collect();
+        // The followers of shard 0 get the breaches from their own leader.
+        let places =
+            self.hearsay.places(map).into_iter().filter(|(id, _)| *id != own.shard || *id == FIRST_SHARD);
+        let (first, rest): (Vec<_>, Vec<_>) = places.partition(|(id, _)| asks_all || usual.contains(&id));
+        let mut answers = Vec::new();
+        for places in [first, rest] {
+            let inquiry = Inquiry { map_after: Some(map.rank()), ..Inquiry::default() };
+            let found = self.inquire_at(&places, own, inquiry, time::now() + ANSWER_TIME);
+            answers.extend(found.into_iter().map(|(_, answer)| answer));
+            if answers.iter().any(|answer| is_informed(answer, own)) {
+                break;
+            }
+        }
+        answers
+    }
+
+    /// Does one round, and updates `newest`. Returns whether an active leader has answered.
+    fn hear_news(&self, routes: &Routes, asks_all: bool, newest: &mut Arc<Map>) -> bool {
+        let answers = self.ask_for_news(routes, asks_all);
+        let is_answered = answers.iter().any(|answer| is_informed(answer, &routes.own));
+        if !(self.group.leads() && routes.own.keeps_map()) {
+            let auditors = answers
+                .iter()
+                .filter(|it| it.leader.is_some() && it.own.as_ref().is_some_and(Ownership::keeps_map));
+            self.hearsay.set_breaches(auditors.flat_map(|it| it.breaches.clone()).collect());
+        }
+        let heard = answers.into_iter().filter_map(|answer| answer.map).map(Arc::new);
+        let earlier = (!is_answered).then(|| Arc::clone(newest));
+        let maps = heard.chain(earlier).chain([Arc::clone(&routes.map)]);
+        *newest = maps.max_by_key(|map| map.rank()).expect("it has its own");
+        is_answered
+    }
+
+    /// As the leader, records in the log that the shard is disowned. A permit ends with its node.
+    fn fence_if_disowned(&self, map: &Map) {
+        if let Some(routes) = self.group.store.routes()
+            && routes.own.standing != Standing::Fenced
+            && map.disowns(&routes.own)
+            && let Some(place) = self.place_as_leader()
+            && self.correct(&place, &routes.own, &Correction::Fence).is_ok()
+        {
+            tracing::error!("this shard was given up or superseded, and serves no slot any more");
+        }
+    }
+
+    /// All breaches that this node knows of, the most urgent first.
+    pub(super) fn breaches(&self, map: &Map) -> Vec<Breach> {
+        let mut all = self.hearsay.breaches.lock(|all| all.clone());
+        all.extend(map.breaches());
+        if let Some(routes) = self.group.store.routes().filter(|it| !it.own.is_active()) {
+            let kind = if routes.own.is_suspended() { BreachKind::Recovered } else { BreachKind::Fenced };
+            all.push(Breach::new(kind, routes.own.shard, Slots::default()));
+        }
+        all.sort_by_key(|breach| (breach.kind, breach.shard));
+        all.dedup_by_key(|breach| (breach.kind, breach.shard));
+        all
+    }
+}
+
+/// Whether an answer is that of the leader of another active shard.
+fn is_informed(answer: &Testimony, asker: &Ownership) -> bool {
+    answer.leader.is_some() && answer.own.as_ref().is_some_and(|it| it.is_active() && it.shard != asker.shard)
+}
+
+/// Renews the node's permit until it stops. A node without shards has one, too, so that its clients
+/// do not pause at `shard enable`.
+pub(in crate::node) fn renew_permit(node: &Arc<Node>) {
+    let is_caught_up = || node.group.replica.get().is_some_and(Replica::caught_up);
+    let mut newest = Arc::<Map>::default();
+    let mut expiry = time::now();
+    let mut has_caught_up = false;
+    while !node.is_stopping() {
+        let began = time::now();
+        // Before that, the node may not know whom to ask.
+        has_caught_up |= is_caught_up();
+        let routes = node.group.store.routes();
+        let is_answered = routes.as_ref().is_some_and(|it| node.hear_news(it, began >= expiry, &mut newest));
+        if is_answered || has_caught_up {
+            expiry = began + PERMIT_TIME;
+            let shard = routes.map_or(FIRST_SHARD, |routes| routes.own.shard);
+            node.group.permits.set(Permit::new(&newest, shard), expiry);
+            node.fence_if_disowned(&newest);
+            node.pause((began + PERIOD).saturating_duration_since(time::now()));
+        } else {
+            while time::now() < began + PERIOD && !is_caught_up() && !node.is_stopping() {
+                node.pause(START_PAUSE);
+            }
+        }
+    }
+}

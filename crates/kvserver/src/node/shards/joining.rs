@@ -1,0 +1,261 @@
+//! `shard add` and `shard replace`: checks a cluster, and makes it a shard.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use fiber_rpc::{Code, Status};
+
+use super::wishes::unavailable;
+use crate::command::{Program, Reply, random};
+use crate::config::secret::random_bytes;
+use crate::keyspace::USERS;
+use crate::node::Node;
+use crate::shards::{command, word};
+use crate::slots::{FIRST_SHARD, Map, Ownership, Routes, ShardId, Standing};
+use crate::wire::owners::{Inquiry, inquire};
+use crate::wire::shards::Description;
+
+/// Time for an answer to an inquiry.
+const ANSWER_TIME: Duration = Duration::from_secs(1);
+
+/// A cluster that is to become a shard, or is one.
+pub(super) struct Candidate {
+    pub(super) description: Description,
+    /// The peer port of its leader.
+    leader: String,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Candidate {
+    /// A cluster that is no shard yet counts as active.
+    pub(super) fn standing(&self) -> Standing {
+        self.description.ownership.as_ref().map(|own| own.standing).unwrap_or_default()
+    }
+}
+
+fn refuse<T>(message: impl Into<String>) -> Result<T, Status> {
+    Err(Status::invalid_argument(message.into()))
+}
+
+fn not_ready(problem: String) -> Status {
+    Status::not_executed(Code::Unavailable, problem)
+}
+
+impl Node {
+    /// Asks the cluster at some peer ports whether it can be a shard of `cluster`.
+    pub(super) fn candidate(&self, places: &[String], cluster: u64) -> Result<Candidate, Status> {
+        let problem = |problem: String| {
+            let advice =
+                if problem.contains("unknown service") { ". Upgrade it to 0.3.0 or later" } else { "" };
+            not_ready(format!("the new shard does not answer: {problem}{advice}"))
+        };
+        let description = self.describe_nodes(places, |_| true).map_err(problem)?;
+        let leader = description.leader_place().map(str::to_owned);
+        let leader = leader.ok_or_else(|| not_ready("the new shard has no leader".to_owned()))?;
+        let mut new = Candidate { description, leader, warnings: Vec::new() };
+        match &new.description.ownership {
+            Some(own) if own.cluster != cluster => {
+                return refuse("these nodes are a shard of another cluster");
+            }
+            Some(_) => return Ok(new),
+            None => self.compare_passwords(&mut new)?,
+        }
+        if let keys @ 1.. = new.description.keys {
+            return refuse(format!("a new shard must be empty, and this one has {keys} keys"));
+        }
+        let ask = |name, argument| self.run_at(&new.leader, command(name, [Bytes::from_static(argument)]));
+        let has_users = matches!(ask("get", USERS).map_err(not_ready)?, Reply::Bulk(_));
+        let has_functions =
+            matches!(ask("function", b"list").map_err(not_ready)?, Reply::Array(it) if !it.is_empty());
+        for (_, what) in [(has_users, "users"), (has_functions, "functions")].iter().filter(|it| it.0) {
+            new.warnings.push(format!("the {what} of the new shard are replaced by those of this cluster"));
+        }
+        Ok(new)
+    }
+
+    fn compare_passwords(&self, new: &mut Candidate) -> Result<(), Status> {
+        if self.has_conf_password() && !new.description.has_password {
+            return refuse(
+                "the new shard has no password, and would open the keys of all shards: give it that of this cluster",
+            );
+        }
+        let nonce = random_bytes();
+        let channel =
+            self.pooled_channel(&new.leader).ok_or_else(|| unavailable("its leader has no address"))?;
+        let inquiry = Inquiry { nonce: Some(nonce), ..Inquiry::default() };
+        let answer = inquire(channel, &inquiry, self.group.call_deadline(ANSWER_TIME));
+        match answer.map_err(|error| not_ready(error.to_string()))?.password_proof {
+            Some(proof) if proof != self.password_proof(&nonce) => {
+                return refuse("the new shard has another password: give it that of this cluster");
+            }
+            None if new.description.has_password => {
+                new.warnings.push("the new shard runs 0.3.0, so its password was not compared".to_owned());
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Gives a cluster the next id, first in its own log and then in `map`. Of a shard, it records
+    /// the addresses and cancels the removal.
+    pub(super) fn add(
+        &self,
+        map: &mut Map,
+        new: &Candidate,
+        own: &Ownership,
+        dry_run: bool,
+    ) -> Result<(), Status> {
+        let places = new.description.places();
+        let listed = map.shards.iter().find(|(_, it)| it.nodes.iter().any(|place| places.contains(place)));
+        let listed = listed.map(|(id, _)| *id);
+        // An earlier attempt may have made it a shard since it was described.
+        let joined = self.describe_nodes(std::slice::from_ref(&new.leader), |_| true).map_err(unavailable)?;
+        let is_shard = |it: &Ownership| it.copied > 0 || it.shard == FIRST_SHARD || listed == Some(it.shard);
+        match (joined.ownership.filter(is_shard), listed) {
+            (Some(known), _) if map.has_dropped(known.shard) => refuse(was_dropped(known.shard)),
+            (Some(known), _) if map.shards.contains_key(&known.shard) => {
+                if listed != Some(known.shard) {
+                    self.require_silence(map, known.shard, own, &places)?;
+                }
+                map.keep(known.shard);
+                map.shards.entry(known.shard).and_modify(|shard| shard.nodes = places);
+                Ok(())
+            }
+            (_, Some(id)) => refuse(format!(
+                "shard {id} has these addresses, and these nodes do not have its data: \
+                 if it is lost, use kvctl shard replace"
+            )),
+            _ if !own.is_active() => Err(not_ready("this shard waits for a repair".to_owned())),
+            _ => {
+                let id = map.add(new.description.name.clone(), places).map_err(Status::invalid_argument)?;
+                require_own_name(map, id, new)?;
+                if dry_run {
+                    Ok(())
+                } else {
+                    self.join(new, command("shardjoin", [word(own.cluster), word(id)]), "0.3.0")
+                }
+            }
+        }
+    }
+
+    /// Has a fenced incarnation wait for the audit again. That needs no shard 0: it may be shard 0.
+    pub(super) fn readmit(&self, routes: &Routes, new: &Candidate, dry_run: bool) -> Result<(), Status> {
+        let fenced = new.description.ownership.as_ref().expect("it is fenced");
+        if routes.map.has_dropped(fenced.shard) {
+            return refuse(was_dropped(fenced.shard));
+        }
+        self.require_silence(&routes.map, fenced.shard, &routes.own, &new.description.places())?;
+        if dry_run { Ok(()) } else { self.suspend(&new.leader, fenced).map_err(unavailable) }
+    }
+
+    /// Gives an empty cluster the id of a lost shard, and this shard's copy of the map. With that
+    /// it finds the others, and the audit does the rest.
+    pub(super) fn replace(
+        &self,
+        routes: &Routes,
+        id: ShardId,
+        new: &Candidate,
+        dry_run: bool,
+    ) -> Result<(), Status> {
+        let Routes { own, map } = routes;
+        if !map.shards.contains_key(&id) || map.has_dropped(id) {
+            return refuse(format!("there is no shard {id}"));
+        }
+        match &new.description.ownership {
+            Some(it) if it.shard != id || it.standing == Standing::Fenced || it.incarnation == 0 => {
+                return refuse(format!(
+                    "these nodes have the data of shard {}: use kvctl shard add",
+                    it.shard
+                ));
+            }
+            Some(it) if it.copied > 0 => return Ok(()),
+            _ => require_own_name(map, id, new)?,
+        }
+        self.require_silence(map, id, own, &new.description.places())?;
+        if id != FIRST_SHARD {
+            self.require_upgrade(map, own)?;
+        }
+        if dry_run {
+            return Ok(());
+        }
+        self.join(
+            new,
+            command("shardreplace", [word(own.cluster), word(id), word(random::nonzero())]),
+            "0.4.0",
+        )?;
+        if own.shard == FIRST_SHARD {
+            // It hands out no copy while it is recovered itself, but it asks where the map says.
+            return self.relocate(id, &new.description.places()).map_err(unavailable);
+        }
+        let here = self.description();
+        let here = here.leader_place().ok_or_else(|| unavailable("this shard has no leader"))?;
+        self.copy_at(here, &new.leader).map_err(unavailable)
+    }
+
+    /// Checks the premise that a shard is gone: no node answers with its data, except at `places`.
+    pub(super) fn require_silence(
+        &self,
+        map: &Map,
+        id: ShardId,
+        own: &Ownership,
+        places: &[String],
+    ) -> Result<(), Status> {
+        let known = self.hearsay.places(map);
+        let asked = known.iter().filter(|(shard, place)| *shard == id && !places.contains(place));
+        let answers = self.inquire_at(asked, own, Inquiry::default(), self.group.call_deadline(ANSWER_TIME));
+        let has_data = |it: &Ownership| it.shard == id && !map.has_dropped(id) && !map.disowns(it);
+        let living: Vec<_> =
+            answers.into_iter().filter(|(_, it)| it.own.as_ref().is_some_and(has_data)).collect();
+        match (living.iter().find_map(|(_, it)| it.leader.as_ref()), living.len()) {
+            (_, 0) => Ok(()),
+            (Some(leader), _) => refuse(format!(
+                "shard {id} is not lost: its leader answers at {leader}. kvctl shard remove without --force moves its keys"
+            )),
+            (None, count) => refuse(format!(
+                "shard {id} is not lost: its data is on {count} of its nodes. Start the others, or use kvserver recover. \
+                 To discard the data, stop all its nodes first"
+            )),
+        }
+    }
+
+    /// Checks that shard 0 can record a repair: a leader of 0.3.0 would drop it from the map.
+    pub(super) fn require_upgrade(&self, map: &Map, own: &Ownership) -> Result<(), Status> {
+        let places = self.hearsay.places(map);
+        let asked = places.iter().filter(|(shard, _)| *shard == FIRST_SHARD);
+        let answers = self.inquire_at(asked, own, Inquiry::default(), self.group.call_deadline(ANSWER_TIME));
+        if answers.iter().any(|(_, it)| it.leader.is_some() && !it.is_upgraded) {
+            return refuse("upgrade all nodes of shard 0 to 0.4.0 or later first");
+        }
+        Ok(())
+    }
+
+    /// Has the new shard execute a command that nodes understand from `release` on.
+    fn join(&self, new: &Candidate, command: Program, release: &str) -> Result<(), Status> {
+        let Reply::Error(error) = self.run_at(&new.leader, command).map_err(unavailable)? else {
+            return Ok(());
+        };
+        let why = match error.trim_start_matches("ERR ") {
+            why if why.contains("unknown command") => &format!("upgrade all its nodes to {release} or later"),
+            why => why,
+        };
+        refuse(format!("the cluster cannot be added: {why}"))
+    }
+}
+
+/// Sentinel clients and the members themselves tell clusters apart by their names.
+fn require_own_name(map: &Map, id: ShardId, new: &Candidate) -> Result<(), Status> {
+    let name = &new.description.name;
+    match map.shards.iter().find(|(other, shard)| **other != id && shard.name == *name) {
+        None => Ok(()),
+        Some((other, _)) => refuse(format!(
+            "shard {other} has the name {name:?}, too: start the new shard with empty data directories \
+             and another `cluster` in its configuration file"
+        )),
+    }
+}
+
+fn was_dropped(id: ShardId) -> String {
+    format!(
+        "the cluster cannot be added: it was shard {id}, which is removed. Empty its data directories first"
+    )
+}

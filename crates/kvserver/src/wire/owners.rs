@@ -1,0 +1,87 @@
+//! The calling side of `KvOwners`, and what its JSON holds.
+
+use std::time::Instant;
+
+use fiber_rpc::{CallError, Channel, Code};
+use serde::{Deserialize, Serialize};
+
+use super::proto::{KvOwnersClient, ShardsRequest};
+use super::shards::{self, read};
+use crate::slots::{self, Breach, Map, Ownership, Rank, ShardId, Witness};
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Inquiry {
+    /// A leader first has a majority confirm that its state is current.
+    pub(crate) is_linearizable: bool,
+    /// Asks for the receiver's map, if that is newer than this.
+    pub(crate) map_after: Option<Rank>,
+    /// Set by a leader, so that its shard is found at new addresses.
+    pub(crate) caller: Option<Visitor>,
+    /// Asks for the HMAC of this with the password of the configuration file.
+    pub(crate) nonce: Option<[u8; 32]>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Visitor {
+    pub(crate) cluster: u64,
+    pub(crate) shard: ShardId,
+    /// Its peer port.
+    pub(crate) place: String,
+}
+
+/// What one node knows about the owners of slots. [`Witness`] explains the fields that it shares.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Testimony {
+    /// `None` if it is no shard.
+    pub(crate) own: Option<Ownership>,
+    pub(crate) rank: Rank,
+    pub(crate) is_upgraded: bool,
+    pub(crate) name: String,
+    /// Its own peer port, if it leads.
+    pub(crate) leader: Option<String>,
+    pub(crate) nodes: Vec<String>,
+    pub(crate) map: Option<Map>,
+    /// What the last audit has found.
+    pub(crate) breaches: Vec<Breach>,
+    pub(crate) password_proof: Option<Vec<u8>>,
+}
+
+impl Testimony {
+    /// `None` unless it is that of a shard's leader.
+    pub(crate) fn into_witness(self) -> Option<Witness> {
+        let Testimony { own, rank, is_upgraded, name, leader, nodes, .. } = self;
+        Some(Witness { own: own?, rank, is_upgraded, name, leader: leader?, nodes })
+    }
+}
+
+pub(crate) fn inquire(
+    channel: Channel,
+    inquiry: &Inquiry,
+    deadline: Instant,
+) -> Result<Testimony, CallError> {
+    let request = ShardsRequest { json: slots::encode(inquiry), dry_run: false };
+    match KvOwnersClient::new(channel.clone()).inquire(&request, deadline) {
+        Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
+            of_older(channel, deadline)
+        }
+        response => read(response?),
+    }
+}
+
+/// Asks a node of 0.3.0.
+fn of_older(channel: Channel, deadline: Instant) -> Result<Testimony, CallError> {
+    let description = shards::describe(channel.clone(), deadline)?;
+    let leads = description.leader == Some(description.node);
+    let map = if leads { shards::map(channel, deadline)? } else { None };
+    Ok(Testimony {
+        rank: map.as_ref().map(Map::rank).unwrap_or_default(),
+        leader: description.leader_place().filter(|_| leads).map(str::to_owned),
+        nodes: description.places(),
+        own: description.ownership,
+        name: description.name,
+        map,
+        ..Testimony::default()
+    })
+}
