@@ -52,6 +52,8 @@ pub mod ctl;
 
 mod background;
 
+mod budget;
+
 mod date;
 
 mod durable;

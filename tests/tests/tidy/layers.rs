@@ -55,6 +55,7 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
         &[
             &[
                 "background",
+                "budget",
                 "command",
                 "date",
                 "durable",

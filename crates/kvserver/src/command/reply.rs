@@ -74,6 +74,9 @@ impl Reply {
     /// `OK`.
     pub const OK: Reply = Reply::Status(Cow::Borrowed("OK"));
 
+    /// The memory of a reply beside its text: itself, its allocation, and its encoded header.
+    pub(crate) const ELEMENT_BYTES: usize = 64;
+
     /// Returns a string with a copy of `text`.
     pub(crate) fn text(text: impl AsRef<[u8]>) -> Reply {
         Reply::Bulk(Bytes::copy_from_slice(text.as_ref()))
@@ -106,6 +109,19 @@ impl Reply {
             Reply::Table(pairs) => pairs.iter().map(|(a, b)| 16 + a.bytes() + b.bytes()).sum(),
             Reply::Integer(_) | Reply::Boolean(_) | Reply::Null | Reply::NullArray => 0,
         }
+    }
+
+    /// About how much memory the reply and its encoded form take together.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        Reply::ELEMENT_BYTES
+            + match self {
+                Reply::Bulk(text) => 2 * text.len(),
+                Reply::Array(replies) | Reply::Set(replies) => replies.iter().map(Reply::memory_bytes).sum(),
+                Reply::Map(pairs) | Reply::Pairs(pairs) | Reply::Table(pairs) => {
+                    pairs.iter().map(|(a, b)| a.memory_bytes() + b.memory_bytes()).sum()
+                }
+                _ => 2 * (self.bytes() - 16),
+            }
     }
 
     /// Whether it consists of other replies.

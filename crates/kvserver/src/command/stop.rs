@@ -5,6 +5,10 @@ use super::elsewhere::Elsewhere;
 /// The error at `max_memory`. Client libraries know it, because Redis sends the same.
 pub(crate) const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
+/// What errors say of a request that is refused at `memory_budget`.
+pub(crate) const OVER_BUDGET: &str =
+    "needs more memory than memory_budget has left: ask for less at a time, or raise that setting";
+
 /// See the module's documentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stop {
@@ -20,6 +24,8 @@ pub(crate) enum Stop {
     Effects,
     /// Its replies are too large together.
     Replies,
+    /// It holds the most memory, and the node's budget is used up.
+    Budget,
     /// Lua has no room for a further value.
     Values,
     /// The function of a command has panicked.
@@ -40,6 +46,7 @@ impl Stop {
             Stop::Work => format!("the {what} does too much at once"),
             Stop::Effects => format!("the {what} changes too much at once"),
             Stop::Replies => format!("the reply of the {what} is too large"),
+            Stop::Budget => format!("the {what} {OVER_BUDGET}"),
             Stop::Values => format!("the {what} uses too many values at once"),
             Stop::Panic => "internal error in a command, see the log of the node".to_owned(),
             Stop::Elsewhere(elsewhere) => elsewhere.to_string(),
@@ -52,6 +59,7 @@ impl Stop {
     pub(crate) fn transaction_error(self) -> String {
         let cause = match self {
             Stop::Replies => "its replies are too large".to_owned(),
+            Stop::Budget => format!("it {OVER_BUDGET}"),
             Stop::Work => "it takes too long".to_owned(),
             Stop::Effects => "it changes too much at once".to_owned(),
             _ => format!("of: {}", self.error("script").trim_start_matches("ERR ")),

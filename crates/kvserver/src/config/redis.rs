@@ -20,7 +20,7 @@ const ROWS: &[(&str, &str)] = &[
     ("auto-aof-rewrite-*", "Use `snapshot_log_bytes=SIZE`."),
     ("append* aof-* rdb* stop-writes-on-bgsave-error sanitize-dump-payload", "Remove it: nodes store a Raft log and snapshots, not AOF or RDB files."),
     ("maxmemory", "Use `max_memory=SIZE`, such as 2GiB."),
-    ("maxmemory-clients", "Use `max_backlog_bytes=SIZE`."),
+    ("maxmemory-clients", "Use `memory_budget=SIZE`."),
     ("client-output-buffer-limit client-query-buffer-limit", "Use `max_client_backlog_bytes=SIZE`."),
     ("proto-max-bulk-len", "Use `max_value_bytes=SIZE` and `max_command_bytes=SIZE`."),
     ("maxclients", "Use `max_connections=NUMBER`."),

@@ -1,6 +1,7 @@
 //! The one list of keys: name, default, unit, and why one would change it.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
@@ -200,7 +201,7 @@ settings! {
     trailing_bytes: usize = "16MiB", "bytes, 0 to 16GiB", bytes(0, 16 << 30),
         "Most bytes of such entries; the smaller of both limits applies. More is kept for a node that is sent a snapshot, up to max_inflight_bytes.";
     watch_history_bytes: usize = "32MiB", "bytes, 0 to 16GiB", bytes(0, 16 << 30),
-        "Bytes of the latest changes that each node keeps in memory, so that clients that watch keys can resume after a lost connection. A client that needs older changes gets an error. Raise it if clients must resume after a longer time, or under many writes.";
+        "Bytes of the latest changes that each node keeps in memory, so that clients that watch keys can resume after a lost connection. A client that needs older changes gets an error. Raise it if clients must resume after a longer time, or under many writes. It takes at most an eighth of memory_budget.";
     backup_dir: Option<PathBuf> = "", "directory, none for no backups", file,
         "The directory for scheduled backups, which kvctl restore reads. One node writes them: the follower with the lowest id, or the leader if no follower can. Each node has a directory of its own, or all share one. A node removes only backups of its own cluster.";
     backup_interval_ms: Duration = "24h", "milliseconds, 1s to 31 days", milliseconds(1_000, 2_678_400_000),
@@ -218,9 +219,11 @@ settings! {
     max_client_backlog_bytes: usize = "512MiB", "bytes, 1MiB to 1TiB", bytes(1 << 20, 1 << 40),
         "Most bytes of requests and replies that wait for one Redis client which sends requests without reading the replies. Beyond it the client gets an error and is disconnected. Raise it for clients that send longer pipelines.";
     max_backlog_bytes: usize = "1GiB", "bytes, 1MiB to 1TiB", bytes(1 << 20, 1 << 40),
-        "The same for all Redis clients of a node together.";
+        "The same for all Redis clients of a node together. memory_budget limits them, too.";
     max_memory: usize = "0", "bytes, 0 for no limit", bytes(0, 1 << 46),
         "Most memory for keys and values. At the limit the leader refuses commands that may need more, and accepts those that remove keys. Nothing is evicted unless CONFIG SET maxmemory-policy asks for it. A node needs more memory than this: for its log, its clients, and replaced values while a snapshot is written. Equal on all nodes, because the value of the leader counts.";
+    + memory_budget: usize = "0", "bytes, at least 8MiB; 0 follows max_memory", bytes(0, 1 << 46),
+        "Most memory for all that is not data: requests, replies, scripts, subscribers, tracking, the end of the log, the history for watches. At the limit the command or the client that holds the most is refused or disconnected. With 0 it is a quarter of max_memory and at least 128 MiB, or 2 GiB without max_memory. Raise it for very large replies, or for many clients with large values.";
     max_inflight_bytes: usize = "256MiB", "bytes, 1MiB to 16GiB", bytes(1 << 20, 16 << 30),
         "Bytes of writes appended by a leader and not yet committed; beyond it writes are refused as overloaded.";
     max_frame_bytes: usize = "64MiB", "bytes, 1MiB to 1GiB", bytes(1 << 20, 1 << 30),
@@ -258,6 +261,20 @@ impl Settings {
         }
     }
 
+    /// What the limit of the budget may be. Without `memory_budget`, it has room for the limits
+    /// that the conf file has raised.
+    pub(crate) fn budget_range(&self) -> RangeInclusive<usize> {
+        if let limit @ 1.. = self.later().memory_budget {
+            return limit..=limit;
+        }
+        let usual = Settings::default();
+        let raised = |own: usize, usual: usize| if own > usual { own } else { 0 };
+        let history = raised(self.watch_history_bytes, usual.watch_history_bytes);
+        let command = raised(self.max_command_bytes, usual.max_command_bytes);
+        let backlogs = raised(self.max_backlog_bytes, usual.max_backlog_bytes);
+        (8 * history.max(command)).max(2 * backlogs)..=usize::MAX
+    }
+
     /// Heartbeat interval in ticks, at least 1.
     pub fn heartbeat_ticks(&self) -> u32 {
         ticks(self.heartbeat_ms, self.tick_ms)
@@ -274,6 +291,9 @@ impl Settings {
             let problem =
                 "none loses acknowledged writes in a power failure; set unsafe_no_sync=on if that is meant";
             return Err(("sync", problem.to_owned()));
+        }
+        if (1..8 << 20).contains(&self.later().memory_budget) {
+            return Err(("memory_budget", "must be 0, or at least 8MiB".to_owned()));
         }
         self.check_tls()?;
         if self.password.reveal().is_some() && self.password_file.is_some() {

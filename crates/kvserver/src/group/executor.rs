@@ -22,6 +22,7 @@ use super::job::{Executed, Failure, Head, Task, answer_rounds};
 use super::operation::{Answer, Context, Operation};
 use super::presence::Presence;
 use super::{Group, MAX_WAITING, from_read};
+use crate::budget::{Budget, Charge, Part};
 use crate::command::effect::Effect;
 use crate::command::events::{EVENTS_SETTING, Events};
 use crate::command::since::{EFFECTS_SINCE, KEPT_REPLIES_SINCE, TYPES_SINCE};
@@ -158,7 +159,10 @@ impl Executor<'_> {
                     &mut self.entry,
                     *time,
                 );
-                let mut draft = draft.with_audience(audience).with_usage(group.usage.get());
+                let mut draft = draft
+                    .with_audience(audience)
+                    .with_usage(group.usage.get())
+                    .with_budget(&group.store.budget);
                 draft.obey(|| group.permits.present());
                 let output = Output {
                     appender,
@@ -326,6 +330,16 @@ impl Round<'_> {
     /// Whether its entries have receipts that a node finds which looks up to the end of `term`.
     pub(super) fn leaves_receipts(&self, term: Term) -> bool {
         self.version >= EFFECTS_SINCE && self.output.appender.next().term <= term
+    }
+
+    pub(super) fn budget(&self) -> &Arc<Budget> {
+        &self.group.store.budget
+    }
+
+    /// Charges the answers of a job, in place of the reply of its last operation.
+    pub(super) fn charge_answers(&self, bytes: usize) -> Charge {
+        self.draft.set_held(0);
+        self.budget().charge(Part::Replies).of(bytes)
     }
 
     /// The work of the last operation.

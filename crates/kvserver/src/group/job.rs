@@ -15,6 +15,7 @@ use raft_core::replica::{Appending, ProposeError};
 use super::executor::{Appended, Round};
 use super::operation::{Answer, Operation};
 use super::{Terms, from_propose};
+use crate::budget::{Charge, SMALL_BYTES};
 use crate::command::{KvError, Origin, Outcome, Refusal};
 
 /// After so much work, or so long with scripts, the rest of a batch waits for another turn.
@@ -72,6 +73,8 @@ pub(super) struct Job<T: Operation> {
     operations: Vec<T>,
     reply_bytes: usize,
     answers: Vec<Answer<T>>,
+    /// For the answers, if they are not small.
+    charge: Option<Charge>,
     has_entries: bool,
     /// Answers that the log gives: their places in `answers`, and those of their entries.
     from_log: Vec<(usize, usize)>,
@@ -111,8 +114,16 @@ impl<T: Operation> Job<T> {
             is_taken: Arc::clone(&is_taken),
         };
         let answers = Vec::with_capacity(operations.len());
-        let job =
-            Job { head, operations, reply_bytes, answers, has_entries: false, from_log: Vec::new(), reply };
+        let job = Job {
+            head,
+            operations,
+            reply_bytes,
+            answers,
+            charge: None,
+            has_entries: false,
+            from_log: Vec::new(),
+            reply,
+        };
         (Box::new(job), Ticket { is_taken, reply: client })
     }
 }
@@ -132,13 +143,14 @@ impl<T: Operation> Task for Job<T> {
             tracing::debug!("a batch reaches the executor after its deadline");
             return self.answers.push(Err(KvError::refused(Refusal::DeadlineExceeded)));
         }
+        let reply_bytes = round.budget().batch_bytes(self.reply_bytes);
         for (place, operation) in self.operations.iter().enumerate() {
             if place == 1 {
                 round.prefetch(&self.operations[1..]);
             }
             let is_long = work >= TURN_WORK || (self.head.needs_lua && time::now() >= began + TURN);
             if !self.answers.is_empty()
-                && (bytes >= self.reply_bytes || is_long || !round.takes(operation.is_opaque()))
+                && (bytes >= reply_bytes || is_long || !round.takes(operation.is_opaque()))
             {
                 break;
             }
@@ -156,6 +168,9 @@ impl<T: Operation> Task for Job<T> {
             if matches!(self.answers.last(), Some(Err(error)) if error.is_retried()) {
                 break;
             }
+        }
+        if bytes >= SMALL_BYTES {
+            self.charge = Some(round.charge_answers(self.answers.iter().map(T::answer_memory).sum()));
         }
     }
 

@@ -13,8 +13,10 @@
 //!   as commands.
 //! - `reads`: batches without a write. `scripts`: what runs Lua, and stops it.
 //! - `clock`: the time by which keys expire. `expiry`: their removal.
-//! - `versions`: what all members understand. `memory`: `max_memory`; `eviction`.
+//! - `versions`: what all members understand. `memory`: `max_memory`; `eviction`; `budget`.
 //! - `presence`: the blocked clients of all nodes. `load`: the slots that are written most.
+
+mod budget;
 
 mod clock;
 
@@ -59,6 +61,7 @@ use raft_core::core::{Membership, NodeId, Role, Term};
 use raft_core::replica::{ProposeError, ReadError, Replica};
 
 use crate::background::Failures;
+use crate::budget::{Charge, Part};
 use crate::command::{KvError, Origin, ReadMode, Refusal};
 use crate::keyspace::{Bounds, Store, Usage};
 use crate::machine::KvMachine;
@@ -143,6 +146,7 @@ pub(crate) struct Group {
     scripts: Scripts,
     /// See [`Group::memory_limit`].
     own_memory_limit: AtomicU64,
+    log_charge: Spin<Charge>,
     /// See [`Group::understands`].
     known_version: AtomicU16,
     /// Made when a policy of eviction first needs it.
@@ -165,9 +169,11 @@ impl Group {
     /// fibers end after [`Group::close`].
     pub(crate) fn start(config: Config, host: impl Host, scripts: Scripts) -> Arc<Group> {
         let (jobs, queue) = channel::bounded(MAX_WAITING);
+        let store = KvMachine::new().store();
         let group = Arc::new(Group {
             config,
-            store: KvMachine::new().store(),
+            log_charge: Spin::new(store.budget.charge(Part::Log)),
+            store,
             replica: OnceLock::new(),
             clock: Clock::new(),
             stop: Stop::default(),
@@ -188,9 +194,10 @@ impl Group {
             presence: Spin::default(),
         });
         crate::panics::fail_simulation_on_panic();
-        let fibers: [(_, fn(&Group)); 4] = [
+        let fibers: [(_, fn(&Group)); 5] = [
             (runtime::beside_executor().name("executor"), executor::run),
             (FiberBuilder::new().name("keep-time"), clock::keep_time),
+            (FiberBuilder::new().name("budget"), budget::keep_current),
             (FiberBuilder::new().name("expiry"), expiry::remove_keys),
             (FiberBuilder::new().name("lease-ticks"), presence::count_ticks),
         ];

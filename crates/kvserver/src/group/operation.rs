@@ -33,6 +33,11 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     /// About how many bytes an answer takes when it is sent.
     fn answer_bytes(answer: &Answer<Self>) -> usize;
 
+    /// About how much memory an answer takes until it is sent.
+    fn answer_memory(answer: &Answer<Self>) -> usize {
+        Self::answer_bytes(answer)
+    }
+
     /// Executes it. If the draft is stopped afterwards, the answer has no meaning. After an error
     /// the draft has changed no key.
     fn execute(&self, draft: &mut Draft<'_>, context: &mut Context<'_>) -> Answer<Self>;
@@ -143,6 +148,10 @@ impl Operation for Program {
 
     fn answer_bytes(answer: &Answer<Program>) -> usize {
         answer.as_ref().map_or(128, Reply::bytes)
+    }
+
+    fn answer_memory(answer: &Answer<Program>) -> usize {
+        answer.as_ref().map_or(128, Reply::memory_bytes)
     }
 
     fn execute(&self, draft: &mut Draft<'_>, context: &mut Context<'_>) -> Answer<Program> {

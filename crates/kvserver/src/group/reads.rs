@@ -5,16 +5,18 @@
 //! meets a key that has expired by the leader's clock only, the log gets that time first. So no
 //! node reads an expired key, and none reads it again, whatever happens to the clock.
 
+use bytes::Bytes;
 use fiber_runtime::{offload, time};
 
 use super::job::Job;
 use super::operation::{Answer, Chore, Context, Operation};
 use super::requests::NOT_ROUTED;
 use super::{Group, Terms};
+use crate::budget::{Part, Scratch};
 use crate::command::backend::answer_bytes;
-use crate::command::stop::Stop;
+use crate::command::stop::{OVER_BUDGET, Stop};
 use crate::command::{KvError, Program, Read, ReadOutcome, Refusal, Request, Response};
-use crate::keyspace::Draft;
+use crate::keyspace::{Draft, View};
 use crate::panics::contain;
 use crate::redis::WRONG_TYPE;
 
@@ -78,19 +80,28 @@ impl Group {
         terms: Terms,
     ) -> Option<Vec<Answer<Program>>> {
         let (pin, summary) = self.store.view().pin_with_summary();
-        let mut draft =
-            Draft::for_reads(&pin, &summary.databases, now, self.config.bounds).with_usage(self.usage.get());
+        let mut draft = Draft::for_reads(&pin, &summary.databases, now, self.config.bounds)
+            .with_usage(self.usage.get())
+            .with_budget(&self.store.budget);
         draft.obey(|| self.permits.present());
-        let answers = execute(&mut draft, context, batch, terms.reply_bytes);
+        let answers = execute(&mut draft, context, batch, self.store.budget.batch_bytes(terms.reply_bytes));
         (!draft.needs_time()).then_some(answers)
     }
 
     /// Answers the first reads of clerks from the applied state.
     pub(super) fn read_requests(&self, reads: &[&Read], terms: Terms) -> Vec<Answer<Request>> {
-        let (view, limit) = (self.store.view(), self.config.bounds.reply_bytes);
+        let view = self.store.view();
+        let reply_bytes = self.store.budget.batch_bytes(terms.reply_bytes);
         view.prefetch(reads.iter().copied());
         let (mut answers, mut bytes) = (Vec::with_capacity(reads.len()), 0);
         for read in reads {
+            let mut scratch = Scratch::default();
+            if let Read::MultiGet { keys } = read
+                && let Err(refusal) = self.admit_values(&view, keys, &mut scratch)
+            {
+                answers.push(Err(refusal));
+                continue;
+            }
             let Some(outcome) = contain(|| view.read(read)) else {
                 answers.push(Request::Read((*read).clone()).stopped(Stop::Panic));
                 continue;
@@ -104,23 +115,31 @@ impl Group {
                 answers.push(Err(KvError::Invalid { message: WRONG_TYPE.to_owned() }));
                 continue;
             }
-            let has_many = matches!(outcome, ReadOutcome::Values(_));
-            let mut answer = Ok(Response::Read(outcome));
-            let size = answer_bytes(&answer);
-            if has_many && size > limit {
-                let message = format!(
-                    "the reply of {size} bytes exceeds max_client_backlog_bytes ({limit}): ask for less at a time"
-                );
-                answer = Err(KvError::Invalid { message });
-            }
+            let answer = Ok(Response::Read(outcome));
             bytes += answer_bytes(&answer);
             answers.push(answer);
-            if bytes >= terms.reply_bytes {
+            if bytes >= reply_bytes {
                 break;
             }
         }
         // Last, because the cluster may have become a shard meanwhile.
         if self.store.routes().is_some() { vec![Err(NOT_ROUTED.error())] } else { answers }
+    }
+
+    /// Charges the values of `keys` before they are read: a request may repeat one with a long value.
+    fn admit_values(&self, view: &View, keys: &[Bytes], scratch: &mut Scratch) -> Result<(), KvError> {
+        let size: usize = keys.iter().map(|key| view.length(key)).sum();
+        let limit = self.config.bounds.reply_bytes;
+        let message = if size > limit {
+            format!(
+                "the reply of {size} bytes exceeds max_client_backlog_bytes ({limit}): ask for less at a time"
+            )
+        } else if !scratch.set(&self.store.budget, Part::Replies, size) {
+            format!("the command {OVER_BUDGET}")
+        } else {
+            return Ok(());
+        };
+        Err(KvError::Invalid { message })
     }
 
     /// Waits until the applied state is current, and has no expired key that `reads` would meet.

@@ -73,7 +73,11 @@ impl Scripts {
         // The last tenth of the time is for the reply.
         let until = began + context.deadline.saturating_duration_since(began) * 9 / 10;
         let session = Session {
-            patience: Patience { until, killed: Arc::clone(&killed) },
+            patience: Patience {
+                until,
+                killed: Arc::clone(&killed),
+                budget: draft.budget().cloned().unwrap_or_default(),
+            },
             means_all_shards: context.means_all_shards,
             keeps: context.version >= RESERVED_SINCE,
             surroundings: Arc::clone(&self.surroundings),

@@ -21,6 +21,7 @@ use bytes::Bytes;
 use fiber_runtime::sync::{Notified, Notify, Semaphore, Spin};
 
 use super::contents::{Item, Value};
+use crate::budget::{Budget, Charge, Part};
 use crate::command::change::{Change, Event, Scope};
 use crate::slots::Holding;
 
@@ -274,6 +275,8 @@ pub(crate) struct Compacted {
 pub(crate) struct Changes {
     limit: AtomicUsize,
     kept: Spin<Kept>,
+    budget: Arc<Budget>,
+    charge: Spin<Charge>,
     watches: AtomicUsize,
     /// From the writer to the fiber that calls [`Changes::relay`].
     news: Notify,
@@ -342,9 +345,11 @@ impl Kept {
     }
 }
 
-impl Default for Changes {
-    fn default() -> Changes {
+impl Changes {
+    pub(super) fn new(budget: &Arc<Budget>) -> Changes {
         Changes {
+            budget: Arc::clone(budget),
+            charge: Spin::new(budget.charge(Part::History)),
             limit: AtomicUsize::new(DEFAULT_LIMIT),
             kept: Spin::new(Kept::after(Holding::of(0, None))),
             watches: AtomicUsize::new(0),
@@ -353,21 +358,14 @@ impl Default for Changes {
             large_parts: Semaphore::new(MAX_LARGE_PARTS),
         }
     }
-}
 
-impl Changes {
     /// Keeps about so many bytes from now on, and the newest batch in any case.
     pub(crate) fn set_limit(&self, bytes: usize) {
         self.limit.store(bytes, Ordering::Relaxed);
     }
 
-    /// The memory that the kept changes take.
-    pub(crate) fn bytes(&self) -> usize {
-        self.kept.lock(|kept| kept.bytes)
-    }
-
     pub(crate) fn limit(&self) -> usize {
-        self.limit.load(Ordering::Relaxed)
+        self.limit.load(Ordering::Relaxed).min(self.budget.share())
     }
 
     /// Another state takes the place of the present one. What has led to it is not known.
@@ -375,6 +373,7 @@ impl Changes {
         let fresh = Kept::after(applied);
         let old = self.kept.lock(|kept| std::mem::replace(kept, fresh));
         drop(old);
+        self.charge.lock(|charge| charge.set(0));
         self.tell();
     }
 
@@ -403,6 +402,7 @@ impl Changes {
                 kept.oldest = oldest.last_revision() + 1;
                 gone.push(oldest);
             }
+            self.charge.lock(|charge| charge.set(kept.bytes));
         });
         // Memory that is used again need not come from the system.
         let spare = gone.pop().and_then(Arc::into_inner).filter(|batch| batch.bytes() <= 3 * joined);

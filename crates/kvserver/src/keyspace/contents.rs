@@ -36,6 +36,7 @@ use super::reserved::{self, RESERVED, RESERVED_DATABASE, USERS};
 use super::sessions::SessionRecord;
 use super::tap::Tap;
 use super::versions::Versions;
+use crate::budget::Budget;
 use crate::command::program::DATABASES;
 use crate::command::read::{MAX_SCAN_BYTES, MAX_SCAN_KEYS};
 use crate::command::{DatabaseCounts, KeyPage, Read, ReadOutcome, ScanPage};
@@ -289,6 +290,7 @@ impl Contents {
 #[derive(Clone, Debug)]
 pub struct Store {
     current: Arc<PerThread<Arc<Contents>>>,
+    pub(crate) budget: Arc<Budget>,
     changes: Arc<Changes>,
     pub(crate) notices: Arc<Notices>,
     pub(crate) receipts: Arc<Receipts>,
@@ -299,8 +301,10 @@ pub struct Store {
 impl Store {
     pub(crate) fn new(contents: Arc<Contents>) -> Store {
         let current = Arc::new(PerThread::new(|| Arc::clone(&contents)));
-        let (changes, notices, receipts, tap, routes) = Default::default();
-        Store { current, changes, notices, receipts, tap, routes }
+        let (budget, receipts, tap, routes) = Default::default();
+        let changes = Arc::new(Changes::new(&budget));
+        let notices = Arc::new(Notices::new(&budget));
+        Store { current, budget, changes, notices, receipts, tap, routes }
     }
 
     /// What the published state knows of the shards; `None` if the cluster has none.

@@ -10,6 +10,7 @@
 //! a draft of a past revision, and makes no changes.
 
 mod changed;
+mod held;
 mod listing;
 mod meter;
 mod slots;
@@ -66,6 +67,7 @@ pub(crate) struct Draft<'a> {
     /// Changed keys for `SCAN`, from its first use on.
     by_position: RefCell<Option<listing::ByPosition>>,
     meter: meter::Meter,
+    held: held::Held<'a>,
     /// See [`Draft::needs_time`].
     needs_time: Cell<bool>,
     /// See [`Draft::has_looked_up`].
@@ -158,6 +160,7 @@ impl<'a> Draft<'a> {
             usage: None,
             by_position: RefCell::new(None),
             meter: meter::Meter::default(),
+            held: held::Held::default(),
             needs_time: Cell::new(false),
             has_looked_up: Cell::new(false),
             ownership: None,

@@ -4,16 +4,15 @@
 //!   apply ──► publish ──► Notices ──► the listener's fiber ──► subscribers, blocked clients, caches
 //! ```
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use fiber_runtime::sync::{Notify, Spin};
 
 use super::relay::Relay;
+use crate::budget::{Budget, Charge, Part};
 use crate::command::events::Message;
-
-/// If more bytes wait, they are dropped and [`Notice::Gap`] takes their place.
-const MAX_BYTES: usize = 256 << 20;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Notice {
@@ -54,8 +53,8 @@ pub(crate) struct Notices {
     pub(crate) user_changes: AtomicU64,
     /// Rises with each change of a key that all shards have a copy of.
     pub(crate) shared_changes: AtomicU64,
-    /// Each with the index of its entry, and the bytes of all.
-    queue: Spin<(Vec<(u64, Notice)>, usize)>,
+    budget: Arc<Budget>,
+    queue: Spin<Queue>,
     news: Notify,
     /// The notices of the entries up to this one are queued.
     published: AtomicU64,
@@ -67,7 +66,19 @@ pub(crate) struct Notices {
     pub(crate) shards: Notify,
 }
 
+#[derive(Debug, Default)]
+struct Queue {
+    /// Each with the index of its entry.
+    notices: Vec<(u64, Notice)>,
+    bytes: usize,
+    charge: Option<Charge>,
+}
+
 impl Notices {
+    pub(super) fn new(budget: &Arc<Budget>) -> Notices {
+        Notices { budget: Arc::clone(budget), ..Notices::default() }
+    }
+
     /// From now on notices are queued. The log that a start applies again has none.
     pub(crate) fn want(&self) {
         self.is_wanted.store(true, Ordering::SeqCst);
@@ -81,7 +92,8 @@ impl Notices {
         self.caches.load(Ordering::SeqCst) > 0 || self.relay.wants_changes()
     }
 
-    /// Queues the notices of the entries up to `index`, which readers see already.
+    /// Queues the notices of the entries up to `index`, which readers see already. If a quarter of
+    /// the budget waits before them, that is dropped, and [`Notice::Gap`] takes its place.
     pub(crate) fn publish(&self, index: u64, fresh: &mut Vec<(u64, Notice)>) {
         if !fresh.is_empty() && self.is_wanted() {
             let weight = |(_, notice): &(u64, Notice)| match notice {
@@ -93,10 +105,11 @@ impl Notices {
             };
             let added = fresh.iter().map(weight).sum::<usize>() + size_of_val(&fresh[..]);
             let dropped = self.queue.lock(|queue| {
-                let dropped =
-                    (queue.1 > MAX_BYTES).then(|| std::mem::replace(queue, (vec![(index, Notice::Gap)], 0)));
-                queue.0.append(fresh);
-                queue.1 += added;
+                let dropped = (queue.bytes > self.budget.limit() / 4).then(|| std::mem::take(queue));
+                queue.notices.extend(dropped.is_some().then_some((index, Notice::Gap)));
+                queue.notices.append(fresh);
+                queue.bytes += added;
+                queue.charge.get_or_insert_with(|| self.budget.charge(Part::Notices)).set(queue.bytes);
                 dropped
             });
             drop(dropped);
@@ -111,7 +124,8 @@ impl Notices {
     pub(crate) fn deliver(&self, deliver: impl FnOnce(Vec<(u64, Notice)>)) {
         self.news.wait();
         let queued = self.queued.load(Ordering::SeqCst);
-        deliver(self.queue.lock(std::mem::take).0);
+        let queue = self.queue.lock(std::mem::take);
+        deliver(queue.notices);
         self.delivered.store(queued, Ordering::SeqCst);
     }
 

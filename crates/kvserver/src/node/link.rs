@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::Node;
 use super::shards::Member;
+use crate::budget::Budget;
 use crate::command::since::TYPES_SINCE;
 use crate::command::{KvError, Origin, Program, ReadMode, Refusal};
 use crate::group::Sockets;
@@ -90,9 +91,8 @@ impl Link for Node {
         self.group.evicted.load(Ordering::Relaxed)
     }
 
-    fn history_bytes(&self) -> u64 {
-        let log = self.group.replica.get().map_or(0, |replica| replica.log_memory_bytes());
-        self.group.store.changes().bytes() as u64 + log
+    fn current_budget(&self) -> &Arc<Budget> {
+        self.group.current_budget()
     }
 
     fn round_trip(&self) -> Duration {

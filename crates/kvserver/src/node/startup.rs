@@ -94,6 +94,7 @@ pub(super) fn start_on(
     let cluster = xxh3_64(settings.cluster.as_bytes());
     let transport = Arc::new(RpcTransport::with_login(cluster, &BTreeMap::new(), &channels, login));
     let node = Arc::new(Node::new(id, options, config.clone(), volume, Arc::clone(&transport), pool));
+    node.group.confine_budget(settings.budget_range());
     node.group.store.changes().set_limit(settings.watch_history_bytes);
     if let Some(traces) = Traces::start(&settings, id.0, &node.metrics).map_err(no_traces)? {
         assert!(node.traces.set(traces).is_ok(), "a node starts once");

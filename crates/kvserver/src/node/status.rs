@@ -175,6 +175,22 @@ impl Node {
         let used = self.group.store.view().memory_bytes();
         text.gauge("kv_memory_used_bytes", "Memory of the data, as it counts against max_memory.", used);
         text.gauge("kv_max_memory_bytes", "The limit max_memory; 0 is none.", self.group.memory_limit());
+        let budget = self.group.current_budget();
+        text.gauge("kv_budget_limit_bytes", "The limit memory_budget.", budget.limit());
+        text.family("kv_budget_bytes", "Memory that counts against memory_budget, by part.", "gauge");
+        budget
+            .parts()
+            .for_each(|(part, bytes)| text.sample("kv_budget_bytes", &labels(&[("part", part)]), bytes));
+        text.counter(
+            "kv_budget_evicted_clients_total",
+            "Clients that were disconnected at memory_budget.",
+            budget.evicted_clients(),
+        );
+        text.counter(
+            "kv_budget_refused_commands_total",
+            "Commands that were refused at memory_budget.",
+            budget.refused_commands(),
+        );
         let evicted = self.group.evicted.load(Ordering::Relaxed);
         text.counter("kv_evicted_keys_total", "Keys that this node has evicted as the leader.", evicted);
         text.counter("kv_expired_keys_total", "Expired keys that were removed.", summary.ended_keys);

@@ -11,7 +11,7 @@ use super::{Draft, Options, Reply, Result, SYNTAX, Words, parse_integer, remove,
 use crate::command::random;
 use crate::command::stop::Stop;
 use crate::keyspace::contents::Item;
-use crate::keyspace::draft::{CHANGE_WORK, KEY_WORK, MAX_REPLY_BYTES};
+use crate::keyspace::draft::{CHANGE_WORK, KEY_WORK};
 use crate::value::record::{RECORD_BYTES, Record};
 use crate::value::{Collection, Editor, Kind, Value};
 
@@ -128,9 +128,8 @@ pub(super) fn change(draft: &Draft<'_>) -> bool {
 pub(super) fn within(draft: &Draft<'_>, edits: usize, reply: usize) -> bool {
     if edits > draft.bounds().effect_bytes {
         draft.stop(Stop::Effects);
-    } else if reply > draft.bounds().reply_bytes.max(MAX_REPLY_BYTES) {
-        draft.stop(Stop::Replies);
     }
+    draft.set_held(draft.held().max(2 * reply));
     change(draft)
 }
 
@@ -145,31 +144,35 @@ pub(super) fn metered<'a>(
     })
 }
 
-/// The same for the parts of a reply, which may be too large.
+/// The same for the parts of a reply, which the draft [holds](Draft::hold). If their number shows
+/// that they cannot fit, it ends after the first one. `bytes` is the memory of a part.
 pub(super) fn gather<T>(
     draft: &Draft<'_>,
     parts: impl Iterator<Item = T>,
     bytes: impl Fn(&T) -> usize,
 ) -> Vec<T> {
-    let mut total = 0;
-    let within = |part: &T| {
-        let bytes = bytes(part);
-        total += bytes + size_of::<T>();
-        if total > draft.bounds().reply_bytes.max(MAX_REPLY_BYTES) {
-            draft.stop(Stop::Replies);
+    let known = parts.size_hint().0;
+    let fits = draft.hold(known.saturating_mul(size_of::<T>()));
+    let mut gathered = Vec::with_capacity(if fits { known } else { 0 });
+    for part in parts {
+        let bytes = bytes(&part).max(size_of::<T>());
+        // A vector that grows has spare places.
+        draft.hold(if gathered.len() < known { bytes - size_of::<T>() } else { bytes + size_of::<T>() });
+        draft.count_work(2 * CHANGE_WORK + bytes / 2);
+        gathered.push(part);
+        if !draft.affords(0) {
+            break;
         }
-        draft.count_work(2 * CHANGE_WORK + bytes);
-        draft.affords(0)
-    };
-    parts.take_while(within).collect()
+    }
+    gathered
 }
 
 pub(super) fn replies(draft: &Draft<'_>, parts: impl Iterator<Item = Reply>) -> Vec<Reply> {
-    gather(draft, parts, Reply::bytes)
+    gather(draft, parts, Reply::memory_bytes)
 }
 
 pub(super) fn pairs(draft: &Draft<'_>, parts: impl Iterator<Item = (Reply, Reply)>) -> Vec<(Reply, Reply)> {
-    gather(draft, parts, |(first, second)| first.bytes() + second.bytes())
+    gather(draft, parts, |(first, second)| first.memory_bytes() + second.memory_bytes())
 }
 
 /// The fields of records.
@@ -239,13 +242,14 @@ pub(super) fn sample(collection: &Collection, count: i64) -> impl Iterator<Item 
     let wanted = if count < 0 && length > 0 { wanted } else { wanted.min(length) };
     // A shuffle that only notes the places that it has changed.
     let mut moved = crate::hash::HashMap::<usize, usize>::default();
-    (0..wanted).filter_map(move |drawn| {
+    let ranks = (0..wanted).map(move |drawn| {
         if count < 0 || wanted == length {
-            return collection.at(if count < 0 { random::below(length) } else { drawn });
+            return if count < 0 { random::below(length) } else { drawn };
         }
         let (place, first) = (drawn + random::below(length - drawn), moved.remove(&drawn).unwrap_or(drawn));
-        collection.at(if place == drawn { first } else { moved.insert(place, first).unwrap_or(place) })
-    })
+        if place == drawn { first } else { moved.insert(place, first).unwrap_or(place) }
+    });
+    ranks.map(|rank| collection.at(rank).expect("the rank is below the length"))
 }
 
 /// `HRANDFIELD` and `ZRANDMEMBER`. `value` makes the reply for that of a record.

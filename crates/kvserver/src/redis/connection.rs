@@ -10,6 +10,7 @@ use crate::command::events::Topic;
 #[rustfmt::skip]
 pub(crate) enum Local {
     Auth, Hello, Quit, Reset, Select, Http, Multi, Discard, Unwatch, Info, Monitor, Role, Time, Lastsave, Wait,
+    MemoryStats,
     Subscribe(Topic), Unsubscribe(Topic), Client(Client), Acl(Acl), Cluster(Cluster), Config(Config), Slowlog(Slowlog),
     ReadOnly, Latency(Latency), Sentinel(Sentinel),
 }

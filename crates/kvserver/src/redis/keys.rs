@@ -5,8 +5,8 @@ use bytes::Bytes;
 use super::shards::prepare_flush;
 use super::spec::*;
 use super::{
-    Draft, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, delete, flag, note_new, number, ok,
-    remove,
+    Draft, Local, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, delete, flag, note_new,
+    number, ok, remove,
 };
 use crate::command::effect::Effect;
 use crate::command::position::{POSITION_BITS, hash};
@@ -61,6 +61,8 @@ pub(super) fn rows() -> Vec<Spec> {
         container("memory").doc("Reports the use of memory."),
         read("memory|usage key [SAMPLES count]", memory_usage).key(2, RO).doc("Returns about how many bytes a key takes."),
         plain("memory|doctor", |_| Ok(Reply::Verbatim { format: *b"txt", text: DIAGNOSIS.into() })).doc("Refers to INFO memory."),
+        local("memory|stats", Local::MemoryStats).doc("Returns the memory of this node, and the parts of its budget.")
+            .differs("It has no figures of the allocator or of single databases."),
         plain("memory|purge", ok).doc("Accepted: it has nothing to do."),
         plain("memory|help", |_| lines(MEMORY_HELP)).flags(ALWAYS).doc("Lists the subcommands."),
     ]);
@@ -102,6 +104,7 @@ const MEMORY_HELP: &[&str] = &[
     "MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
     "DOCTOR",
     "PURGE",
+    "STATS",
     "USAGE key [SAMPLES count]",
     "HELP",
 ];

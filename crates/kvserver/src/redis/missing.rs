@@ -4,7 +4,7 @@
 use super::spec::{ADMIN, Spec, missing};
 
 const COMMANDS: &str = "bgrewriteaof debug failover lolwut migrate pfdebug pfselftest psync replconf replicaof \
-    restore-asking slaveof sync cluster|links memory|malloc-stats memory|stats";
+    restore-asking slaveof sync cluster|links memory|malloc-stats";
 
 /// The rights to some of these decide what a user may do with `kvctl`.
 const CLUSTER: &str = "addslots addslotsrange bumpepoch count-failure-reports delslots delslotsrange failover \

@@ -298,7 +298,7 @@ impl<'a> Options<'a> {
 fn string(draft: &Draft<'_>, key: &Bytes) -> Result<Option<(Bytes, u64)>> {
     let Some(Item { value, deadline }) = draft.get(key) else { return Ok(None) };
     if let Some(copied) = value.string_len().filter(|_| !matches!(value, Value::String(_))) {
-        if !draft.affords(copied) {
+        if !draft.affords(copied) || !draft.hold(copied) {
             return Ok(None);
         }
         draft.count_work(copied);

@@ -1,5 +1,5 @@
 //! `Monitors`: shows the commands of connections and scripts to the clients that have sent
-//! `MONITOR`. `resp/monitor.rs` sends the lines.
+//! `MONITOR`. `resp/feed.rs` sends the lines.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -13,6 +13,9 @@ use crate::date::unix_time;
 
 /// What stands in the place of a password.
 const REDACTED: &[u8] = b"(redacted)";
+
+/// Most bytes of the words of one command that are shown. Quoting makes them four times as long.
+const SHOWN_BYTES: usize = 1 << 20;
 
 /// A client that is shown commands.
 pub(crate) trait Monitor: Send + Sync {
@@ -88,6 +91,10 @@ impl Monitors {
 pub(crate) struct Line(Vec<u8>);
 
 impl Line {
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.len()
+    }
+
     /// Describes a command. `None` if it is not shown.
     pub(crate) fn new(database: u8, client: &dyn Display, words: &impl AsWords) -> Option<Line> {
         if !is_shown(words) {
@@ -95,10 +102,17 @@ impl Line {
         }
         let mut line = format!("[{database} {client}]").into_bytes();
         let mut secrets = Secrets::new(words.word(0));
+        let mut room = SHOWN_BYTES;
         for place in 0..words.count() {
             let word = words.word(place);
             line.push(b' ');
-            quote(&mut line, if secrets.has(place, word) { REDACTED } else { word });
+            let word = if secrets.has(place, word) { REDACTED } else { word };
+            quote(&mut line, &word[..word.len().min(room)]);
+            if word.len() > room {
+                line.extend_from_slice(b" \"(truncated)\"");
+                break;
+            }
+            room -= word.len();
         }
         line.extend_from_slice(b"\r\n");
         Some(Line(line))
@@ -181,6 +195,12 @@ mod tests {
             line(&[b"get", word]).unwrap(),
             "[3 lua] \"get\" \"a\\\"\\\\\\n\\r\\t\\a\\b\\x00\\x7f\\xff ~'\"\r\n"
         );
+    }
+
+    #[test]
+    fn a_long_command_is_truncated() {
+        let shown = line(&[b"mset", b"k", &vec![b'v'; 2 * SHOWN_BYTES], b"l", b"v"]).unwrap();
+        assert!(shown.len() < SHOWN_BYTES + 64 && shown.ends_with("vv\" \"(truncated)\"\r\n"));
     }
 
     #[test]

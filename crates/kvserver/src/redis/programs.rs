@@ -15,6 +15,9 @@ use crate::keyspace::draft::{CHANGE_WORK, KEY_WORK, MAX_REPLY_BYTES, MAX_WORK};
 /// Most bytes of a word or a problem in the error of a transaction.
 const MAX_PROBLEM_BYTES: usize = 512;
 
+/// The memory of a shorter reply is not worth counting exactly.
+const SHORT_REPLY_BYTES: usize = 128;
+
 /// What commands need, whatever the state.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Needs {
@@ -97,6 +100,7 @@ pub(crate) fn run(draft: &mut Draft<'_>, program: &Program) -> Reply {
 }
 
 fn call(draft: &mut Draft<'_>, Call { database, words }: &Call) -> Reply {
+    let held = draft.held();
     let reply = draft.within(*database, |draft| execute(draft, words));
     let (bytes, limit) = (reply.bytes(), draft.bounds().reply_bytes);
     if bytes > MAX_REPLY_BYTES && Needs::of(words).lua {
@@ -105,8 +109,10 @@ fn call(draft: &mut Draft<'_>, Call { database, words }: &Call) -> Reply {
         return Reply::Error(match draft.is_old() {
             true => "ERR the reply is too large: ask for less at a time".into(),
             false => format!("ERR the reply of {bytes} bytes exceeds max_client_backlog_bytes ({limit}): ask for less at a time").into(),
-        });
+});
     }
+    // All else that the command has held is free by now.
+    draft.set_held(held + if bytes < SHORT_REPLY_BYTES { bytes } else { reply.memory_bytes() });
     reply
 }
 

@@ -349,7 +349,10 @@ impl Calls<'_, '_> {
     /// script that takes a job from a full queue can record its result.
     fn on_keys(&mut self, spec: &Spec, words: &[Bytes]) -> Reply {
         let before = self.draft.effect_bytes();
+        let held = self.draft.held();
         let reply = self.draft.within(self.database, |draft| spec.execute(draft, words));
+        // The reply becomes memory of Lua.
+        self.draft.set_held(held);
         if !self.has_changed && self.draft.effect_bytes() > before {
             self.has_changed = true;
             if !spec.has(DENYOOM) {

@@ -49,7 +49,7 @@ pub(super) fn rows() -> Vec<Spec> {
         local("time", Local::Time).flags(ALWAYS | FAST).doc("Returns this node's clock."),
         local("monitor", Local::Monitor).flags(MANAGES)
             .doc("Shows the commands of all Redis clients of this node, until RESET or QUIT.")
-            .differs("Shows a command when the node takes it, before its reply. The leader shows what scripts do."),
+            .differs("Shows a command when the node takes it, before its reply. The leader shows what scripts do. A command is truncated after 1 MiB."),
         plain("save", ok).flags(FILES | NO_MULTI)
             .doc("Accepted: every acknowledged write is on disk.").differs("`SAVE` and `BGSAVE` write no file. `kvctl backup` does."),
         plain("bgsave [SCHEDULE]", bgsave).flags(FILES).doc("Accepted: every acknowledged write is on disk."),

@@ -15,7 +15,7 @@
 //!
 //! All three fibers run on one worker, so their shared state needs no lock.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io::Write as _;
 use std::net::Shutdown;
@@ -30,6 +30,7 @@ use fiber_runtime::{FiberBuilder, JoinHandle, time, yield_now};
 use super::blocked::Wait;
 use super::encode::Output;
 use super::server::Door;
+use crate::budget::{Account, Charge, Part};
 use crate::stream::Stream;
 
 /// Bytes read at a time, and the size of the pieces in which requests wait.
@@ -71,6 +72,9 @@ pub(super) struct Backlog {
 struct Shared {
     door: Arc<Door>,
     state: RefCell<State>,
+    /// The bytes that wait, and the charge for them.
+    bytes: Cell<usize>,
+    charge: RefCell<Charge>,
     /// The connection waits here for a change.
     changed: Notify,
     /// The writer waits here for replies.
@@ -94,10 +98,12 @@ struct State {
 impl Backlog {
     /// Sends `replies`, which the client does not take at once, and reads on meanwhile. They are
     /// empty if the stream has taken all of them and not sent the last part. Called in a fiber.
-    pub(super) fn start(door: &Arc<Door>, stream: &Stream, replies: Output) -> Backlog {
+    pub(super) fn start(door: &Arc<Door>, account: &Account, stream: &Stream, replies: Output) -> Backlog {
         let shared = Rc::new(Shared {
             door: Arc::clone(door),
             state: RefCell::default(),
+            bytes: Cell::new(0),
+            charge: RefCell::new(account.charge(Part::Backlogs)),
             changed: Notify::new(),
             replies: Notify::new(),
         });
@@ -130,7 +136,9 @@ impl Backlog {
                 if let Some(end) = &state.end {
                     return Err(end.clone());
                 }
-                if state.reply_bytes < AHEAD_BYTES.max(state.request_bytes) {
+                if state.reply_bytes
+                    < self.shared.door.budget.batch_bytes(AHEAD_BYTES).max(state.request_bytes)
+                {
                     return Ok(());
                 }
             }
@@ -233,8 +241,12 @@ impl Backlog {
 impl Drop for Backlog {
     fn drop(&mut self) {
         [&self.reader, &self.writer].into_iter().flatten().for_each(JoinHandle::cancel);
-        let state = self.shared.state.borrow();
-        self.shared.uncount(state.request_bytes + state.reply_bytes);
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        self.uncount(self.bytes.get());
     }
 }
 
@@ -259,10 +271,14 @@ impl Shared {
     /// Counts bytes that wait from now on.
     fn count(&self, bytes: usize) {
         self.door.metrics.backlog_bytes.add(bytes as i64);
+        self.bytes.set(self.bytes.get() + bytes);
+        self.charge.borrow_mut().set(self.bytes.get());
     }
 
     fn uncount(&self, bytes: usize) {
         self.door.metrics.backlog_bytes.add(-(bytes as i64));
+        self.bytes.set(self.bytes.get() - bytes);
+        self.charge.borrow_mut().set(self.bytes.get());
     }
 
     /// The error for the client, if more waits than the limits allow.
@@ -324,7 +340,7 @@ fn read_on(shared: &Shared, stream: &Stream) {
 
 /// What replies count. Without any, the last bytes of others wait in the stream.
 fn weight(replies: &Output) -> usize {
-    replies.len().max(1)
+    replies.held_bytes().max(1)
 }
 
 /// Sends what waits, each piece within the time that it may take.

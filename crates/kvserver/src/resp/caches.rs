@@ -14,8 +14,14 @@ use fiber_runtime::sync::Spin;
 use smallvec::SmallVec;
 
 use super::encode::{Output, Version};
+use super::feed::Block;
 use super::server::Door;
 use super::settings::Setting;
+use crate::budget::{Budget, Charge, Part};
+
+/// About the memory of a key beside its bytes, and of one of its readers.
+const KEY_BYTES: usize = 128;
+const READER_BYTES: usize = 16;
 
 /// The options of `CLIENT TRACKING ON`.
 #[derive(Clone, Debug, Default)]
@@ -24,6 +30,8 @@ pub(super) struct Tracking {
     pub(super) redirect: Option<u64>,
     /// With `BCAST`: all changes of keys with these prefixes are reported, read or not.
     pub(super) prefixes: Option<BTreeSet<Bytes>>,
+    /// The length of the prefixes together.
+    pub(super) prefix_bytes: usize,
     /// `Some(true)` for `OPTIN`, `Some(false)` for `OPTOUT`.
     pub(super) opts_in: Option<bool>,
     pub(super) no_loop: bool,
@@ -40,6 +48,8 @@ struct Table {
     keys: BTreeMap<Bytes, SmallVec<[u64; 2]>>,
     /// How many connections that are, for all keys together.
     items: usize,
+    key_bytes: usize,
+    charge: Option<Charge>,
 }
 
 impl Caches {
@@ -57,8 +67,28 @@ impl Caches {
 }
 
 impl Table {
+    fn bytes(&self) -> usize {
+        self.key_bytes + self.keys.len() * KEY_BYTES + self.items * READER_BYTES
+    }
+
+    fn add_reader(&mut self, key: Bytes, connection: u64, budget: &Arc<Budget>) {
+        let length = key.len();
+        let readers = self.keys.entry(key).or_default();
+        if readers.is_empty() {
+            self.key_bytes += length;
+        }
+        if let Err(place) = readers.binary_search(&connection) {
+            readers.insert(place, connection);
+            self.items += 1;
+        }
+        let bytes = self.bytes();
+        self.charge.get_or_insert_with(|| budget.charge(Part::Tracking)).set(bytes);
+    }
+
     fn take_keys(&mut self) -> impl Sized + use<> {
         self.items = 0;
+        self.key_bytes = 0;
+        self.charge = None;
         std::mem::take(&mut self.keys)
     }
 
@@ -68,8 +98,12 @@ impl Table {
         let Some((key, mut readers)) = self.keys.remove_entry(key) else { return SmallVec::new() };
         if let Ok(place) = readers.binary_search(&author) {
             self.keys.insert(key, SmallVec::from_slice(&[readers.remove(place)]));
+        } else {
+            self.key_bytes -= key.len();
         }
         self.items -= readers.len();
+        let bytes = self.bytes();
+        self.charge.iter_mut().for_each(|charge| charge.set(bytes));
         readers
     }
 }
@@ -104,21 +138,16 @@ impl Door {
     /// Notes that a connection is about to read a key.
     pub(super) fn note_read(&self, connection: u64, key: &[u8]) {
         let key = Bytes::copy_from_slice(key);
-        self.caches.0.lock(|table| {
-            let readers = table.keys.entry(key).or_default();
-            if let Err(place) = readers.binary_search(&connection) {
-                readers.insert(place, connection);
-                table.items += 1;
-            }
-        });
+        self.caches.0.lock(|table| table.add_reader(key, connection, &self.budget));
         self.trim_caches();
     }
 
-    /// Invalidates the keys beyond `tracking-table-max-keys`.
+    /// Invalidates the keys beyond `tracking-table-max-keys`, or beyond a share of the budget.
     pub(super) fn trim_caches(&self) {
         let most = self.settings.get(Setting::TrackedKeys) as usize;
         let surplus = |table: &mut Table| {
-            let key = table.keys.keys().next().filter(|_| most > 0 && table.keys.len() > most)?.clone();
+            let is_full = (most > 0 && table.keys.len() > most) || table.bytes() > self.budget.share();
+            let key = table.keys.keys().next().filter(|_| is_full)?.clone();
             Some((table.take_readers(&key, 0), key))
         };
         while let Some((readers, key)) = self.caches.0.lock(surplus) {
@@ -178,7 +207,7 @@ impl Door {
                 out.push(2, Version::Three);
                 out.bulk(b"tracking-redir-broken");
                 out.count(receiver);
-                own.push(&out.take(), || true);
+                own.push(&Block::Own(out.take()), || true);
             }
             return;
         };
@@ -197,6 +226,6 @@ impl Door {
             None => out.null(version),
         }
         keys.into_iter().flatten().for_each(|key| out.bulk(key));
-        feed.push(&out.take(), || true);
+        feed.push(&Block::Own(out.take()), || true);
     }
 }

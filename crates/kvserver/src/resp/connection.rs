@@ -12,6 +12,8 @@ mod execute;
 
 mod failure;
 
+mod memory;
+
 mod send;
 
 mod subscribe;
@@ -80,6 +82,7 @@ pub(super) fn serve(door: &Arc<Door>, stream: &Stream, connection: &Connection<C
         feeding: None,
         barrier: None,
         is_monitoring: false,
+        memory: memory::Memory::new(door.budget.client()),
     };
     door.link.iter().for_each(|link| link.add_client(connection.id, stream.share()));
     if let Err(refusal) = door.admit(connection.peer.ip()) {
@@ -117,10 +120,14 @@ struct Serving<'a> {
     barrier: Option<subscribe::Barrier>,
     /// Whether its feed gets the commands of others.
     is_monitoring: bool,
+    memory: memory::Memory,
 }
 
 impl Drop for Serving<'_> {
     fn drop(&mut self) {
+        if self.memory.account.is_evicted() {
+            self.report_eviction();
+        }
         self.session.end_pushes(self.door, self.connection);
         self.door.link.iter().for_each(|link| link.remove_client(self.connection.id));
     }
@@ -135,15 +142,21 @@ impl Serving<'_> {
         let mut batch = Batch::default();
         loop {
             let outcome = self.decoder.decode(&mut self.buffer, &mut batch);
+            self.charge_requests(&batch);
+            if self.memory.account.is_evicted() {
+                return Err(Gone);
+            }
             if !batch.is_empty() {
                 if !self.begin() {
                     return if self.backlog.is_some() { self.end_after_replies() } else { Ok(()) };
                 }
                 let was_stranger = self.is_stranger();
+                self.memory.owes_replies = true;
                 match &self.door.traces {
                     None => self.execute(&batch)?,
                     Some(traces) => self.execute_traced(&batch, traces)?,
                 }
+                self.memory.owes_replies = false;
                 match (was_stranger, self.is_stranger()) {
                     (true, false) => self.decoder.keep(self.door.config.limits),
                     (false, true) => self.decoder.limit(access::STRANGER),
@@ -200,7 +213,7 @@ impl Serving<'_> {
         self.session.pipeline.renew();
         let before = self.buffer.len();
         if let Some(backlog) = &self.backlog {
-            match backlog.next(&mut self.buffer, BATCH_BYTES) {
+            match backlog.next(&mut self.buffer, self.door.budget.batch_bytes(BATCH_BYTES)) {
                 Ok(backlog::Next::Input) => return Ok(()),
                 Ok(backlog::Next::Drained) => {}
                 Err(end) => return self.give_up(end),
@@ -241,7 +254,7 @@ impl Serving<'_> {
         if read == room {
             self.read_bytes = (self.read_bytes * 2).min(MAX_READ);
             if !self.is_stranger() {
-                let rest = BATCH_BYTES.saturating_sub(buffer.len());
+                let rest = self.door.budget.batch_bytes(BATCH_BYTES).saturating_sub(buffer.len());
                 self.stream.append_arrived(&mut buffer, rest);
             }
         } else if read < self.read_bytes / 4 {
@@ -257,11 +270,15 @@ impl Serving<'_> {
     /// Lets go of a batch, and of the buffer if it was a large one.
     fn forget(&mut self, batch: &mut Batch) {
         let large = batch.input_bytes() > KEPT_INPUT || self.buffer.capacity() > MAX_READ;
+        // The beginning of the next request would keep all of that buffer.
+        let keeps_less = large && self.buffer.len() <= batch.input_bytes() / 2;
         self.connection.data.note_input(0);
         batch.clear();
         self.partial = None;
-        if large && self.buffer.is_empty() {
-            self.buffer = BytesMut::new();
+        if keeps_less {
+            self.buffer = BytesMut::from(&self.buffer[..]);
         }
+        self.charge_requests(batch);
+        self.charge_session();
     }
 }

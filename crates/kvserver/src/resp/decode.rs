@@ -145,6 +145,11 @@ impl Batch {
         self.input.len()
     }
 
+    /// The memory of the requests while they are executed.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.input.len() + self.spans.len() * (size_of::<Range<usize>>() + size_of::<Bytes>())
+    }
+
     /// Forgets the requests and lets go of the memory they arrived in.
     pub fn clear(&mut self) {
         self.input = Bytes::new();
@@ -351,6 +356,11 @@ impl Decoder {
     /// be skipped.
     pub(super) fn is_in_request(&self) -> bool {
         self.refusal.is_some()
+    }
+
+    /// The memory for the places of the words of a request that is not complete.
+    pub(super) fn memory_bytes(&self) -> usize {
+        size_of_val(&self.spans[..])
     }
 
     /// Bytes of the argument under way that are still to come, if `buffered` bytes have arrived.

@@ -99,6 +99,11 @@ impl Output {
         self.buffer.len() + self.large_bytes - self.sent
     }
 
+    /// The bytes in memory: those of a partial send stay until all are sent.
+    pub(super) fn held_bytes(&self) -> usize {
+        self.len() + self.sent
+    }
+
     /// Whether nothing waits to be sent.
     pub fn is_empty(&self) -> bool {
         self.len() == 0

@@ -10,6 +10,7 @@
 //! Nobody waits for such a client. If it reads too slowly, its feed grows to a limit, and its
 //! connection ends.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::Write as _;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use fiber_runtime::{Fiber, FiberBuilder, JoinHandle, time};
 use super::blocked::Wait;
 use super::encode::{Output, Version};
 use super::server::Door;
+use crate::budget::{Account, Charge, Part};
 use crate::redis::monitor::Monitor;
 use crate::stream::Stream;
 
@@ -34,6 +36,29 @@ const SPARED_BYTES: usize = 1024 * 1024;
 const MESSAGE_BYTES: usize = 32 << 20;
 const LASTING_BYTES: (usize, Duration) = (8 << 20, Duration::from_secs(60));
 
+/// The subscribers of a message of this length or more share one copy.
+const SHARED_BYTES: usize = 8 * 1024;
+
+/// Bytes that are sent together.
+#[derive(Clone)]
+pub(super) enum Block {
+    Own(Vec<u8>),
+    Shared(Arc<(Vec<u8>, Charge)>),
+}
+
+impl Block {
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Block::Own(bytes) => bytes,
+            Block::Shared(shared) => &shared.0,
+        }
+    }
+
+    fn shared_bytes(&self) -> usize {
+        if let Block::Shared(shared) = self { shared.0.len() } else { 0 }
+    }
+}
+
 /// What waits for one client.
 pub(super) struct Feed {
     /// The number of the client's connection.
@@ -41,6 +66,7 @@ pub(super) struct Feed {
     /// The fiber of the connection.
     fiber: Fiber,
     door: Arc<Door>,
+    account: Account,
     waiting: Spin<Waiting>,
     /// Told when something was added, and when nothing follows.
     changed: Notify,
@@ -48,12 +74,16 @@ pub(super) struct Feed {
 
 #[derive(Default)]
 struct Waiting {
-    blocks: VecDeque<Vec<u8>>,
+    blocks: VecDeque<Block>,
     /// There while pushes must not overtake the replies that are being made.
-    held: Option<VecDeque<Vec<u8>>>,
+    held: Option<VecDeque<Block>>,
     /// The bytes of both, and of those that are being sent.
     bytes: usize,
-    /// Since when they are more than [`LASTING_BYTES`].
+    /// Those of them in shared blocks.
+    shared_bytes: usize,
+    /// The charge for its own blocks, and its stake in the shared ones.
+    charges: Option<(Charge, Charge)>,
+    /// Since when the bytes are more than [`LASTING_BYTES`].
     full_since: Option<Instant>,
     /// Nothing is sent while the leader has yet to count new subscriptions.
     is_corked: bool,
@@ -63,6 +93,19 @@ struct Waiting {
     is_monitor: bool,
     is_subscribed: bool,
     version: Version,
+}
+
+impl Waiting {
+    fn charge(&mut self) {
+        let Some((own, stake)) = &mut self.charges else { return };
+        own.move_to(match (self.is_monitor, self.is_subscribed) {
+            (true, _) => Part::Monitors,
+            (false, true) => Part::Subscribers,
+            (false, false) => Part::Backlogs,
+        });
+        own.set(self.bytes - self.shared_bytes);
+        stake.set(self.shared_bytes);
+    }
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -88,7 +131,7 @@ enum Kind {
 
 impl Monitor for Feed {
     fn show(&self, line: &[u8]) {
-        self.add(line, Kind::Line, None, || true);
+        self.add(Cow::Owned(Block::Own(line.to_vec())), Kind::Line, None, || true);
     }
 
     fn end(&self) {
@@ -112,22 +155,40 @@ impl Feed {
         self.waiting.lock(|waiting| waiting.is_subscribed)
     }
 
+    /// Returns the block of a message, for this feed and others.
+    pub(super) fn message(&self, bytes: Vec<u8>) -> Block {
+        if bytes.len() < SHARED_BYTES {
+            return Block::Own(bytes);
+        }
+        let charge = self.door.budget.charge(Part::Subscribers).of(bytes.len());
+        Block::Shared(Arc::new((bytes, charge)))
+    }
+
     /// Adds a message or an invalidation, if it `is_wanted` at that moment.
-    pub(super) fn push(&self, bytes: &[u8], is_wanted: impl FnOnce() -> bool) {
-        self.add(bytes, Kind::Push, None, is_wanted);
+    pub(super) fn push(&self, block: &Block, is_wanted: impl FnOnce() -> bool) {
+        self.add(Cow::Borrowed(block), Kind::Push, None, is_wanted);
     }
 
     /// Ends the connection if too much waits.
-    fn add(&self, part: &[u8], kind: Kind, mut wait: Option<Wait>, is_wanted: impl FnOnce() -> bool) {
+    fn add(
+        &self,
+        mut block: Cow<'_, Block>,
+        kind: Kind,
+        mut wait: Option<Wait>,
+        is_wanted: impl FnOnce() -> bool,
+    ) {
         let (config, now) = (&self.door.config, time::now());
         let all = usize::try_from(self.door.metrics.backlog_bytes.get()).unwrap_or(0);
-        // Copied here and not under the lock.
-        let mut long = (part.len() > BLOCK_BYTES).then(|| part.to_vec());
+        let length = block.bytes().len();
+        if length > BLOCK_BYTES {
+            // Copied here and not under the lock.
+            block.to_mut();
+        }
         let is_too_much = self.waiting.lock(|waiting| {
             if waiting.state != State::Open || (kind == Kind::Line && !waiting.is_monitor) || !is_wanted() {
                 return None;
             }
-            let together = waiting.bytes + part.len();
+            let together = waiting.bytes + length;
             waiting.full_since = (together > LASTING_BYTES.0).then(|| waiting.full_since.unwrap_or(now));
             let is_slow = together > MESSAGE_BYTES
                 || waiting.full_since.is_some_and(|since| now > since + LASTING_BYTES.1);
@@ -140,23 +201,31 @@ impl Feed {
             // A block ends with the reply of a blocking command, to show whether that is sent.
             let may_extend =
                 waiting.waits.last_key_value().is_none_or(|(last, _)| last + 1 < waiting.blocks.len());
+            waiting.shared_bytes += block.shared_bytes();
             let blocks = waiting.held.as_mut().filter(|_| kind == Kind::Push).unwrap_or(&mut waiting.blocks);
-            match blocks.back_mut() {
-                Some(last) if may_extend && last.len() + part.len() <= BLOCK_BYTES => {
+            match (blocks.back_mut(), &*block) {
+                (Some(Block::Own(last)), Block::Own(part))
+                    if may_extend && last.len() + length <= BLOCK_BYTES =>
+                {
                     last.extend_from_slice(part)
                 }
-                _ => blocks.push_back(long.take().unwrap_or_else(|| part.to_vec())),
+                _ => blocks.push_back(block.into_owned()),
             }
             if let Some(wait) = wait.take() {
                 waiting.waits.insert(waiting.blocks.len() - 1, wait);
             }
             waiting.bytes = together;
+            waiting.charge();
             Some(false)
         });
         match is_too_much {
             None => {}
             Some(false) => {
-                self.door.metrics.backlog_bytes.add(part.len() as i64);
+                self.door.metrics.backlog_bytes.add(length as i64);
+                if self.account.is_evicted() {
+                    // Its fiber may not run before many more messages are delivered.
+                    self.give_up();
+                }
                 self.changed.notify_one();
             }
             Some(true) if kind == Kind::Line => self.cut_off("it reads the output of MONITOR too slowly"),
@@ -187,38 +256,49 @@ impl Feed {
                 continue;
             }
             for (place, block) in blocks.into_iter().enumerate() {
-                let bytes = block.len();
-                let patience = self.door.config.time_to_send(bytes);
+                let patience = self.door.config.time_to_send(block.bytes().len());
                 stream.set_write_deadline(Some(time::now() + patience));
-                if stream.write_all(&block).and_then(|()| stream.flush()).is_err() {
+                if stream.write_all(block.bytes()).and_then(|()| stream.flush()).is_err() {
                     self.give_up();
                     return self.fiber.cancel();
                 }
                 if let Some(wait) = waits.remove(&place) {
                     wait.note_sent();
                 }
-                if self.note_sent(bytes) == State::Broken {
+                if self.note_sent(block) == State::Broken {
                     return;
                 }
             }
         }
     }
 
-    fn note_sent(&self, bytes: usize) -> State {
+    fn note_sent(&self, block: Block) -> State {
+        let bytes = block.bytes().len();
+        let shared_bytes = block.shared_bytes();
+        drop(block);
         let (counted, state) = self.waiting.lock(|waiting| {
             let counted = bytes.min(waiting.bytes);
             waiting.bytes -= counted;
+            if waiting.state != State::Broken {
+                waiting.shared_bytes -= shared_bytes;
+                waiting.charge();
+            }
             (counted, waiting.state)
         });
         self.door.metrics.backlog_bytes.add(-(counted as i64));
         state
     }
 
-    /// Drops what waits. Nothing more is added. False if this was done before.
+    /// Drops what waits. Nothing more is added. False if this was done before. The charges stay
+    /// until the feed is dropped, because the sender may still hold blocks.
     fn give_up(&self) -> bool {
         let (unsent, bytes, state) = self.waiting.lock(|waiting| {
             let state = std::mem::replace(&mut waiting.state, State::Broken);
-            let unsent = (std::mem::take(&mut waiting.blocks), std::mem::take(&mut waiting.waits));
+            let unsent = (
+                std::mem::take(&mut waiting.blocks),
+                waiting.held.take(),
+                std::mem::take(&mut waiting.waits),
+            );
             (unsent, std::mem::take(&mut waiting.bytes), state)
         });
         self.door.metrics.backlog_bytes.add(-(bytes as i64));
@@ -238,12 +318,14 @@ pub(super) struct Feeding {
 
 impl Feeding {
     /// Called on the fiber of the connection.
-    pub(super) fn begin(door: &Arc<Door>, stream: &Stream, connection: u64) -> Feeding {
+    pub(super) fn begin(door: &Arc<Door>, account: &Account, stream: &Stream, connection: u64) -> Feeding {
+        let charges = Some((account.charge(Part::Backlogs), account.stake()));
         let feed = Arc::new(Feed {
             connection,
             fiber: fiber_runtime::current(),
             door: Arc::clone(door),
-            waiting: Spin::default(),
+            account: account.clone(),
+            waiting: Spin::new(Waiting { charges, ..Waiting::default() }),
             changed: Notify::new(),
         });
         door.feeds.lock(|feeds| feeds.insert(connection, Arc::clone(&feed)));
@@ -262,13 +344,13 @@ impl Feeding {
     /// Adds replies after what was pushed so far.
     pub(super) fn push(&self, replies: &mut Output) {
         if !replies.is_empty() {
-            self.feed.add(&replies.take(), Kind::Replies, None, || true);
+            self.feed.add(Cow::Owned(Block::Own(replies.take())), Kind::Replies, None, || true);
         }
     }
 
     /// The same for the reply of a blocking command, which it holds until that is sent.
     pub(super) fn push_taken(&self, reply: &mut Output, wait: Wait) {
-        self.feed.add(&reply.take(), Kind::Replies, Some(wait), || true);
+        self.feed.add(Cow::Owned(Block::Own(reply.take())), Kind::Replies, Some(wait), || true);
     }
 
     /// Makes all output wait, or ends that.

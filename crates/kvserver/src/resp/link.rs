@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::reply::Answer;
+use crate::budget::Budget;
 use crate::command::{KvError, Program, ReadMode};
 use crate::group::Sockets;
 use crate::keyspace::notices::{Notice, Notices};
@@ -58,8 +59,8 @@ pub(crate) trait Link: Send + Sync {
 
     fn evicted_keys(&self) -> u64;
 
-    /// The memory of the end of the log, and of the changes that are kept for watches.
-    fn history_bytes(&self) -> u64;
+    /// See [`Group::current_budget`](crate::group::Group::current_budget).
+    fn current_budget(&self) -> &Arc<Budget>;
 
     /// The longest round trip to a member.
     fn round_trip(&self) -> Duration;

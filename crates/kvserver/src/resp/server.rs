@@ -28,6 +28,7 @@ use super::slow::SlowLog;
 use super::statistics::ForScripts;
 use super::subscriptions::Subscriptions;
 use super::totals::{Errors, Totals};
+use crate::budget::Budget;
 use crate::command::{Backend, KvError};
 use crate::config::Password;
 use crate::front::{Front, Full, Terms};
@@ -103,6 +104,8 @@ impl Config {
 pub(super) struct Door {
     pub(super) config: Config,
     pub(super) backend: Arc<dyn Backend>,
+    /// That of the node, if the backend is one.
+    pub(super) budget: Arc<Budget>,
     pub(super) front: Arc<Front<Client>>,
     pub(super) metrics: Metrics,
     pub(super) slow: SlowLog,
@@ -381,6 +384,7 @@ impl Server {
         let door = Door {
             config,
             backend,
+            budget: Arc::default(),
             front,
             metrics,
             slow: SlowLog::default(),
@@ -432,6 +436,7 @@ impl Server {
         door.first_client_id = super::client_ids::first(link.node());
         door.front.number_from(door.first_client_id);
         door.blocked.sockets = link.sockets();
+        door.budget = Arc::clone(link.current_budget());
         door.link = Some(link);
         self
     }

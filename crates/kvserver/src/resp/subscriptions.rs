@@ -156,7 +156,7 @@ impl Subscriptions {
                 let mut out = Output::new();
                 out.push(parts.len(), version);
                 parts.iter().for_each(|part| out.bulk(part));
-                out.take()
+                feed.message(out.take())
             });
             feed.push(bytes, || !has_ended.load(Ordering::Relaxed));
         }

@@ -76,6 +76,7 @@ fn words_of(values: &[Value]) -> Result<Vec<Bytes>, &'static str> {
             Value::String(text) => {
                 let text = text.as_bytes();
                 room = room.checked_sub(text.len()).ok_or("ERR the command is too long")?;
+                meter::room(meter::MAX_BYTES - room).map_err(|_| "ERR the script was stopped")?;
                 Bytes::copy_from_slice(&text)
             }
             Value::Integer(number) => numbers::text(*number as f64).into(),

@@ -47,7 +47,7 @@ impl Engine {
         let prelude = lua.load(include_str!("prelude.lua")).set_name("=prelude");
         let (run, load, world) = prelude.call::<(Function, Function, Table)>(native)?;
         let triggers = HookTriggers::new().every_nth_instruction(CHECK_INSTRUCTIONS);
-        lua.set_global_hook(triggers, |_, _| meter::check().map(|()| VmState::Continue))?;
+        lua.set_global_hook(triggers, |lua, _| meter::check_machine(lua).map(|()| VmState::Continue))?;
         lua.set_memory_limit(meter::MEMORY_BYTES)?;
         Ok(Engine {
             lua,
@@ -93,7 +93,7 @@ impl Engine {
         }
         let body = compile(&self.lua, body(code), "@user_function", &self.world)
             .map_err(|error| format!("ERR Error compiling function: {}", one_line(&error)))?;
-        meter::begin(patience);
+        meter::begin(&self.lua, patience);
         self.state.reset();
         let result = self.load.call::<(bool, Table)>(body);
         let (is_done, result) = result.map_err(|error| format!("ERR {}", one_line(&error.to_string())))?;
@@ -151,7 +151,7 @@ impl Engine {
                 (callback.map_err(|_| "ERR Function not found".to_owned())?, true)
             }
         };
-        meter::begin(patience);
+        meter::begin(&self.lua, patience);
         self.state.reset();
         let (lua, link) = (&self.lua, &*self.link);
         link.is_resp3.set(false);

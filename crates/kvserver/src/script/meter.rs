@@ -8,11 +8,13 @@ use fiber_runtime::{sim, time};
 use mlua::{Lua, Value};
 
 use super::{Patience, Stop};
+use crate::budget::{Part, SMALL_BYTES, Scratch};
 
 /// The error that a script gets when it is stopped.
 const STOPPED: &str = "the script was stopped";
 
-/// Memory of one virtual machine. A script that needs more gets an error.
+/// Memory of one virtual machine, unless half of the budget is less. A script that needs more gets
+/// an error.
 pub(super) const MEMORY_BYTES: usize = 256 << 20;
 
 /// Upper bound for the memory of one Lua value beside the bytes of a string: its header, its slot
@@ -35,6 +37,12 @@ thread_local! {
     /// The meter of the script that this thread runs.
     static PATIENCE: RefCell<Option<Patience>> = const { RefCell::new(None) };
     static STOP: Cell<Option<Stop>> = const { Cell::new(None) };
+    /// The limit of the virtual machine, and its memory when the script began.
+    static LIMIT: Cell<usize> = const { Cell::new(MEMORY_BYTES) };
+    static BASE: Cell<usize> = const { Cell::new(0) };
+    /// By how much the virtual machine has grown since then.
+    static GROWTH: Cell<usize> = const { Cell::new(0) };
+    static SCRATCH: RefCell<Scratch> = RefCell::default();
     /// Work since the clock was read.
     static WORK: Cell<usize> = const { Cell::new(0) };
     /// The sum of these steps for the program in progress.
@@ -58,8 +66,33 @@ pub(crate) fn now() -> Instant {
 }
 
 /// Begins a script.
-pub(super) fn begin(patience: &Patience) {
+pub(super) fn begin(lua: &Lua, patience: &Patience) {
     PATIENCE.set(Some(patience.clone()));
+    BASE.set(lua.used_memory());
+    GROWTH.set(0);
+    LIMIT.set(MEMORY_BYTES.min(BASE.get() + patience.budget.limit() / 2));
+    lua.set_memory_limit(LIMIT.get()).expect("the virtual machine has had a limit before");
+}
+
+/// Ends the charge for the memory of a script.
+pub(super) fn end() {
+    SCRATCH.take();
+}
+
+/// As [`check`], and charges the growth of the virtual machine.
+pub(super) fn check_machine(lua: &Lua) -> mlua::Result<()> {
+    GROWTH.set(lua.used_memory().saturating_sub(BASE.get()));
+    hold(0)?;
+    check()
+}
+
+/// Charges `bytes` that a function holds outside of the virtual machine, until Lua goes on.
+#[inline]
+pub(super) fn hold(bytes: usize) -> mlua::Result<()> {
+    let bytes = GROWTH.get() + bytes;
+    let charge = |it: &Patience| SCRATCH.with_borrow_mut(|own| own.set(&it.budget, Part::Scripts, bytes));
+    let fits = bytes < SMALL_BYTES || PATIENCE.with_borrow(|patience| patience.as_ref().is_none_or(charge));
+    if fits { Ok(()) } else { Err(stop(Stop::Budget)) }
 }
 
 /// Ends the script. It has had no effect.
@@ -98,7 +131,11 @@ pub(super) fn spend(work: usize) -> mlua::Result<()> {
 #[inline]
 pub(super) fn room(bytes: usize) -> mlua::Result<()> {
     spend(16)?;
-    if bytes > MAX_BYTES { Err(mlua::Error::MemoryError("not enough memory".to_owned())) } else { Ok(()) }
+    if bytes > MAX_BYTES {
+        return Err(mlua::Error::MemoryError("not enough memory".to_owned()));
+    }
+    // The result is copied to a string of Lua.
+    if bytes < SMALL_BYTES { Ok(()) } else { hold(2 * bytes) }
 }
 
 /// Fails if a function has more results than it can return.
@@ -121,7 +158,7 @@ pub(super) struct Reservation<'a> {
 /// Reserves `bytes`. If they do not fit, the limit stays, and the allocation that passes it fails.
 #[inline]
 pub(super) fn reserve(lua: &Lua, bytes: usize) -> Reservation<'_> {
-    let fits = lua.used_memory().saturating_add(bytes) <= MEMORY_BYTES;
+    let fits = lua.used_memory().saturating_add(bytes) <= LIMIT.get();
     Reservation { lua, limit: if fits { lua.set_memory_limit(0).ok() } else { None } }
 }
 

@@ -34,6 +34,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use sha1::{Digest as _, Sha1};
 
+use crate::budget::Budget;
 use crate::command::Reply;
 use crate::command::stop::Stop;
 use engine::Engine;
@@ -82,13 +83,14 @@ pub(crate) struct Invocation<'a> {
     pub(crate) arguments: &'a [Bytes],
 }
 
-/// How long scripts may run.
+/// How long scripts may run, and how much memory they may take.
 #[derive(Clone, Debug)]
 pub(crate) struct Patience {
     /// They are stopped then.
     pub(crate) until: Instant,
     /// They are stopped when this is set.
     pub(crate) killed: Arc<AtomicBool>,
+    pub(crate) budget: Arc<Budget>,
 }
 
 impl Patience {
@@ -136,6 +138,7 @@ fn with_engine<T>(body: impl FnOnce(&mut Engine) -> Result<T, String>) -> Result
         meter::stop(Stop::Values);
         Err(String::new())
     });
+    meter::end();
     if meter::stopped().is_none() && engine.is_sound() {
         ENGINE.set(Some(engine));
     }

@@ -25,7 +25,7 @@ fn eval_within(time: Duration, text: &str) -> Reply {
     begin_program();
     let (digest, text) = (digest(text.as_bytes()), Bytes::from(text.to_owned()));
     let code = Code::Script { digest: &digest, text: &text };
-    let patience = Patience { until: Instant::now() + time, killed: Arc::default() };
+    let patience = Patience { until: Instant::now() + time, killed: Arc::default(), budget: Arc::default() };
     run(&patience, &Invocation { name: "test", code, keys: &[], arguments: &[] }, &mut Echo)
 }
 

@@ -89,18 +89,20 @@ pub(super) fn list<T, V: IntoLua>(
 pub(super) fn into_reply(lua: &Lua, value: &Value, is_resp3: bool) -> mlua::Result<Reply> {
     // Only the names of fields become strings.
     let _reservation = meter::reserve(lua, 16 * meter::VALUE_BYTES);
-    Converter { is_resp3, bytes: 0 }.reply(value, MAX_DEPTH)
+    Converter { is_resp3, bytes: 0, elements: 0 }.reply(value, MAX_DEPTH)
 }
 
 struct Converter {
     is_resp3: bool,
     /// The size of the whole reply so far: a script can return one table many times.
     bytes: usize,
+    elements: usize,
 }
 
 impl Converter {
     fn count(&mut self, bytes: usize) -> mlua::Result<()> {
         self.bytes += bytes;
+        meter::hold(self.bytes + self.elements * Reply::ELEMENT_BYTES)?;
         if self.bytes > meter::MAX_BYTES { Err(meter::stop(Stop::Replies)) } else { meter::spend(bytes) }
     }
 
@@ -111,6 +113,7 @@ impl Converter {
     }
 
     fn reply(&mut self, value: &Value, depth: usize) -> mlua::Result<Reply> {
+        self.elements += 1;
         self.count(16)?;
         Ok(match value {
             Value::String(text) => Reply::Bulk(self.copy(text)?),

@@ -6,6 +6,7 @@ use fiber_rpc::{CallContext, Status};
 use super::proto::{self, ExecuteRequest, ExecuteResponse};
 use super::server::{KvService, options, origin};
 use super::{ExecuteOptions, gate};
+use crate::budget::Part;
 use crate::command::program::{decode_programs, encode_answers};
 use crate::command::reply::Types;
 use crate::command::{KvError, Origin, Refusal};
@@ -23,6 +24,8 @@ impl proto::KvProgram for KvService {
         request: ExecuteRequest,
         replies: TypedOutgoing<ExecuteResponse>,
     ) -> Result<(), Status> {
+        let account = self.node.group().store.budget.client();
+        let _request = account.charge(Part::Requests).of(request.batch.len());
         let mut programs = decode_programs(request.batch.clone())
             .map_err(|error| Status::invalid_argument(format!("the programs cannot be decoded: {error}")))?;
         if let Some(rights) = gate::rights(&*self.node, cx)? {
@@ -47,10 +50,12 @@ impl proto::KvProgram for KvService {
             None => self.node.route_programs(&programs, options),
         });
         let types = if cx.metadata().get(TYPED).is_some() { Types::All } else { Types::Flat };
-        let mut answers = encode_answers(&answers, types);
-        while !answers.is_empty() {
-            let part = answers.split_to(answers.len().min(PART_BYTES));
-            let trailer = origin.filter(|_| answers.is_empty()).map(|_| match start_by {
+        let mut encoded = encode_answers(&answers, types);
+        drop(answers);
+        let _reply = account.charge(Part::Replies).of(encoded.len());
+        while !encoded.is_empty() {
+            let part = encoded.split_to(encoded.len().min(PART_BYTES));
+            let trailer = origin.filter(|_| encoded.is_empty()).map(|_| match start_by {
                 Some(_) => format!("{} {}", self.node.shown_index(), clock.now()),
                 None => self.node.shown_index().to_string(),
             });

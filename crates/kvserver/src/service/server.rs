@@ -12,6 +12,7 @@ use fiber_runtime::time;
 
 use super::proto::{self, ExecuteRequest, ExecuteResponse};
 use super::{ExecuteOptions, Forwarding, Host, gate};
+use crate::budget::Part;
 use crate::command::backend::{answer_bytes, encode_answers_in_parts};
 use crate::command::{
     Command, KvError, Origin, ReadMode, Request, Response, Write, decode_requests, encode_answers,
@@ -213,6 +214,8 @@ impl proto::KvStream for KvService {
         let answers = self.traced(&request, batch.iter().map(names::of_request), || {
             self.execute_first(cx, &batch, options)
         });
+        let account = self.node.group().store.budget.client();
+        let _reply = account.charge(Part::Replies).of(answers.iter().map(answer_bytes).sum());
         let part_bytes = PART_BYTES.min(self.node.reply_bytes() / 2);
         encode_answers_in_parts(&answers, part_bytes, |part| {
             replies.send(&ExecuteResponse { answers: part, leader: self.node.leader_text(tag(cx, SHARD)) })

@@ -23,9 +23,26 @@ const FAILOVER_TIME: Duration = Duration::from_secs(6);
 /// A lease without clients usually ends within this time. To poll for that is expensive.
 const LEASE_TIME: Duration = Duration::from_millis(3700);
 
-/// The gauges that are 0 on each node when all clients have left.
-const CLIENT_GAUGES: [&str; 4] =
-    ["kv_leader_waiters", "kv_leader_leases", "kv_blocking_requests", "kv_connections{door=\"resp\"}"];
+/// The gauges that are 0 on each node when all clients have left. Of the budget, only the log and
+/// the history stay.
+const CLIENT_GAUGES: [&str; 16] = [
+    "kv_leader_waiters",
+    "kv_leader_leases",
+    "kv_blocking_requests",
+    "kv_connections{door=\"resp\"}",
+    "kv_client_backlog_bytes",
+    "kv_budget_bytes{part=\"requests\"}",
+    "kv_budget_bytes{part=\"transactions\"}",
+    "kv_budget_bytes{part=\"replies\"}",
+    "kv_budget_bytes{part=\"scripts\"}",
+    "kv_budget_bytes{part=\"backlogs\"}",
+    "kv_budget_bytes{part=\"subscribers\"}",
+    "kv_budget_bytes{part=\"monitors\"}",
+    "kv_budget_bytes{part=\"tracking\"}",
+    "kv_budget_bytes{part=\"drafts\"}",
+    "kv_budget_bytes{part=\"replaced\"}",
+    "kv_budget_bytes{part=\"notices\"}",
+];
 
 /// Checks that nodes have equal states at equal indices, and that no slot has two owners.
 pub(crate) fn observe(run: &Run) {

@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use super::queues::{Queue, QueueName, State};
 use super::{Presence, Sockets, attempt, takes};
-use crate::command::Call;
 use crate::command::effect::Effect;
+use crate::command::{Call, Reply};
 use crate::keyspace::Draft;
 use crate::redis::blocking::{Supply, Wanted, encode_reply, only_consumes, only_discards};
 use crate::value::stream::Id;
@@ -149,7 +149,9 @@ impl Presence {
 
     fn take(&mut self, draft: &mut Draft<'_>, ticket: u64, fits: impl Fn(&Draft<'_>) -> bool) {
         let waiter = self.queues.waiter(ticket);
-        let Some(reply) = attempt(draft, waiter.call.database, &waiter.call.words) else {
+        let reply = attempt(draft, waiter.call.database, &waiter.call.words);
+        // A command that was stopped may seem to have found nothing.
+        let Some(reply) = reply.or(draft.stopped().map(|_| Reply::Null)) else {
             assert!(waiter.state.offer().is_some(), "ticket {ticket} finds nothing in a key with elements");
             draft.undo();
             return self.queues.set_state(ticket, State::Asleep);

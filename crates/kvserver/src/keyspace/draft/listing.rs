@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::{CHANGE_WORK, Draft, KEY_WORK, MAX_REPLY_BYTES};
 use crate::command::KeyPage;
+use crate::command::Reply;
 use crate::command::position::position;
 use crate::command::program::{DATABASES, Rules};
 use crate::command::read::{KeyPageBuilder, MAX_SCAN_KEYS};
@@ -92,6 +93,7 @@ impl Draft<'_> {
                 let key = Bytes::copy_from_slice(key);
                 if is_candidate(&key) {
                     bytes += key.len() + 16;
+                    self.hold(Reply::ELEMENT_BYTES + key.len());
                     found.push(key.clone());
                 } else if !self.is_old() {
                     self.count_work(CHANGE_WORK);

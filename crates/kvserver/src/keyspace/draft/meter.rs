@@ -39,6 +39,7 @@ pub(super) struct Meter {
 impl Draft<'_> {
     /// Begins to count anew.
     pub(crate) fn restart_meter(&mut self) {
+        self.set_held(0);
         self.meter = Meter { turn: self.meter.turn.clone(), ..Meter::default() };
     }
 

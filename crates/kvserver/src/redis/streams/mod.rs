@@ -35,7 +35,8 @@ pub(super) fn rows() -> Vec<Spec> {
             .found_keys(("STREAMS", 1), reads::keys, RO | ACCESS).flags(BLOCKING).doc("Returns the entries after an ID, or waits for some."),
         write("xreadgroup GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key... entry-id...", reads::read_group)
             .found_keys(("STREAMS", 4), reads::keys, RO | ACCESS).flags(BLOCKING)
-            .doc("Delivers new entries to a consumer, or waits for some, or returns its pending ones."),
+            .doc("Delivers new entries to a consumer, or waits for some, or returns its pending ones.")
+            .differs("A consumer far behind gets fewer entries than it asks for: at most 50,000, and what fits into one write."),
 
         write("xack key group entry-id...", groups::ack).key(1, RW | UPDATE).flags(FAST).doc("Acknowledges pending entries."),
         read("xpending key group [[IDLE min-idle-time] first last count [consumer]]", groups::pending).key(1, RO | ACCESS)

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::groups::meet;
 use super::{edit, entry, id, stream, text};
 use crate::redis::blocking::{Needed, Wanted};
-use crate::redis::collections::{open, replies, within};
+use crate::redis::collections::{change, open, replies};
 use crate::redis::{AsWords, Draft, Options, Reply, Result, SYNTAX, Words, parse_integer};
 use crate::value::Kind;
 use crate::value::stream::{Group, Id, Pending, Stream};
@@ -112,6 +112,41 @@ pub(in crate::redis) fn pinned(draft: &Draft<'_>, words: Words<'_>) -> Result<Ve
     Ok(pinned)
 }
 
+/// `Portion` ends a delivery of `XREADGROUP` well before any limit would refuse all of it. So a
+/// consumer that is far behind catches up in several calls. Each stream gets an equal portion, and
+/// at least one entry: an empty reply would mean that the consumer has caught up.
+struct Portion {
+    is_empty: bool,
+    entries_left: usize,
+    /// For the reply and the effects together.
+    bytes_left: usize,
+}
+
+impl Portion {
+    /// For all streams together. Other writes wait while they are delivered.
+    const ENTRIES: usize = 50_000;
+
+    fn new(draft: &Draft<'_>, streams: usize) -> Portion {
+        // A blocked client's reply is an effect, too.
+        let effects = draft.bounds().effect_bytes.saturating_sub(draft.effect_bytes()) / 2;
+        let memory = draft.budget().map_or(usize::MAX, |budget| budget.share());
+        let bytes = effects.min(memory).min(draft.bounds().reply_bytes);
+        Portion { is_empty: true, entries_left: Portion::ENTRIES / streams, bytes_left: bytes / streams }
+    }
+
+    /// Counts an entry whose delivery has about `effect_bytes`. Returns whether it fits.
+    fn take(&mut self, draft: &Draft<'_>, entry: &Reply, effect_bytes: usize) -> bool {
+        let bytes = entry.memory_bytes() + effect_bytes;
+        if !self.is_empty && (self.entries_left == 0 || bytes > self.bytes_left) {
+            return false;
+        }
+        self.is_empty = false;
+        self.entries_left = self.entries_left.saturating_sub(1);
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+        draft.hold(bytes) && change(draft)
+    }
+}
+
 fn table(found: Vec<(Reply, Reply)>) -> Reply {
     if found.is_empty() { Reply::NullArray } else { Reply::Table(found) }
 }
@@ -131,6 +166,9 @@ pub(super) fn read(draft: &Draft<'_>, words: Words<'_>) -> Result {
         let entries = replies(draft, entries.take(most).map(entry));
         if !entries.is_empty() {
             found.push((Reply::Bulk(key.clone()), Reply::Array(entries)));
+        }
+        if !draft.affords(0) {
+            break;
         }
     }
     Ok(table(found))
@@ -157,8 +195,10 @@ pub(super) fn read_group(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
             _ => Some(id(word, 0)?),
         });
     }
-    let mut bytes = 0;
+    // A pending entry is recorded for its group, and for its consumer.
+    let effect_bytes = 2 * (group.len() + consumer.len() + 64);
     for (key, after) in request.keys.iter().zip(starts) {
+        let mut portion = Portion::new(draft, request.keys.len());
         let mut opened = open(draft, key, Kind::Stream)?;
         let (before, now) = (opened.collection.clone(), draft.time());
         let (stream, mut editor, mut entries) = (Stream(&before), edit(&mut opened), Vec::new());
@@ -168,20 +208,21 @@ pub(super) fn read_group(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
                 .next()
                 .map_or(0..0, |first| stream.pending_ranks(group, Some(consumer), first, Id::MAX));
             for id in stream.ids(ranks).take(request.most) {
-                if !within(draft, editor.0.edits.len(), bytes) {
+                let stored = stream.entry(id).map(|pairs| entry((id, pairs)));
+                let is_deleted = stored.is_none();
+                let reply = stored.unwrap_or_else(|| Reply::Array(vec![text(id), Reply::NullArray]));
+                if !portion.take(draft, &reply, effect_bytes) {
                     break;
                 }
-                let Some(pairs) = stream.entry(id) else {
-                    entries.push(Reply::Array(vec![text(id), Reply::NullArray]));
+                entries.push(reply);
+                if is_deleted {
                     continue;
-                };
+                }
                 editor.assign(
                     group,
                     id,
                     &pending(stream.pending(group, id).map_or(1, |it| it.deliveries.saturating_add(1))),
                 );
-                bytes += pairs.0.len();
-                entries.push(entry((id, pairs)));
             }
         } else {
             let mut state = stream.group(group).expect("it was found before");
@@ -191,7 +232,8 @@ pub(super) fn read_group(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
                 .into_iter()
                 .flat_map(|first| stream.entries(first, Id::MAX, false));
             for (id, pairs) in new.take(request.most) {
-                if !within(draft, editor.0.edits.len(), bytes) {
+                let reply = entry((id, pairs));
+                if !portion.take(draft, &reply, effect_bytes) {
                     break;
                 }
                 let counted = state.read.filter(|_| !stream.has_gaps(id)).map(|read| read.saturating_add(1));
@@ -199,8 +241,7 @@ pub(super) fn read_group(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
                 if request.needs_ack {
                     editor.assign(group, id, &pending(1));
                 }
-                bytes += pairs.0.len();
-                entries.push(entry((id, pairs)));
+                entries.push(reply);
             }
             if !entries.is_empty() {
                 editor.set_group(group, state);

@@ -10,6 +10,7 @@ use fiber_runtime::time;
 use super::permit::find;
 use super::subscribe::shares_barrier;
 use super::{Gone, Serving};
+use crate::budget::{Charge, SMALL_BYTES};
 use crate::command::events::Topic;
 use crate::command::{KvError, Program, ReadMode, Reply};
 use crate::legacy;
@@ -53,11 +54,19 @@ enum Step {
 struct Planned {
     steps: Vec<Step>,
     programs: Vec<Program>,
+    /// The bytes of the replies that are there already.
+    local_bytes: usize,
+    /// For those within transactions.
+    charges: Vec<Charge>,
 }
 
 impl Planned {
     fn with_capacity(requests: usize) -> Planned {
-        Planned { steps: Vec::with_capacity(requests), programs: Vec::with_capacity(requests) }
+        Planned {
+            steps: Vec::with_capacity(requests),
+            programs: Vec::with_capacity(requests),
+            ..Planned::default()
+        }
     }
 
     /// Writes the reply to a request that needs no answer of the node. Before the first request for
@@ -69,6 +78,7 @@ impl Planned {
         let mut aside = Output::new();
         write(&mut aside);
         if !aside.is_empty() {
+            self.local_bytes += aside.len();
             self.steps.push(Step::Local(aside));
         }
     }
@@ -82,6 +92,8 @@ enum Next {
     Watch(&'static Spec),
     /// What is planned is executed: later requests depend on the reply.
     Reply,
+    /// What is planned is executed and sent: the replies so far are large.
+    Send,
     /// What is planned is executed, then this request.
     Block(&'static Spec, Duration),
     Subscribe(&'static Spec, Topic),
@@ -145,7 +157,7 @@ impl Serving<'_> {
             if changes_state || !matches!(next, Next::Request) {
                 self.execute_planned(batch, std::mem::take(&mut planned), read_mode)?;
             }
-            if !matches!(next, Next::Request | Next::Reply) {
+            if !matches!(next, Next::Request | Next::Reply | Next::Send) {
                 self.session.note_leaders_reply();
             }
             let words = batch.request(request);
@@ -157,6 +169,10 @@ impl Serving<'_> {
             }
             match next {
                 Next::Request | Next::Reply => {}
+                Next::Send => {
+                    self.send()?;
+                    self.wait_for_turn()?;
+                }
                 Next::Watch(spec) => self.counted(spec, words, |it| it.watch(words))?,
                 Next::Block(spec, patience) => self.block(spec, words, patience)?,
                 Next::Subscribe(spec, topic) => {
@@ -237,7 +253,7 @@ impl Serving<'_> {
 
     /// Has the node execute requests, and encodes their replies and those in between.
     fn execute_planned(&mut self, batch: &Batch, planned: Planned, mode: ReadMode) -> Result<(), Gone> {
-        let Planned { steps, programs } = planned;
+        let Planned { steps, programs, charges: _charges, .. } = planned;
         let (mut steps, mut left) = (steps.into_iter().peekable(), &programs[..]);
         while !left.is_empty() {
             self.wait_for_turn()?;
@@ -420,32 +436,36 @@ impl Serving<'_> {
                 planned.reply(&mut self.output, |out| {
                     local::execute(&mut Context { door, connection, session, out }, spec, words);
                 });
-                return Next::Request;
+                let is_large = planned.local_bytes + self.output.len() >= SMALL_BYTES;
+                return if is_large { Next::Send } else { Next::Request };
             }
             Run::Nothing => unreachable!("{} was refused", spec.name),
             Run::Watch if self.session.is_in_transaction() => "ERR WATCH inside MULTI is not allowed",
             Run::Watch => return Next::Watch(spec),
-            Run::Exec => match self.session.take_transaction(self.door, self.connection) {
-                Ok(Taken { program, parts, mut shown }) => {
-                    let is_watched = !program.watched().is_empty();
-                    if Route::of(&program, self.port() == Port::Plain) == Route::Refused {
-                        self.door.metrics.cross_slot.increment();
+            Run::Exec => {
+                match self.session.take_transaction(self.door, self.connection, &self.memory.account) {
+                    Ok(Taken { program, parts, mut shown, charge }) => {
+                        planned.charges.push(charge);
+                        let is_watched = !program.watched().is_empty();
+                        if Route::of(&program, self.port() == Port::Plain) == Route::Refused {
+                            self.door.metrics.cross_slot.increment();
+                        }
+                        planned.programs.push(program);
+                        // If it is not executed, the connection returns to the database before. A
+                        // monitoring client is shown its own commands behind the reply.
+                        let changes_more = self.session.database != database || self.session.is_monitor;
+                        let needs_reply = is_watched || changes_more;
+                        if !needs_reply {
+                            shown.drain(..).for_each(|line| self.show(Some(line)));
+                        } else if self.door.monitors.are_there() {
+                            shown.extend(Line::new(self.session.database, &self.connection.peer, &words));
+                        }
+                        planned.steps.push(step(Some(Box::new(Transaction { parts, database, shown }))));
+                        return if needs_reply { Next::Reply } else { Next::Request };
                     }
-                    planned.programs.push(program);
-                    // If it is not executed, the connection returns to the database before. A
-                    // monitoring client is shown its own commands behind the reply.
-                    let changes_more = self.session.database != database || self.session.is_monitor;
-                    let needs_reply = is_watched || changes_more;
-                    if !needs_reply {
-                        shown.drain(..).for_each(|line| self.show(Some(line)));
-                    } else if self.door.monitors.are_there() {
-                        shown.extend(Line::new(self.session.database, &self.connection.peer, &words));
-                    }
-                    planned.steps.push(step(Some(Box::new(Transaction { parts, database, shown }))));
-                    return if needs_reply { Next::Reply } else { Next::Request };
+                    Err(error) => error,
                 }
-                Err(error) => error,
-            },
+            }
         };
         self.door.latencies.count_call(spec, Duration::ZERO, true);
         planned.reply(&mut self.output, |out| out.error(error));

@@ -35,7 +35,8 @@ impl Serving<'_> {
         }
         match self.output.send(&mut AtOnce(self.stream)) {
             Ok(()) if self.stream.has_unsent() && !self.is_stranger() => {
-                self.backlog = Some(Backlog::start(self.door, self.stream, Output::new()));
+                self.backlog =
+                    Some(Backlog::start(self.door, &self.memory.account, self.stream, Output::new()));
                 Ok(())
             }
             Ok(()) => Ok(()),
@@ -43,7 +44,7 @@ impl Serving<'_> {
             Err(_) if self.is_stranger() => Err(Gone),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 let rest = std::mem::take(&mut self.output);
-                self.backlog = Some(Backlog::start(self.door, self.stream, rest));
+                self.backlog = Some(Backlog::start(self.door, &self.memory.account, self.stream, rest));
                 Ok(())
             }
             Err(_) => Err(Gone),
@@ -82,8 +83,9 @@ impl Serving<'_> {
     pub(super) fn feed(&mut self) -> Result<Arc<Feed>, Gone> {
         // One fiber at a time writes to the socket.
         self.end_backlog()?;
-        let feeding =
-            self.feeding.get_or_insert_with(|| Feeding::begin(self.door, self.stream, self.connection.id));
+        let feeding = self.feeding.get_or_insert_with(|| {
+            Feeding::begin(self.door, &self.memory.account, self.stream, self.connection.id)
+        });
         Ok(Arc::clone(&feeding.feed))
     }
 
@@ -105,6 +107,9 @@ impl Serving<'_> {
 
     /// Waits until the client has few enough replies to take.
     pub(super) fn wait_for_turn(&mut self) -> Result<(), Gone> {
+        if self.memory.account.is_evicted() {
+            return Err(Gone);
+        }
         let Some(backlog) = &self.backlog else { return Ok(()) };
         let turn = backlog.wait_for_turn();
         self.session.pipeline.renew();
@@ -125,6 +130,7 @@ impl Serving<'_> {
     /// Waits until the client has taken its replies, and ends the connection so that the last of
     /// them arrives.
     pub(super) fn end_after_replies(&mut self) -> Result<(), Gone> {
+        self.memory.owes_replies = true;
         if let Some(feeding) = self.feeding.take()
             && !feeding.finish()
         {

@@ -29,6 +29,11 @@ pub(super) fn shares_barrier(words: Arguments<'_>) -> bool {
     })
 }
 
+/// About the memory of a subscription, in the tables of this node and of a leader.
+fn weight(name: &[u8]) -> usize {
+    2 * name.len() + 768
+}
+
 impl Serving<'_> {
     /// Returns the barrier of the series, which may begin with this request.
     fn barrier(&mut self, words: Arguments<'_>) -> Barrier {
@@ -100,8 +105,13 @@ impl Serving<'_> {
         for name in words.tail(1).map(Bytes::copy_from_slice) {
             if self.connection.data.change_subscriptions(|all| all[topic as usize].insert(name.clone())) {
                 self.door.subscriptions.add(topic, &name, &feed, Arc::clone(&after));
+                self.session.subscription_bytes += weight(&name);
+                self.charge_session();
             }
             self.confirm(spec, topic, Some(&name));
+            if self.memory.account.is_evicted() {
+                return Err(Gone);
+            }
         }
         self.push_confirmations();
         Ok(())
@@ -129,6 +139,7 @@ impl Serving<'_> {
         for name in &names {
             if self.connection.data.change_subscriptions(|all| all[topic as usize].remove(name)) {
                 self.door.subscriptions.remove(topic, name, self.connection.id);
+                self.session.subscription_bytes -= weight(name);
             }
             self.confirm(spec, topic, Some(name));
         }

@@ -1,13 +1,14 @@
-//! Commands about the node: INFO and TIME.
+//! Commands about the node: INFO, MEMORY STATS and TIME.
 
 use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 
 use super::{Context, lower};
 use crate::background::Job;
+use crate::budget::{Budget, Part};
 use crate::command::events::Topic;
 use crate::command::since::COMPATIBLE_REDIS;
-use crate::command::{DatabaseCounts, Role};
+use crate::command::{DatabaseCounts, Reply, Role};
 use crate::date::unix_time;
 use crate::metrics::process::{self, kernel_bytes};
 use crate::redis;
@@ -107,9 +108,8 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
     let databases = source.door.backend.databases();
     let dataset: u64 = databases.iter().map(|counts| counts.bytes).sum();
     let limited: u64 = databases.iter().map(DatabaseCounts::memory_bytes).sum();
-    let history = source.door.link.as_ref().map_or(0, |link| link.history_bytes());
-    let clients = source.door.metrics.backlog_bytes.get().max(0) as u64;
-    let unlimited = source.door.startup_bytes + history + clients;
+    let budget = current_budget(source.door);
+    let unlimited = source.door.startup_bytes + budget.used() as u64;
     let used = limited + unlimited;
     for (name, bytes) in [
         ("used_memory", used),
@@ -127,11 +127,42 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
     put("maxmemory_policy", &source.door.policy());
     put("used_memory_startup", &source.door.startup_bytes);
     put("mem_not_counted_for_evict", &unlimited);
-    put("mem_replication_backlog", &history);
-    put("mem_clients_normal", &clients);
+    put("mem_replication_backlog", &(budget.part(Part::Log) + budget.part(Part::History)));
+    put("mem_clients_normal", &budget.used_by_clients());
+    put("mem_budget_limit", &budget.limit());
+    put("mem_budget_used", &budget.used());
+    budget.parts().for_each(|(name, bytes)| put(&format!("mem_budget_{name}"), &bytes));
     put("mem_fragmentation_ratio", &format_args!("{:.2}", resident as f64 / used.max(1) as f64));
     put("lazyfree_pending_objects", &crate::value::lazily_freed().0);
     put("lazyfreed_objects", &source.door.totals().lazily_freed);
+}
+
+fn current_budget(door: &Door) -> &Budget {
+    door.link.as_ref().map_or(&door.budget, |link| link.current_budget())
+}
+
+/// `MEMORY STATS`: figures of `INFO memory` under the names that Redis has for them, and the budget.
+pub(super) fn memory_stats(context: &mut Context<'_>) {
+    const NAMES: [(&str, &str); 7] = [
+        ("used_memory_peak", "peak.allocated"),
+        ("used_memory", "total.allocated"),
+        ("used_memory_startup", "startup.allocated"),
+        ("mem_replication_backlog", "replication.backlog"),
+        ("mem_clients_normal", "clients.normal"),
+        ("used_memory_overhead", "overhead.total"),
+        ("used_memory_dataset", "dataset.bytes"),
+    ];
+    let keys = context.door.backend.status().keys;
+    let mut figures = vec![(Reply::text("keys.count"), redis::count(keys as usize))];
+    let source = Source { door: context.door, port: context.connection.local.port() };
+    memory_section(&source, &mut |key, value| {
+        let name = match key.strip_prefix("mem_budget_") {
+            Some(part) => Some(Reply::text(format!("budget.{part}"))),
+            None => NAMES.iter().find(|(own, _)| *own == key).map(|(_, name)| Reply::text(name)),
+        };
+        figures.extend(name.zip(value.to_string().parse().ok().map(Reply::Integer)));
+    });
+    context.out.reply(&Reply::Map(figures), context.session.version);
 }
 
 /// A size in the words of Redis.
@@ -174,6 +205,8 @@ fn stats_section(source: &Source<'_>, put: Put<'_>) {
     put("keyspace_misses", &totals.misses);
     put("expired_keys", &totals.ended_keys);
     put("total_error_replies", &source.door.errors.all().values().sum::<u64>());
+    put("evicted_clients", &source.door.budget.evicted_clients());
+    put("budget_refused_commands", &source.door.budget.refused_commands());
     put("evicted_keys", &source.door.link.as_ref().map_or(0, |link| link.evicted_keys()));
     for (name, topic) in
         ["pubsub_channels", "pubsub_patterns", "pubsubshard_channels"].into_iter().zip(Topic::ALL)

@@ -182,6 +182,8 @@ pub(super) struct Session {
     pub(super) is_monitor: bool,
     /// It has at least one subscription.
     pub(super) is_subscribed: bool,
+    /// The memory of its subscriptions.
+    pub(super) subscription_bytes: usize,
     pub(super) tracking: Option<Arc<Tracking>>,
     /// `CLIENT CACHING` has come before this request.
     pub(super) has_opted: bool,
@@ -207,6 +209,7 @@ impl Session {
             local_reads: None,
             is_monitor: false,
             is_subscribed: false,
+            subscription_bytes: 0,
             tracking: None,
             has_opted: false,
             is_in_exec: false,
@@ -310,6 +313,7 @@ fn answer(context: &mut Context<'_>, spec: &Spec, words: Arguments<'_>) {
         Local::Discard => transaction::discard(context),
         Local::Unwatch => transaction::unwatch(context),
         Local::Info => information::info(context, words),
+        Local::MemoryStats => information::memory_stats(context),
         Local::Time => information::time(context),
         Local::Lastsave => tools::lastsave(context),
         Local::Role => cluster::role(context),

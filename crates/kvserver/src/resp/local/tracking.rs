@@ -110,7 +110,7 @@ fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>,
         }
     }
     all.extend(if prefixes.is_empty() { vec![Bytes::new()] } else { prefixes });
-    Ok(Some(Tracking { prefixes: Some(all), ..new }))
+    Ok(Some(Tracking { prefix_bytes: all.iter().map(Bytes::len).sum(), prefixes: Some(all), ..new }))
 }
 
 /// `CLIENT CACHING`: the exception for the next request.

@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use super::{Client, Context, Session, note_refusal};
 use crate::acl::Denied;
+use crate::budget::{self, Account, Charge};
 use crate::command::program::MAX_CALLS;
 use crate::command::{Call, Program, Watched};
 use crate::front::Connection;
@@ -24,6 +25,8 @@ use crate::resp::server::Door;
 
 /// The code tells client libraries that the transaction had no effect.
 const DISCARDED: &str = "EXECABORT Transaction discarded because of previous errors.";
+
+const OVER_BUDGET: &str = "EXECABORT Transaction discarded because its replies exceed memory_budget.";
 
 /// The reply to MONITOR at EXEC, in the words of Redis.
 const NO_MONITOR: &str = "ERR MONITOR isn't allowed for DENY BLOCKING client";
@@ -45,6 +48,8 @@ pub(in crate::resp) struct Taken {
     pub(in crate::resp) parts: Vec<Part>,
     /// What monitoring clients are shown.
     pub(in crate::resp) shown: Vec<Line>,
+    /// For `parts` and `shown`.
+    pub(in crate::resp) charge: Charge,
 }
 
 /// The keys that a client watches, with the revisions that it has seen.
@@ -126,6 +131,11 @@ impl Session {
         self.transaction.as_ref().map(|transaction| transaction.queued.len())
     }
 
+    /// The memory of the commands that wait for EXEC, and of the watched keys.
+    pub(in crate::resp) fn transaction_bytes(&self) -> usize {
+        self.watched.bytes + self.transaction.as_ref().map_or(0, |it| it.bytes + size_of_val(&it.queued[..]))
+    }
+
     /// Whether one of the commands that wait for EXEC has a row that `fits`.
     pub(in crate::resp) fn has_queued(&self, fits: impl Fn(&Spec) -> bool) -> bool {
         self.transaction
@@ -174,6 +184,7 @@ impl Session {
         &mut self,
         door: &Arc<Door>,
         connection: &Connection<Client>,
+        account: &Account,
     ) -> Result<Taken, &'static str> {
         let transaction = self.transaction.take().ok_or("ERR EXEC without MULTI")?;
         let watched = std::mem::take(&mut self.watched);
@@ -185,6 +196,8 @@ impl Session {
         let mut shown = Vec::new();
         let mut calls = Vec::new();
         let mut parts = Vec::with_capacity(transaction.queued.len());
+        let mut charge = account.charge(budget::Part::Replies);
+        let mut bytes = 0;
         for kept in &transaction.queued {
             let words = kept.words();
             let spec = redis::find(&words).expect("it was found before it was queued");
@@ -210,6 +223,7 @@ impl Session {
                 self.is_in_exec = true;
                 super::execute(&mut Context { door, connection, session: self, out: &mut out }, spec, words);
                 self.is_in_exec = false;
+                bytes += out.len();
                 parts.push(Part::Here(out));
             } else {
                 self.note_reads(door, connection.id, spec, words);
@@ -217,11 +231,17 @@ impl Session {
                 parts.push(Part::OfProgram(spec));
             }
             if is_monitored {
-                shown.extend(Line::new(self.database, &connection.peer, &words));
+                shown.extend(
+                    Line::new(self.database, &connection.peer, &words).inspect(|it| bytes += it.bytes()),
+                );
+            }
+            charge.set(bytes);
+            if account.is_evicted() {
+                return Err(OVER_BUDGET);
             }
         }
         let program = self.login.limit(Program::Transaction { watched, calls });
-        Ok(Taken { program, parts, shown })
+        Ok(Taken { program, parts, shown, charge })
     }
 }
 

@@ -3,6 +3,7 @@
 mod blocked;
 mod deadlines;
 mod differences;
+mod greedy;
 mod scripts;
 mod subscribers;
 

@@ -1,0 +1,61 @@
+//! What a connection holds of the node's [budget](crate::budget), and its end if it is evicted.
+
+use std::io::IoSlice;
+
+use super::{MAX_READ, Serving};
+use crate::budget::{Account, Charge, Part};
+use crate::resp::decode::Batch;
+
+/// The charges of the connection's own fiber. A backlog and a feed have theirs.
+pub(super) struct Memory {
+    pub(super) account: Account,
+    requests: Charge,
+    transaction: Charge,
+    subscriptions: Charge,
+    prefixes: Charge,
+    /// A request may have been executed, and its reply is not on its way.
+    pub(super) owes_replies: bool,
+}
+
+impl Memory {
+    pub(super) fn new(account: Account) -> Memory {
+        Memory {
+            requests: account.charge(Part::Requests),
+            transaction: account.charge(Part::Transactions),
+            subscriptions: account.charge(Part::Subscribers),
+            prefixes: account.charge(Part::Tracking),
+            account,
+            owes_replies: false,
+        }
+    }
+}
+
+impl Serving<'_> {
+    /// Charges the requests that have arrived, whole or in part.
+    pub(super) fn charge_requests(&mut self, batch: &Batch) {
+        // A few bytes may keep the whole buffer of a large request.
+        let is_large = batch.is_empty() && self.buffer.capacity() > 2 * MAX_READ;
+        let buffer = if is_large { self.buffer.capacity() } else { self.buffer.len() };
+        self.memory.requests.set(buffer + self.decoder.memory_bytes() + batch.memory_bytes());
+    }
+
+    /// Charges what the requests so far have left in the session.
+    pub(super) fn charge_session(&mut self) {
+        self.memory.transaction.set(self.session.transaction_bytes());
+        self.memory.subscriptions.set(self.session.subscription_bytes);
+        self.memory.prefixes.set(self.session.tracking.as_ref().map_or(0, |it| it.prefix_bytes));
+    }
+
+    /// Logs why the connection ends. The client gets an error if it cannot take that for a part of
+    /// a reply, or for the reply to a request that was executed.
+    pub(super) fn report_eviction(&self) {
+        let limit = self.door.budget.limit();
+        let reason = format!("memory_budget ({limit} bytes) is used up, and this client holds the most");
+        tracing::warn!(peer = %self.connection.peer, "client disconnected: {reason}");
+        if !self.memory.owes_replies && self.backlog.is_none() && self.feeding.is_none() {
+            let error = format!("-ERR {reason}: send less at a time, or raise memory_budget\r\n");
+            // The connection ends either way.
+            let _ = self.stream.try_write_vectored(&[IoSlice::new(error.as_bytes())]);
+        }
+    }
+}
