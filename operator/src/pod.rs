@@ -17,8 +17,9 @@ use crate::resource::{Restore, Spec, text};
 /// The user of the image.
 const USER: u32 = 65532;
 
-/// What a node needs beside twice its data. See `docs/sizing.md`.
-const BASE_MEMORY_BYTES: u64 = 200 << 20;
+/// What a node needs beside twice its data and its budget, and the least default of that budget.
+const BASE_MEMORY_BYTES: u64 = 72 << 20;
+const MIN_BUDGET_BYTES: u64 = 128 << 20;
 
 /// The template of a shard's StatefulSet.
 pub fn template(cluster: &Cluster<'_>, credentials: &Credentials, shard: ShardId, serves: bool) -> Value {
@@ -96,13 +97,22 @@ fn node(cluster: &Cluster<'_>, shard: ShardId) -> Value {
     pod
 }
 
+/// Solves the formula of `docs/sizing.md` for the default budget, which is a quarter of the data.
+fn max_memory(limit: u64) -> u64 {
+    let room = limit.saturating_sub(BASE_MEMORY_BYTES);
+    let beside_least_budget = room.saturating_sub(MIN_BUDGET_BYTES) / 2;
+    beside_least_budget.min(room / 9 * 4).max(limit / 8)
+}
+
 /// The keys that may change. They are arguments, not lines of the ConfigMap: a wrong one then
 /// reaches only the first pod of a rollout, and no old pod that restarts.
 fn settings(spec: &Spec) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
     if let Some(limit) = spec.resources.limits.get("memory").and_then(|limit| quantity::bytes(&text(limit))) {
-        let bytes = (limit.saturating_sub(BASE_MEMORY_BYTES) / 2).max(limit / 8);
-        settings.insert("max_memory".to_owned(), bytes.to_string());
+        // With another budget, the node solves the formula for the limit of its cgroup.
+        if !spec.settings.contains_key("memory_budget") {
+            settings.insert("max_memory".to_owned(), max_memory(limit).to_string());
+        }
     }
     if let Some(backups) = &spec.backups {
         settings.insert("backup_dir".to_owned(), "/backups".to_owned());
@@ -217,8 +227,16 @@ mod tests {
     use crate::objects::typed;
 
     #[test]
+    fn max_memory_is_that_of_the_table_in_the_manual() {
+        for limit in [128, 256, 512, 1024, 4096, 16_384] {
+            let row = format!("| {limit} | {} |", max_memory(limit << 20) >> 20);
+            assert!(include_str!("../../docs/sizing.md").contains(&row), "{row}");
+        }
+    }
+
+    #[test]
     fn max_memory_follows_the_memory_limit_unless_it_is_set() {
-        let mut spec = json!({"image": "kvserver", "resources": {"limits": {"memory": "2248Mi"}}});
+        let mut spec = json!({"image": "kvserver", "resources": {"limits": {"memory": "2376Mi"}}});
         assert_eq!(settings(&typed(spec.clone()))["max_memory"], (1_u64 << 30).to_string());
         spec["settings"] = json!({"max_memory": "5MiB"});
         assert_eq!(settings(&typed(spec))["max_memory"], "5MiB");

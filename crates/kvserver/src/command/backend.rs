@@ -316,7 +316,7 @@ pub trait Backend: Send + Sync + 'static {
 }
 
 /// The counts of one database.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, Eq)]
 #[non_exhaustive]
 pub struct DatabaseCounts {
     /// Keys, with those that have ended and were not removed yet.
@@ -325,17 +325,30 @@ pub struct DatabaseCounts {
     pub ending: u64,
     /// Bytes of keys and values.
     pub bytes: u64,
+    /// The memory of the records and values; 0 unless a store has counted it.
+    pub(crate) record_bytes: u64,
+    /// The memory of the indices of names and deadlines.
+    pub(crate) index_bytes: u64,
+}
+
+/// Equal states have equal counts, whatever memory they take.
+impl PartialEq for DatabaseCounts {
+    fn eq(&self, other: &DatabaseCounts) -> bool {
+        (self.keys, self.ending, self.bytes) == (other.keys, other.ending, other.bytes)
+    }
 }
 
 impl DatabaseCounts {
-    /// What a key takes beside its bytes and those of its value.
-    /// Measured with a million short keys.
+    /// About what a short key takes beside its bytes and those of its value.
     pub(crate) const KEY_BYTES: u64 = 32;
 
-    /// About how much memory the database takes. It depends on the state alone, so it is equal on
-    /// every node and falls as soon as keys are removed.
+    /// The memory that the database takes. It falls as soon as keys are removed, and may differ a
+    /// little between nodes. For counts that no store has made it is an estimate.
     pub fn memory_bytes(&self) -> u64 {
         const DEADLINE_BYTES: u64 = 24;
+        if self.record_bytes > 0 || self.keys == 0 {
+            return self.record_bytes + self.index_bytes;
+        }
         self.bytes + self.keys * Self::KEY_BYTES + self.ending * DEADLINE_BYTES
     }
 }

@@ -297,6 +297,10 @@ impl Config {
             return Err(ConfigError::Value { origin: assignments[&key].1.clone(), key, problem });
         }
         later.zones = zones;
+        let wants_no_limit = settings.max_memory == 0 && assignments.contains_key("max_memory");
+        if wants_no_limit && !assignments.contains_key("container_memory_percent") {
+            later.container_memory_percent = 0;
+        }
         settings.set_later(later);
         if settings.has_tls()
             && settings.tls_name.is_none()

@@ -14,6 +14,7 @@ use crate::clerk::Clerk;
 use crate::command::backend::Capacity;
 use crate::command::program::{Call, DATABASES};
 use crate::command::{DatabaseCounts, Limits, Program};
+use crate::keyspace::footprint::Footprint;
 use crate::keyspace::{RESERVED_DATABASE, is_hidden};
 use crate::slots::slot;
 use crate::value::Value;
@@ -34,6 +35,8 @@ const SET_BYTES: usize = 51;
 #[derive(Clone, Copy, Default)]
 pub(super) struct Size {
     bytes: usize,
+    /// See [`Value::tree_bytes`].
+    tree_bytes: Option<usize>,
     /// Of the string, or of the longest element, as `max_value_bytes` counts it.
     element: usize,
     /// Of the string, or of the longest record: what one command must carry.
@@ -42,12 +45,13 @@ pub(super) struct Size {
 
 impl Size {
     pub(super) fn of_string(bytes: usize) -> Size {
-        Size { bytes, element: bytes, record: bytes }
+        Size { bytes, tree_bytes: None, element: bytes, record: bytes }
     }
 
     pub(super) fn of(value: &Value) -> Size {
         let Value::Collection(all) = value else { return Size::of_string(value.len()) };
-        all.iter().fold(Size { bytes: value.len(), ..Size::default() }, |size, (field, value)| Size {
+        let whole = Size { bytes: value.len(), tree_bytes: value.tree_bytes(), ..Size::default() };
+        all.iter().fold(whole, |size, (field, value)| Size {
             element: size.element.max(field.len().max(value.len()).saturating_sub(RECORD_BYTES)),
             record: size.record.max(field.len() + value.len() + RECORD_BYTES),
             ..size
@@ -119,9 +123,10 @@ impl Preflight {
                 let slot = slot(key);
                 let owner = self.shards.iter_mut().find(|(shard, _)| shard.slots.contains(slot));
                 let counts = owner.map_or(&mut self.counts, |(_, counts)| counts);
-                counts.keys += 1;
-                counts.bytes += (key.len() + value.unwrap_or_default().bytes) as u64;
-                counts.ending += u64::from(!matches!(expiry, Expiry::Never));
+                let Size { bytes, tree_bytes, .. } = value.unwrap_or_default();
+                let footprint =
+                    Footprint { value_bytes: bytes, tree_bytes, has_ttl: !matches!(expiry, Expiry::Never) };
+                counts.record_bytes += footprint.bytes(0, key);
             }
         }
     }

@@ -1,13 +1,18 @@
 //! Eviction: the leader samples keys and logs their removal before a write that needs the room. So
 //! all nodes lose the same keys.
+//!
+//! As in Redis, each eviction draws five keys into a [`Pool`] of the best candidates so far, and
+//! takes the best. The `volatile-` policies draw from the index of the keys with a TTL.
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
 use crate::command::effect::Effect;
-use crate::command::position::POSITION_BITS;
+use crate::command::program::DATABASES;
 use crate::command::random;
 use crate::keyspace::Draft;
-use crate::keyspace::reserved::RESERVED_DATABASE;
+use crate::keyspace::database::Database;
 
 /// The name of the policy among the settings that the store keeps. Its value is a place in
 /// [`POLICIES`].
@@ -25,16 +30,23 @@ pub(crate) const POLICIES: [(&str, Option<Policy>); 8] = [
     ("volatile-ttl", Some(Policy { needs_ttl: true, order: Order::Deadline })),
 ];
 
-/// Keys of which the best one is evicted: Redis' default.
-const SAMPLES: u32 = 5;
+/// Keys that are drawn for each eviction, and the candidates that are kept: Redis' defaults.
+const SAMPLES: usize = 5;
+const POOL_KEYS: usize = 16;
 
-/// The search gives up after so many samples in a row without a key that may be evicted.
-const MAX_MISSES: usize = 2048;
+/// If so many draws give no key that may be evicted, the indices are searched.
+const MAX_DRAWS: usize = 64;
 
-/// Most keys that one entry evicts.
-const MAX_KEYS: usize = 16 << 10;
+/// An entry ends after so many evicted keys, or bytes of effects.
+const ENTRY_KEYS: usize = 1024;
+const ENTRY_BYTES: usize = 256 << 10;
 
-#[derive(Clone, Copy, Debug)]
+/// One of so many keys is evicted before its room is needed, up to so many bytes. Otherwise each
+/// write would be executed twice.
+const SPARE_SHARE: usize = 256;
+const MAX_SPARE_BYTES: u64 = 1 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Policy {
     needs_ttl: bool,
     order: Order,
@@ -54,60 +66,154 @@ impl Policy {
         matches!(self.order, Order::Idle | Order::Rare)
     }
 
-    /// Removes keys of about `bytes`, as far as there are any. Returns how many.
-    pub(super) fn evict(self, draft: &mut Draft<'_>, bytes: u64) -> usize {
-        let (mut freed, mut keys, mut misses) = (0, 0, 0);
-        while freed < bytes && keys < MAX_KEYS && misses < MAX_MISSES {
-            // The reserved keys may be most of all, and none of them is evicted.
-            let skips_reserved = misses % 2 == 1;
-            let Some(database) = self.database(draft, skips_reserved).or_else(|| self.database(draft, false))
-            else {
-                break;
-            };
-            draft.within(database, |draft| {
-                let Some((key, bytes)) = self.choose(draft) else { return misses += 1 };
-                draft.apply(Effect::Remove { database, key: key.clone() });
-                draft.notify(b'e', "evicted", &key);
-                (freed, keys, misses) = (freed + bytes, keys + 1, 0);
-            });
+    /// Returns a key with its rating, if it may be evicted.
+    fn rate(self, draft: &Draft<'_>, database: u8, key: Bytes) -> Option<Candidate> {
+        draft.pass_key();
+        if !draft.is_evictable(database, &key, self.needs_ttl) {
+            return None;
         }
-        keys
+        let (idle, count) = draft.usage().map_or((0, 0), |usage| usage.of(database, &key, draft.now()));
+        let used = draft.now().saturating_sub(idle);
+        let worth = match self.order {
+            Order::Idle => (0, used),
+            Order::Rare => (count, used),
+            Order::Random => (0, 0),
+            Order::Deadline => (0, draft.get_from(database, &key).map_or(0, |item| item.deadline)),
+        };
+        Some(Candidate { worth, database, key })
+    }
+}
+
+/// A key that may be evicted. The one with the least worth goes first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    worth: (u64, u64),
+    database: u8,
+    key: Bytes,
+}
+
+/// The best candidates of the samples so far, for one policy.
+pub(super) struct Pool {
+    pub(super) policy: Policy,
+    candidates: BTreeSet<Candidate>,
+}
+
+/// What one entry evicts.
+pub(super) struct Evicted {
+    pub(super) keys: usize,
+    /// The entry is full, so there may be more to evict.
+    pub(super) is_cut_short: bool,
+}
+
+impl Pool {
+    pub(super) fn new(policy: Policy) -> Pool {
+        Pool { policy, candidates: BTreeSet::new() }
     }
 
-    /// Chooses a database by its share of the keys.
-    fn database(self, draft: &Draft<'_>, skips_reserved: bool) -> Option<u8> {
-        let mut counts =
-            draft.stored_counts().map(|it| if self.needs_ttl { it.ending } else { it.keys } as usize);
-        if skips_reserved {
-            counts[usize::from(RESERVED_DATABASE)] = 0;
-        }
-        let mut chosen = random::below(counts.iter().sum::<usize>().max(1));
-        (0..).zip(counts).find_map(|(database, count)| match chosen.checked_sub(count) {
-            Some(rest) => {
-                chosen = rest;
-                None
+    /// Removes keys until there is room for `bytes`, as far as one entry takes them.
+    pub(super) fn evict(&mut self, draft: &mut Draft<'_>, bytes: u64) -> Evicted {
+        let mut population = Population::of(draft, self.policy);
+        let spare_keys = population.len() / SPARE_SHARE;
+        let spare_bytes = (draft.bounds().memory_bytes / SPARE_SHARE as u64).min(MAX_SPARE_BYTES);
+        // The entry has its own limit, and one key always fits.
+        let entry_bytes = ENTRY_BYTES.min(draft.bounds().effect_bytes / 4);
+        draft.allow_effects();
+        let mut keys = 0;
+        while keys < ENTRY_KEYS && draft.effect_bytes() < entry_bytes {
+            let wanted = if keys < spare_keys { bytes + spare_bytes } else { bytes };
+            let next =
+                if draft.excess_bytes(wanted) > 0 { self.choose(draft, &mut population) } else { None };
+            let Some(Candidate { database, key, .. }) = next else {
+                return Evicted { keys, is_cut_short: false };
+            };
+            let has_expired = draft.notifies(b'e') && draft.get_from(database, &key).is_none();
+            draft.apply(Effect::Remove { database, key: key.clone() });
+            if !has_expired {
+                draft.within(database, |draft| draft.notify(b'e', "evicted", &key));
             }
-            None => Some(database),
+            keys += 1;
+        }
+        Evicted { keys, is_cut_short: true }
+    }
+
+    fn choose(&mut self, draft: &Draft<'_>, population: &mut Population<'_>) -> Option<Candidate> {
+        let samples = if self.policy.order == Order::Random { 1 } else { SAMPLES };
+        let drawn = (0..MAX_DRAWS).filter_map(|_| population.draw(draft));
+        self.candidates.extend(drawn.take(samples));
+        let best = self.take_best(draft);
+        while self.candidates.len() > POOL_KEYS {
+            self.candidates.pop_last();
+        }
+        best.or_else(|| population.search(draft))
+    }
+
+    /// Skips the candidates that were used, changed or removed since they were drawn.
+    fn take_best(&mut self, draft: &Draft<'_>) -> Option<Candidate> {
+        std::iter::from_fn(|| self.candidates.pop_first()).find_map(|Candidate { worth, database, key }| {
+            self.policy.rate(draft, database, key).filter(|now| now.worth <= worth)
         })
     }
+}
 
-    /// Returns the best key of a sample, and the memory that it takes.
-    fn choose(self, draft: &Draft<'_>) -> Option<(Bytes, u64)> {
-        let mut page = draft.scan(random::any() >> (64 - POSITION_BITS), SAMPLES);
-        if page.next.is_none() {
-            page.keys.extend(draft.scan(0, SAMPLES).keys);
+/// The keys among which a policy chooses, and some that may not be evicted: removed ones, the
+/// server's own, and those of slots that move.
+struct Population<'a> {
+    policy: Policy,
+    /// Databases of the store, with their numbers and how many such keys they have.
+    stored: Vec<(u8, &'a Database, usize)>,
+    /// Further keys: at first those that pending entries have set.
+    listed: Vec<(u8, Bytes)>,
+}
+
+impl<'a> Population<'a> {
+    fn of(draft: &Draft<'a>, policy: Policy) -> Population<'a> {
+        let mut population = Population { policy, stored: Vec::new(), listed: Vec::new() };
+        for number in 0..DATABASES {
+            if let Some((database, counts)) = draft.stored_database(number) {
+                let keys = if policy.needs_ttl { counts.ending } else { counts.keys };
+                population.stored.extend((keys > 0).then_some((number, database, keys as usize)));
+            }
+            let pending = draft.unstored(number);
+            let pending =
+                pending.filter(|(_, item)| item.is_some_and(|it| it.deadline != 0 || !policy.needs_ttl));
+            population.listed.extend(pending.map(|(key, _)| (number, key.clone())));
         }
-        let rated = page.keys.into_iter().filter_map(|key| {
-            let item = draft.get(&key).filter(|item| item.deadline != 0 || !self.needs_ttl)?;
-            let (idle, count) = draft.usage_of(&key).unwrap_or_default();
-            let rating = match self.order {
-                Order::Idle => (0, idle),
-                Order::Rare => (!count, idle),
-                Order::Random => (0, random::any()),
-                Order::Deadline => (0, !item.deadline),
-            };
-            Some((rating, item.memory_bytes(draft.database(), &key), key))
-        });
-        rated.max_by_key(|(rating, ..)| *rating).map(|(_, bytes, key)| (key, bytes))
+        population
+    }
+
+    fn len(&self) -> usize {
+        self.listed.len() + self.stored.iter().map(|(_, _, keys)| keys).sum::<usize>()
+    }
+
+    /// Draws one key, and returns it if it may be evicted.
+    fn draw(&self, draft: &Draft<'_>) -> Option<Candidate> {
+        let mut place = random::below(self.len().max(1));
+        for &(number, database, keys) in &self.stored {
+            if place < keys {
+                return self.policy.rate(draft, number, database.sample(self.policy.needs_ttl)?);
+            }
+            place -= keys;
+        }
+        let (number, key) = self.listed.get(place)?;
+        // The pool must not keep the request in memory that the key is a part of.
+        self.policy.rate(draft, *number, Bytes::copy_from_slice(key))
+    }
+
+    /// Finds a key that may be evicted, however rare they are. It lists enough of them for one
+    /// entry, so further draws succeed.
+    fn search(&mut self, draft: &Draft<'_>) -> Option<Candidate> {
+        let needs_ttl = self.policy.needs_ttl;
+        self.listed.retain(|(number, key)| draft.is_evictable(*number, key, needs_ttl));
+        for (number, database, _) in std::mem::take(&mut self.stored) {
+            database.visit_names(needs_ttl, |key| {
+                draft.pass_key();
+                let key = Bytes::copy_from_slice(key);
+                if draft.is_evictable(number, &key, needs_ttl) {
+                    self.listed.push((number, key));
+                }
+                self.listed.len() < ENTRY_KEYS
+            });
+        }
+        self.listed.iter().filter_map(|(number, key)| self.policy.rate(draft, *number, key.clone())).min()
     }
 }

@@ -5,6 +5,10 @@
 //! [`Pending`]. Rounds that build on each other are a chain. The log takes a chain's entries only
 //! at the indices that the executor has assumed. If it refuses one, it refuses the rest, and a new
 //! chain begins on the applied state.
+//!
+//! When the pending entries have allocated their share of the budget, the executor waits for apply.
+
+mod room;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,12 +31,13 @@ use crate::command::effect::Effect;
 use crate::command::events::{EVENTS_SETTING, Events};
 use crate::command::since::{EFFECTS_SINCE, KEPT_REPLIES_SINCE, TYPES_SINCE};
 use crate::command::stop::Stop;
-use crate::command::{DatabaseCounts, KvError, Origin, Program, Refusal};
+use crate::command::{KvError, Origin, Program, Refusal};
 use crate::keyspace::draft::MAX_WORK;
 use crate::keyspace::{Audience, Bounds, Draft, Pending, Usage};
 use crate::machine::KvMachine;
 use crate::tunable::Tunable;
 use crate::{legacy, redis, runtime};
+use room::Room;
 
 /// Most jobs of one round.
 const ROUND_JOBS: Tunable = Tunable::new(1024, &[1024, 2]);
@@ -48,9 +53,6 @@ const PAUSE: Duration = Duration::from_micros(500);
 
 /// An idle executor frees the applied changes after this time.
 const IDLE: Duration = Duration::from_millis(200);
-
-/// Entries that evict keys for one operation, at most.
-const EVICTIONS: usize = 16;
 
 /// The next blocked client is served if the log has room for so many bytes.
 const SERVING_BYTES: usize = 1 << 20;
@@ -73,6 +75,7 @@ struct Executor<'a> {
     rounds: Sender<Executed>,
     chain: Option<Chain>,
     chains: u64,
+    room: Room,
     /// Memory for the entry that is being made.
     entry: Vec<u8>,
     /// The blocked clients and the subscribers of all nodes, and the term and the version of the
@@ -85,8 +88,15 @@ pub(super) fn run(group: &Group) {
     let ((rounds, executed), queue) = (channel::bounded(MAX_WAITING), &group.queue);
     let has_failed = Arc::clone(&group.has_failed);
     runtime::beside_executor().name("replier").spawn(move || answer_rounds(&executed, &has_failed)).detach();
-    let mut executor =
-        Executor { group, rounds, chain: None, chains: 0, entry: Vec::new(), clients: Default::default() };
+    let mut executor = Executor {
+        group,
+        rounds,
+        chain: None,
+        chains: 0,
+        room: Room::default(),
+        entry: Vec::new(),
+        clients: Default::default(),
+    };
     let mut taken = Vec::new();
     loop {
         let received = match &executor.chain {
@@ -98,12 +108,14 @@ pub(super) fn run(group: &Group) {
             Err(RecvTimeoutError::Timeout) => executor.rest(),
             Err(RecvTimeoutError::Closed) => return,
         }
+        let is_idle = taken.is_empty();
         let mut jobs = Jobs::from_iter(taken.drain(..));
         while let Some(deadline) = jobs.iter().map(|job| job.head().deadline).max() {
             if let Err(error) = executor.round(&mut jobs, deadline) {
                 jobs.drain(..).for_each(|job| job.finish(Err(Failure::Final(error.clone()))));
             }
         }
+        executor.continue_eviction(is_idle);
     }
 }
 
@@ -144,11 +156,11 @@ impl Executor<'_> {
             let (presence, audience, _) = &mut self.clients;
             let events = group.store.view().setting(EVENTS_SETTING).filter(|_| version >= TYPES_SINCE);
             audience.events = Events(events.unwrap_or(0) as u16);
-            let policy = group.policy().filter(|_| version >= TYPES_SINCE);
-            if policy.is_some_and(Policy::needs_usage) {
+            self.room.begin(group, version);
+            if self.room.policy().is_some_and(Policy::needs_usage) {
                 group.usage.get_or_init(|| Usage::new(now));
             }
-            let bounds = Bounds { memory_bytes: group.memory_limit(), ..group.config.bounds };
+            let bounds = Bounds { memory_bytes: self.room.limit, ..group.config.bounds };
             let (full_disk, entry_bytes) =
                 (group.host.full_disk(), group.replica().config().max_command_bytes);
             let needs_lua = jobs.iter().any(|job| job.head().needs_lua);
@@ -172,6 +184,8 @@ impl Executor<'_> {
                     entries: Vec::new(),
                     shared: Vec::new(),
                     bytes: 0,
+                    budget: &group.store.budget,
+                    allocated: 0,
                 };
                 let full_disk = full_disk.as_deref();
                 Round {
@@ -179,7 +193,7 @@ impl Executor<'_> {
                     output,
                     group,
                     presence,
-                    policy,
+                    room: &mut self.room,
                     version,
                     full_disk,
                     entry_bytes,
@@ -200,6 +214,7 @@ impl Executor<'_> {
     /// Returns a chain on which the job with `head` can be executed.
     fn ready_chain(&mut self, head: &Head, version: u16, deadline: Instant) -> Result<Chain, KvError> {
         let (replica, store) = (self.group.replica(), &self.group.store);
+        let most_pending = store.budget.share();
         loop {
             let term = self.group.leading_term()?;
             self.chain.take_if(|chain| chain.appender.is_broken() || chain.appender.next().term != term);
@@ -208,8 +223,11 @@ impl Executor<'_> {
                     chain.is_guess =
                         chain.is_guess && store.summary().applied_index + 1 < chain.appender.next().index;
                     let serving_bytes = if self.clients.0.has_ready() { SERVING_BYTES } else { 0 };
-                    let has_room =
-                        chain.appender.has_room(head.operations, head.payload_bytes + serving_bytes);
+                    if chain.pending.allocated_bytes() >= most_pending {
+                        chain.pending.advance(store.view().published());
+                    }
+                    let has_room = chain.pending.allocated_bytes() < most_pending
+                        && chain.appender.has_room(head.operations, head.payload_bytes + serving_bytes);
                     if has_room && (!chain.is_guess || builds_on_guess(head.is_opaque, version)) {
                         return Ok(self.chain.take().expect("it is there"));
                     }
@@ -274,7 +292,7 @@ pub(super) struct Round<'a> {
     output: Output<'a>,
     group: &'a Group,
     presence: &'a mut Presence,
-    policy: Option<Policy>,
+    room: &'a mut Room,
     version: u16,
     full_disk: Option<&'a str>,
     /// The longest entry.
@@ -314,9 +332,13 @@ impl Round<'_> {
         self.output.flush();
     }
 
-    /// Whether an operation may see the pending changes, and overtakes no blocked client.
+    /// Whether an operation may see the pending changes, overtakes no blocked client, and need not
+    /// wait for apply or for eviction.
     pub(super) fn takes(&self, is_opaque: bool) -> bool {
-        (!*self.is_guess || builds_on_guess(is_opaque, self.version)) && !self.presence.has_ready()
+        (!*self.is_guess || builds_on_guess(is_opaque, self.version))
+            && !self.presence.has_ready()
+            && self.draft.pending_bytes() < self.budget().share()
+            && !self.room.is_behind
     }
 
     /// Prefetches the keys of `operations` if the last operation has read the store: a pipeline
@@ -356,15 +378,18 @@ impl Round<'_> {
         head: &Head,
         unlogged: &[Answer<T>],
     ) -> (Answer<T>, Appended) {
-        let (mut needed, mut evictions) = (DatabaseCounts::KEY_BYTES, 0);
+        let mut may_evict = self.room.policy().is_some();
+        if may_evict {
+            self.evict_excess();
+        }
+        let mut is_repeated = false;
         let result = loop {
-            while evictions < EVICTIONS && self.evict(needed) {
-                evictions += 1;
-            }
-            let may_evict = self.policy.is_some() && needed == DatabaseCounts::KEY_BYTES;
             match self.attempt(operation, head, unlogged, may_evict) {
                 Ok(result) => break result,
-                Err(Postponed::ForMemory(bytes)) => needed += bytes,
+                Err(Postponed::ForMemory(bytes)) => {
+                    may_evict = self.make_room(bytes, is_repeated);
+                    is_repeated = true;
+                }
                 Err(Postponed::ForClients) => self.serve_clients(head.origin.ticket),
             }
         };
@@ -372,26 +397,6 @@ impl Round<'_> {
             self.serve_clients(head.origin.ticket);
         }
         result
-    }
-
-    /// Makes room for `bytes`, if the policy allows that. Returns whether it has evicted keys.
-    fn evict(&mut self, bytes: u64) -> bool {
-        let Some(policy) = self.policy else { return false };
-        let (draft, limit) = (&mut self.draft, self.group.memory_limit());
-        draft.begin(self.output.next_index());
-        let excess = draft.excess_bytes(bytes);
-        // Some more, or each write would be executed twice.
-        let keys = if excess > 0 && bytes <= limit {
-            policy.evict(draft, excess + (limit / 256).min(1 << 20))
-        } else {
-            0
-        };
-        let has_evicted = keys > 0 && draft.take_stop().is_none();
-        if has_evicted {
-            self.group.evicted.fetch_add(keys as u64, Ordering::Relaxed);
-            self.append(None, || false);
-        }
-        has_evicted
     }
 
     /// Serves the blocked clients whose keys have changed, as far as the log has room.
@@ -415,6 +420,7 @@ impl Round<'_> {
             self.presence.note_changes(&self.draft, only_consumes());
         }
         self.draft.last_slot().into_iter().for_each(|slot| self.group.load.note(slot));
+        self.output.allocated += self.draft.changes().allocated;
         self.draft.seal();
         *self.time = self.draft.time();
         place
@@ -523,6 +529,9 @@ struct Output<'a> {
     entries: Vec<Result<Bytes, usize>>,
     shared: Vec<u8>,
     bytes: usize,
+    budget: &'a Arc<Budget>,
+    /// What the drafts of the entries have allocated.
+    allocated: usize,
 }
 
 impl Output<'_> {
@@ -565,7 +574,8 @@ impl Output<'_> {
         self.bytes = 0;
         let appending = (!entries.is_empty()).then(|| self.appender.append(entries, deadline));
         let (jobs, term) = (std::mem::take(&mut self.jobs), self.appender.next().term);
+        let drafts = self.budget.charge(Part::Drafts).of(std::mem::take(&mut self.allocated));
         // Without a replier the node stops, and the clients learn that.
-        let _ = self.rounds.send(Executed { jobs, appending, chain: self.chain, term });
+        let _ = self.rounds.send(Executed { jobs, appending, drafts, chain: self.chain, term });
     }
 }

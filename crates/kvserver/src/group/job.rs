@@ -210,6 +210,8 @@ pub(super) struct Executed {
     pub(super) jobs: Vec<Box<dyn Task>>,
     /// Their entries, if they have any.
     pub(super) appending: Option<Appending<Outcome>>,
+    /// Their changes count against the budget until they are applied.
+    pub(super) drafts: Charge,
     /// Rounds with the same number build on each other.
     pub(super) chain: u64,
     pub(super) term: Term,
@@ -218,13 +220,14 @@ pub(super) struct Executed {
 /// Answers the jobs of each round when its entries are applied, in order, until the executor ends.
 pub(super) fn answer_rounds(rounds: &Receiver<Executed>, has_failed: &AtomicBool) {
     let mut failed_chain = None;
-    while let Ok(Executed { jobs, appending, chain, term }) = rounds.recv() {
+    while let Ok(Executed { jobs, appending, drafts, chain, term }) = rounds.recv() {
         #[cfg(test)]
         if super::tests::REPLIES_EARLY.get() {
             jobs.into_iter().for_each(|job| job.finish(Ok(End::Committed(&[]))));
             continue;
         }
         let outcomes = appending.map(Appending::wait);
+        drop(drafts);
         let end = match &outcomes {
             Some(Ok(outcomes)) => Ok(End::Committed(outcomes)),
             Some(Err(ProposeError::Overloaded)) => Err(Failure::Again),

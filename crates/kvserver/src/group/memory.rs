@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use super::Group;
 use super::eviction::{POLICIES, POLICY_SETTING, Policy};
 use crate::command::DatabaseCounts;
+use crate::command::since::TYPES_SINCE;
 
 /// The name of the limit among the settings that the store keeps.
 pub(crate) const MEMORY_SETTING: &str = "maxmemory";
@@ -30,6 +31,11 @@ impl Group {
     /// `None` if nothing is evicted.
     pub(super) fn policy(&self) -> Option<Policy> {
         POLICIES.get(self.store.view().setting(POLICY_SETTING)? as usize)?.1
+    }
+
+    /// The same for members that understand `version`.
+    pub(super) fn policy_at(&self, version: u16) -> Option<Policy> {
+        self.policy().filter(|_| version >= TYPES_SINCE)
     }
 
     pub(crate) fn evicts(&self) -> bool {

@@ -260,6 +260,8 @@ fn begins_with(call: &Call, commands: &[&str], subcommand: &str) -> bool {
 pub(super) enum Chore {
     /// Gives the log the time.
     Time,
+    /// Does nothing itself: keys are evicted before each operation.
+    Evict,
     /// Keeps the texts of scripts that have only read.
     Keep(Vec<(String, Bytes)>),
     /// See [`Presence::tick`]. The connections to the `lost` members are broken.
@@ -298,6 +300,7 @@ impl Operation for Chore {
                 return Err(KvError::refused(Refusal::Skipped));
             }
             Chore::Time => draft.log_time(),
+            Chore::Evict => {}
             Chore::Keep(texts) => context.texts.clone_from(texts),
             Chore::Tick { round_trip, lost } => {
                 context.presence.as_mut().expect("a chore writes").tick(draft, *round_trip, lost);

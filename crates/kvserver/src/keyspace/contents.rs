@@ -61,12 +61,6 @@ impl Item {
         Item { value: Value::String(value), deadline: 0 }
     }
 
-    /// What it adds to [`DatabaseCounts::memory_bytes`] under a key.
-    pub(crate) fn memory_bytes(&self, database: u8, key: &[u8]) -> u64 {
-        let bytes = reserved::counted_bytes(database, key, self.value.len());
-        DatabaseCounts { keys: 1, ending: u64::from(self.deadline != 0), bytes }.memory_bytes()
-    }
-
     pub(crate) fn has_ended(&self, time: u64) -> bool {
         self.deadline != 0 && self.deadline <= time
     }
@@ -388,7 +382,7 @@ impl View {
         self.contents.horizon().revision < self.published()
     }
 
-    /// About how much memory the keys and values take. Equal on every node at equal revisions.
+    /// The memory of the keys and values, see [`footprint`](super::footprint).
     pub(crate) fn memory_bytes(&self) -> u64 {
         self.contents.memory_bytes.load(Ordering::Relaxed)
     }

@@ -19,7 +19,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 
-use super::contents::Datum;
+use super::contents::{Datum, Item};
+use super::deadlines::{self, Due};
+use super::footprint::Footprint;
 use super::keyset::{KeySet, Sorter};
 use super::page::{Held, HeldValue, Version};
 use super::past::Past;
@@ -58,6 +60,8 @@ pub(crate) struct Database {
     past: Past,
     /// All keys in ascending order.
     keys: KeySet,
+    /// The entries that [`Deadlines`](deadlines::Deadlines) has for the keys with a TTL.
+    volatile: Spin<Arc<KeySet>>,
     /// The newest revision that has removed all keys at once. Versions before it are removed later,
     /// see [`Database::sweep`].
     emptied: AtomicU64,
@@ -78,11 +82,27 @@ pub(crate) struct Replaced {
 /// What a key adds to the counts and the hash of its database.
 pub(crate) struct Share {
     pub(crate) bytes: u64,
+    /// See [`Footprint::bytes`].
+    pub(crate) memory_bytes: u64,
     pub(crate) deadline: u64,
-    /// See [`HeldValue::due`].
-    pub(crate) due: u64,
-    pub(crate) is_collection: bool,
+    pub(crate) due: Due,
     pub(crate) hash: u64,
+}
+
+/// A replaced value that a reader may still need.
+#[derive(Clone, Debug)]
+pub(crate) struct Retained {
+    pub(crate) key: Arc<[u8]>,
+    pub(crate) revision: u64,
+    pub(crate) replaced_at: u64,
+}
+
+/// What one step through an emptied database has done.
+#[derive(Default)]
+pub(crate) struct Swept {
+    /// The hash to go on from; `None` at the end.
+    pub(crate) next: Option<u64>,
+    pub(crate) freed_bytes: u64,
 }
 
 /// The keys that [`Database::load`] has added, until [`Database::end_load`].
@@ -121,6 +141,7 @@ impl Database {
             recent: Recent::new(),
             past: Past::new(),
             keys: KeySet::new(),
+            volatile: Spin::new(Arc::new(KeySet::new())),
             emptied: AtomicU64::new(0),
             emptied_before: Spin::new(Vec::new()),
             passed: Spin::default(),
@@ -130,6 +151,40 @@ impl Database {
     /// Versions in memory.
     pub(crate) fn versions(&self) -> usize {
         self.newest.len() + self.recent.len() + self.past.len()
+    }
+
+    /// The share that `live` keys have in the index of names. It also has removed ones for a while.
+    pub(crate) fn index_bytes(&self, live: u64) -> u64 {
+        let all = (self.newest.len() as u64).max(live).max(1);
+        (u128::from(self.keys.memory_bytes()) * u128::from(live) / u128::from(all)) as u64
+    }
+
+    /// The memory of the replaced versions that readers still need.
+    pub(crate) fn past_bytes(&self) -> u64 {
+        self.past.memory_bytes() as u64
+    }
+
+    pub(super) fn set_volatile(&self, entries: Arc<KeySet>) {
+        self.volatile.lock(|volatile| *volatile = entries);
+    }
+
+    /// Returns a random one of all keys, or of those with a TTL. It may have changed or be gone.
+    /// The caller has a pin, so that the index is not [discarded](deadlines::Deadlines::discard).
+    pub(crate) fn sample(&self, needs_ttl: bool) -> Option<Bytes> {
+        if !needs_ttl {
+            return self.keys.sample().map(Bytes::from);
+        }
+        let entry = self.volatile.lock(|entries| Arc::clone(entries)).sample()?;
+        Some(Bytes::copy_from_slice(deadlines::parts(&entry).1))
+    }
+
+    /// Calls `visit` for each key that [`Database::sample`] may return, until it returns false.
+    pub(crate) fn visit_names(&self, needs_ttl: bool, mut visit: impl FnMut(&[u8]) -> bool) {
+        if !needs_ttl {
+            return self.keys.visit(Bound::Unbounded, visit);
+        }
+        let entries = self.volatile.lock(|entries| Arc::clone(entries));
+        entries.visit(Bound::Unbounded, |entry| visit(deadlines::parts(entry).1));
     }
 
     /// The last revision until `at` that has removed all keys: older versions are gone then.
@@ -174,9 +229,15 @@ impl Database {
         (revision >= self.emptied(at)).then(|| read(revision, string))
     }
 
-    /// The first deadline of a key and its fields now; 0 if there is none.
-    pub(crate) fn due(&self, key: &[u8]) -> u64 {
-        self.read(hash(key), key, u64::MAX, |_, held| held.due()).unwrap_or(0)
+    /// The first deadline of a key and its fields now.
+    pub(crate) fn due(&self, key: &[u8]) -> Due {
+        let due = |_, held: HeldValue<'_>| Due { time: held.due(), has_ttl: held.deadline != 0 };
+        self.read(hash(key), key, u64::MAX, due).unwrap_or_default()
+    }
+
+    /// The sizes of what a key holds at a revision, without a copy of it.
+    pub(crate) fn footprint(&self, key: &[u8], at: u64) -> Option<Footprint> {
+        self.read(hash(key), key, at, |_, held| held.footprint())
     }
 
     /// What a key holds at a revision, with the revision that has set it.
@@ -289,8 +350,8 @@ impl Database {
     }
 
     /// Removes the recent versions. Those that a reader may need move to the past. `moved` is
-    /// called for each value among them, with its revision and the one that has replaced it.
-    pub(crate) fn settle(&self, horizon: &Horizon, mut moved: impl FnMut(Arc<[u8]>, u64, u64)) {
+    /// called for each value among them.
+    pub(crate) fn settle(&self, horizon: &Horizon, mut moved: impl FnMut(Retained)) {
         if self.recent.len() == 0 {
             return;
         }
@@ -299,12 +360,19 @@ impl Database {
         for place in self.recent.needed(|hash| others.as_ref().filter(|_| hash < passed).unwrap_or(horizon)) {
             let Moved { hash, key, version, replaced_at } = self.recent.copy(place);
             let (revision, is_value) = (version.0, version.1.is_some());
-            self.past.insert(hash, Arc::clone(&key), version);
+            let bytes = version.1.as_ref().map_or(0, |old| self.unshared_bytes(&key, &old.item));
+            self.past.insert(hash, Arc::clone(&key), version, bytes);
             if is_value {
-                moved(key, revision, replaced_at);
+                moved(Retained { key, revision, replaced_at });
             }
         }
         self.recent.clear();
+    }
+
+    /// The memory that a replaced value certainly does not share with the present one.
+    fn unshared_bytes(&self, key: &[u8], old: &Item) -> usize {
+        let Some(tree_bytes) = old.value.tree_bytes() else { return old.value.len() };
+        tree_bytes.saturating_sub(self.footprint(key, u64::MAX).and_then(|new| new.tree_bytes).unwrap_or(0))
     }
 
     /// Adds a key of a snapshot to a database that has no other keys. False if it comes twice. Keys
@@ -345,26 +413,53 @@ impl Database {
     }
 
     /// Removes keys that were set before `before`, the revision that has emptied the database: no
-    /// reader can see them any more. Looks at `limit` keys from a hash on and gives the hash to go
-    /// on from; `None` at the end.
-    pub(crate) fn sweep(&self, from: u64, before: u64, limit: usize) -> Option<u64> {
-        let (mut left, mut next, mut old) = (limit, None, Vec::new());
-        self.newest.visit(from, |hash, key, Held { revision, .. }| {
-            if left == 0 {
-                next = Some(hash);
-                return false;
-            }
-            left -= 1;
-            if revision < before {
-                old.push((Bytes::copy_from_slice(key), revision));
-            }
-            true
-        });
+    /// reader can see them any more. Looks at `limit` keys from a hash on.
+    pub(crate) fn sweep(&self, from: u64, before: u64, limit: usize) -> Swept {
+        let (old, swept) = self.select(from, limit, |held| held.revision < before);
         for (key, revision) in old {
             self.newest.remove(hash(&key), &key, revision);
             self.keys.remove(&key);
         }
-        next
+        swept
+    }
+
+    /// The same while a pin is older than the last flush: frees the flushed values that no reader
+    /// sees. Their records stay, because they lead to older versions.
+    pub(crate) fn sweep_values(&self, from: u64, horizon: &Horizon, limit: usize) -> Swept {
+        let emptied = self.emptied(u64::MAX);
+        let (old, swept) = self.select(from, limit, |Held { revision, string }| {
+            revision < emptied && !horizon.sees(revision, emptied) && string.is_some_and(|it| it.bytes() > 0)
+        });
+        for (key, revision) in old {
+            let empty = Datum { item: Item::lasting(Bytes::new()), hash: None };
+            self.newest.put(hash(&key), &key, (revision, Some(empty)), |_| ());
+        }
+        swept
+    }
+
+    /// Returns the keys and revisions that `is_dead` chooses among `limit` records from a hash on.
+    fn select(
+        &self,
+        from: u64,
+        limit: usize,
+        is_dead: impl Fn(Held<'_>) -> bool,
+    ) -> (Vec<(Bytes, u64)>, Swept) {
+        let mut left = limit;
+        let mut dead = Vec::new();
+        let mut swept = Swept::default();
+        self.newest.visit(from, |hash, key, held| {
+            if left == 0 {
+                swept.next = Some(hash);
+                return false;
+            }
+            left -= 1;
+            if is_dead(held) {
+                swept.freed_bytes += held.string.map_or(0, |value| value.footprint().bytes(0, key));
+                dead.push((Bytes::copy_from_slice(key), held.revision));
+            }
+            true
+        });
+        (dead, swept)
     }
 
     /// A page of about `limit` keys in the order of their positions, from `position` on. `exists`

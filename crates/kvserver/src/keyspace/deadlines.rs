@@ -5,6 +5,7 @@
 //! keys in the order of their deadlines and names, which is part of the state machine.
 
 use std::ops::Bound;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -21,11 +22,23 @@ const TURN_ENTRIES: usize = 4096;
 /// A time in milliseconds since 1970, and a key.
 type Entry = SmallVec<[u8; 128]>;
 
+/// When a key is to be looked at.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Due {
+    /// See [`HeldValue::due`](super::page::HeldValue::due).
+    pub(crate) time: u64,
+    /// Whether the key has a deadline of its own.
+    pub(crate) has_ttl: bool,
+}
+
 /// # Invariants
-/// Each key with a [deadline](super::page::HeldValue::due) has an entry that is not later.
+/// Each key that is [`Due`] has an entry that is not later, in the set of its kind.
 #[derive(Debug)]
 pub(crate) struct Deadlines {
-    entries: KeySet,
+    /// The keys with a TTL. Eviction samples them, see [`Database::sample`].
+    with_ttl: Arc<KeySet>,
+    /// The hashes of which only fields expire.
+    without_ttl: KeySet,
     /// The time of the first entry; `u64::MAX` if there is none.
     first: u64,
     /// How many entries [`Deadlines::tidy`] is to check, and the last one that it has.
@@ -33,19 +46,17 @@ pub(crate) struct Deadlines {
     checked: Entry,
 }
 
-impl Default for Deadlines {
-    fn default() -> Deadlines {
-        Deadlines { entries: KeySet::new(), first: u64::MAX, checks: 0, checked: Entry::new() }
-    }
+/// Keys with their deadlines in any order, for [`Deadlines::fill`].
+#[derive(Default)]
+pub(crate) struct Expiring {
+    with_ttl: Sorter,
+    without_ttl: Sorter,
 }
 
-/// Keys with their deadlines in any order, for [`Deadlines::of`].
-#[derive(Default)]
-pub(crate) struct Expiring(Sorter);
-
 impl Expiring {
-    pub(crate) fn push(&mut self, deadline: u64, key: &[u8]) {
-        self.0.push(&entry(deadline, key));
+    pub(crate) fn push(&mut self, due: Due, key: &[u8]) {
+        let keys = if due.has_ttl { &mut self.with_ttl } else { &mut self.without_ttl };
+        keys.push(&entry(due.time, key));
     }
 }
 
@@ -55,30 +66,44 @@ fn entry(time: u64, key: &[u8]) -> Entry {
     entry
 }
 
-fn parts(entry: &[u8]) -> (u64, &[u8]) {
+pub(super) fn parts(entry: &[u8]) -> (u64, &[u8]) {
     let (time, key) = entry.split_first_chunk().expect("a time stands before each key");
     (u64::from_be_bytes(*time), key)
 }
 
 impl Deadlines {
-    pub(crate) fn of(Expiring(keys): Expiring) -> Deadlines {
-        let mut deadlines = Deadlines::default();
-        deadlines.entries.fill(keys.finish());
-        deadlines.find_first();
-        deadlines
+    /// No deadlines, in place of those that `database` has had.
+    pub(crate) fn new(database: &Database) -> Deadlines {
+        let with_ttl = Arc::new(KeySet::new());
+        database.set_volatile(Arc::clone(&with_ttl));
+        Deadlines { with_ttl, without_ttl: KeySet::new(), first: u64::MAX, checks: 0, checked: Entry::new() }
     }
 
-    /// Notes that the deadline of a key has changed. 0 is none.
-    pub(crate) fn change(&mut self, key: &[u8], old: u64, new: u64) {
-        if old != 0 && new >= old {
+    /// Sets the keys, of which it has none yet.
+    pub(crate) fn fill(&mut self, keys: Expiring) {
+        self.with_ttl.fill(keys.with_ttl.finish());
+        self.without_ttl.fill(keys.without_ttl.finish());
+        self.find_first();
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.first == u64::MAX
+    }
+
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        if self.is_empty() { 0 } else { self.with_ttl.memory_bytes() + self.without_ttl.memory_bytes() }
+    }
+
+    /// Notes that the deadline of a key has changed.
+    pub(crate) fn change(&mut self, key: &[u8], old: Due, new: Due) {
+        if old.time != 0 && new.time >= old.time && new.has_ttl == old.has_ttl {
             return;
         }
-        if old != 0 && !self.remove(old, key) {
+        if old.time != 0 && !self.remove(old.time, key) {
             self.checks += CHECKS_PER_ORPHAN;
         }
-        if new != 0 {
-            self.entries.insert(&entry(new, key));
-            self.first = self.first.min(new);
+        if new.time != 0 {
+            self.insert(new, key);
         }
     }
 
@@ -118,24 +143,31 @@ impl Deadlines {
     /// Frees the memory of about `keys` keys. After this the rest can only be freed. False at the
     /// end.
     pub(crate) fn discard(&mut self, keys: usize) -> bool {
-        self.entries.discard(keys)
+        self.with_ttl.discard(keys) || self.without_ttl.discard(keys)
     }
 
     /// Returns whether an entry has the deadline of its key, and otherwise moves or removes it.
     fn check(&mut self, filed: &[u8], database: &Database) -> bool {
         let (time, key) = parts(filed);
         let due = database.due(key);
-        if due > time {
-            self.entries.insert(&entry(due, key));
+        if due.time > time {
+            self.insert(due, key);
         }
-        if due != time {
+        if due.time != time {
             self.remove(time, key);
         }
-        due == time
+        due.time == time
+    }
+
+    fn insert(&mut self, due: Due, key: &[u8]) {
+        let keys = if due.has_ttl { &*self.with_ttl } else { &self.without_ttl };
+        keys.insert(&entry(due.time, key));
+        self.first = self.first.min(due.time);
     }
 
     fn remove(&mut self, time: u64, key: &[u8]) -> bool {
-        let is_removed = self.entries.remove(&entry(time, key));
+        let entry = entry(time, key);
+        let is_removed = self.with_ttl.remove(&entry) || self.without_ttl.remove(&entry);
         if is_removed && time == self.first {
             self.find_first();
         }
@@ -147,12 +179,19 @@ impl Deadlines {
     }
 
     fn after(&self, entry: &[u8]) -> Option<Entry> {
-        let mut found = None;
-        self.entries.visit(Bound::Excluded(entry), |next| {
-            found = Some(Entry::from_slice(next));
-            false
-        });
-        found
+        let next_in = |keys: &KeySet| {
+            let mut found = None;
+            keys.visit(Bound::Excluded(entry), |next| {
+                found = Some(Entry::from_slice(next));
+                false
+            });
+            found
+        };
+        [&*self.with_ttl, &self.without_ttl]
+            .into_iter()
+            .filter(|keys| keys.len() > 0)
+            .filter_map(next_in)
+            .min()
     }
 
     #[cfg(test)]

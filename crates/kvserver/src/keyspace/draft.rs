@@ -12,6 +12,7 @@
 mod changed;
 mod held;
 mod listing;
+mod memory;
 mod meter;
 mod slots;
 mod values;
@@ -87,6 +88,8 @@ pub(crate) struct Changes {
     /// A bit for each database of which nothing stays but what is in `keys`.
     emptied: u16,
     pub(crate) remembered: Option<Box<(Session, Outcome)>>,
+    /// About the bytes that were allocated for them, also for values that were replaced again.
+    pub(crate) allocated: usize,
     /// Only in the state machine.
     pub(crate) notices: Vec<Notice>,
 }
@@ -134,6 +137,8 @@ struct Writer<'a> {
     entry: &'a mut Vec<u8>,
     /// Where its effects begin.
     start: usize,
+    /// The memory of the store.
+    stored_bytes: i64,
     /// What the entry adds to the memory of the store. Counted only with a limit on memory.
     growth: Growth,
     /// See [`Draft::adds_data`].
@@ -203,6 +208,7 @@ impl<'a> Draft<'a> {
             audience: None,
             entry,
             start: 0,
+            stored_bytes: self.counts.iter().map(DatabaseCounts::memory_bytes).sum::<u64>().cast_signed(),
             growth: Growth::new(),
             adds_data: false,
             is_claimed: false,
@@ -280,6 +286,7 @@ impl<'a> Draft<'a> {
     /// Drops all changes of the entry.
     pub(crate) fn undo(&mut self) {
         self.changes.keys.clear();
+        self.changes.allocated = 0;
         (self.changes.emptied, self.changes.remembered) = (0, None);
         *self.by_position.get_mut() = None;
         if let Some(writer) = &mut self.writer {
@@ -306,6 +313,7 @@ impl<'a> Draft<'a> {
     /// Ends the entry: later ones see its changes.
     pub(crate) fn seal(&mut self) {
         let writer = self.writer.as_mut().expect("only the executor makes entries");
+        self.changes.allocated += writer.entry.len();
         writer.pending.add(self.index, &mut self.changes, &writer.growth);
         self.logged_time = self.time;
     }
@@ -537,24 +545,15 @@ impl<'a> Draft<'a> {
         if let Some(by_position) = self.by_position.get_mut().as_mut().filter(|_| item.is_some()) {
             by_position.insert(database, &key);
         }
-        let item = item.and_then(|item| item.at(self.time));
-        if self.counts_memory() {
-            let bytes = |item: &Item| item.memory_bytes(database, &key) as i64;
-            self.grow(
-                database,
-                item.as_ref().map_or(0, bytes) - self.get_from(database, &key).as_ref().map_or(0, bytes),
-            );
-        }
+        let mut item = item.and_then(|item| item.at(self.time));
+        self.count_change(database, &key, item.as_mut());
         self.changes.keys.insert(database, key, item);
     }
 
     fn empty(&mut self, database: u8) {
         self.count_work(self.changes.keys.len() * CHANGE_WORK);
         let kept = self.reserved(database);
-        if self.counts_memory() {
-            let kept: u64 = kept.iter().map(|(key, item)| item.memory_bytes(database, key)).sum();
-            self.grow(database, kept as i64 - self.memory_bytes(database));
-        }
+        self.count_flush(database, &kept);
         // They stay as removals, for clients that watch them.
         self.changes.keys.empty(database, self.is_old());
         self.changes.emptied |= 1 << database;

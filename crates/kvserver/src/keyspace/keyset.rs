@@ -12,17 +12,18 @@
 //! One writer changes the set. Readers hold the lock only while they copy a block, and read the
 //! copy afterwards.
 
+mod blocks;
 mod sorter;
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use fiber_runtime::cache::prefetch;
 use fiber_runtime::sync::Spin;
 use smallvec::SmallVec;
 
 use crate::command::codec::put_varint;
+use crate::command::random;
+use blocks::Blocks;
 pub(crate) use sorter::Sorter;
 
 /// Most keys in a block. Its first byte holds their number.
@@ -49,9 +50,6 @@ type Block = Vec<u8>;
 /// A lower bound. A short one lies in the tree itself, so a search follows no pointer to it.
 type Lower = SmallVec<[u8; 24]>;
 
-/// Blocks by their lower bounds.
-type Blocks = BTreeMap<Lower, Block>;
-
 impl std::fmt::Debug for KeySet {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("KeySet").field("blocks", &self.blocks.lock(|blocks| blocks.len())).finish()
@@ -60,70 +58,78 @@ impl std::fmt::Debug for KeySet {
 
 impl KeySet {
     pub(super) fn new() -> KeySet {
-        KeySet { blocks: Spin::new(BTreeMap::from([(Lower::new(), vec![0])])) }
+        KeySet { blocks: Spin::new(Blocks::from_iter([(Lower::new(), vec![0])])) }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.blocks.lock(|blocks| blocks.keys())
+    }
+
+    /// The memory of its keys.
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.blocks.lock(|blocks| if blocks.keys() > 0 { blocks.memory_bytes() as u64 } else { 0 })
     }
 
     /// Adds a key. False if it was there.
     pub(super) fn insert(&self, key: &[u8]) -> bool {
         self.blocks.lock(|blocks| {
-            let (_, block) = block_of(blocks, key);
-            let Err(place) = find(block, key) else { return false };
-            let keys = usize::from(block[0]);
-            let is_full = |bytes: usize| keys > 0 && (keys == MAX_KEYS || bytes > MAX_BYTES);
-            if place.at == block.len() && is_full(block.len() + key.len() - place.shared) {
-                // Ascending keys fill one block after the other.
-                block.shrink_to_fit();
-                blocks.insert(key[..=place.shared].into(), Builder::of([key]).finish());
-                return true;
+            let mut divided = None;
+            let is_new = blocks.change(key, |_, block| {
+                let Err(place) = find(block, key) else { return false };
+                divided = add_or_divide(block, &place, key);
+                true
+            });
+            if let Some((lower, block)) = divided {
+                blocks.insert(lower, block);
             }
-            add(block, &place, key);
-            if is_full(block.len()) {
-                let (left, lower, right) = halves(block);
-                *block = left;
-                blocks.insert(lower, right);
-            }
-            true
+            is_new
         })
     }
 
     /// Sets the keys of a set that has none.
     pub(super) fn fill(&self, keys: Keys) {
-        self.blocks.lock(|blocks| {
-            assert!(blocks.len() == 1 && blocks.values().all(|block| block[0] == 0), "a set is filled once");
-            *blocks = keys.finish();
-        });
+        assert_eq!(self.len(), 0, "a set is filled once");
+        let filled = Blocks::from_iter(keys.finish());
+        self.blocks.lock(|blocks| *blocks = filled);
     }
 
     /// Removes a key. False if it was not there.
     pub(super) fn remove(&self, key: &[u8]) -> bool {
         self.blocks.lock(|blocks| {
-            let (lower, block) = block_of(blocks, key);
-            let Ok(place) = find(block, key) else { return false };
-            take(block, &place);
-            if usize::from(block[0]) >= MIN_KEYS {
-                return true;
+            let mut small = None;
+            let was_there = blocks.change(key, |lower, block| {
+                let Ok(place) = find(block, key) else { return false };
+                take(block, &place);
+                small = (usize::from(block[0]) < MIN_KEYS).then(|| (lower.clone(), block[0]));
+                true
+            });
+            match small {
+                Some((lower, 0)) if !lower.is_empty() => blocks.remove(&lower),
+                Some((lower, _)) => join_neighbour(blocks, &lower),
+                None => {}
             }
-            let lower = lower.clone();
-            if block[0] == 0 && !lower.is_empty() {
-                blocks.remove(&lower);
-                return true;
-            }
-            let next = blocks.range::<[u8], _>(after(&lower)).next().map(|(next, _)| next.clone());
-            let previous =
-                blocks.range::<[u8], _>(before(&lower)).next_back().map(|(lower, _)| lower.clone());
-            if !next.is_some_and(|next| join(blocks, &lower, &next))
-                && let Some(previous) = previous
-            {
-                join(blocks, &previous, &lower);
-            }
-            true
+            was_there
+        })
+    }
+
+    /// Returns a key at random, each about as likely as the others. It may fail to find one.
+    pub(super) fn sample(&self) -> Option<Vec<u8>> {
+        /// A block is taken with the probability of how full it is, and the last one in any case.
+        const DRAWS: usize = 8;
+        self.blocks.lock(|blocks| {
+            let most = (2 * blocks.keys() / blocks.len()).clamp(1, MAX_KEYS);
+            let is_taken = |block: &&Block| random::below(most) < usize::from(block[0]);
+            let block = (1..DRAWS).map(|_| blocks.random()).find(is_taken).unwrap_or_else(|| blocks.random());
+            let rank = random::below(usize::from(block[0]).max(1));
+            let mut keys = Walk::new(block);
+            (0..=rank).all(|_| keys.advance()).then_some(keys.key)
         })
     }
 
     /// Frees the memory of about `keys` keys. After this the set can only be freed. False at the
     /// end.
     pub(super) fn discard(&self, keys: usize) -> bool {
-        (0..keys.div_ceil(MAX_KEYS)).all(|_| self.blocks.lock(|blocks| blocks.pop_first()).is_some())
+        (0..keys.div_ceil(MAX_KEYS)).all(|_| self.blocks.lock(Blocks::discard_one))
     }
 
     /// Calls `visit` for each key from `from` on, in ascending order, until it returns false. A key
@@ -137,8 +143,8 @@ impl KeySet {
         let mut block = Block::new();
         loop {
             let next = self.blocks.lock(|blocks| {
-                block.clone_from(block_of(blocks, &from).1);
-                blocks.range::<[u8], _>(after(&from)).next().map(|(lower, _)| lower.clone())
+                block.clone_from(blocks.of(&from));
+                blocks.next_bound(&from)
             });
             let mut keys = Walk::new(&block);
             let mut is_inside = false;
@@ -176,22 +182,41 @@ impl Keys {
         self.last.push(key);
     }
 
-    fn finish(mut self) -> Blocks {
+    fn finish(mut self) -> Vec<(Lower, Block)> {
         self.blocks.push((self.lower, self.last.finish()));
-        self.blocks.into_iter().collect()
+        self.blocks
     }
 }
 
-/// Returns the block that has a key or would have it, with its lower bound.
-fn block_of<'a>(blocks: &'a mut Blocks, key: &[u8]) -> (&'a Lower, &'a mut Block) {
-    let (lower, block) = blocks.range_mut::<[u8], _>(up_to(key)).next_back().expect("every key has a block");
-    prefetch(&block[..block.len().min(MAX_BYTES)]);
-    (lower, block)
+/// Adds `key` at its place. If the block is full, it returns a further one with its lower bound.
+fn add_or_divide(block: &mut Block, place: &Place, key: &[u8]) -> Option<(Lower, Block)> {
+    let keys = usize::from(block[0]);
+    let is_full = |bytes: usize| keys > 0 && (keys == MAX_KEYS || bytes > MAX_BYTES);
+    if place.at == block.len() && is_full(block.len() + key.len() - place.shared) {
+        // Ascending keys fill one block after the other.
+        block.shrink_to_fit();
+        return Some((key[..=place.shared].into(), Builder::of([key]).finish()));
+    }
+    add(block, place, key);
+    if !is_full(block.len()) {
+        return None;
+    }
+    let (left, lower, right) = halves(block);
+    *block = left;
+    Some((lower, right))
+}
+
+/// Joins a small block with the next one, or else with the one before, if they fit together.
+fn join_neighbour(blocks: &mut Blocks, lower: &[u8]) {
+    let is_joined = blocks.next_bound(lower).is_some_and(|next| join(blocks, lower, &next));
+    if !is_joined && let Some(previous) = blocks.previous_bound(lower) {
+        join(blocks, &previous, lower);
+    }
 }
 
 /// Joins two neighbouring blocks if that leaves room for more keys.
 fn join(blocks: &mut Blocks, left: &[u8], right: &[u8]) -> bool {
-    let pair = [&blocks[left], &blocks[right]];
+    let pair = [blocks.of(left), blocks.of(right)];
     let keys: usize = pair.iter().map(|block| usize::from(block[0])).sum();
     let bytes: usize = pair.iter().map(|block| block.len()).sum();
     if keys > MAX_KEYS - MIN_KEYS || bytes > MAX_BYTES / 2 {
@@ -205,22 +230,8 @@ fn join(blocks: &mut Blocks, left: &[u8], right: &[u8]) -> bool {
         }
     }
     blocks.remove(right);
-    blocks.insert(left.into(), joined.finish());
+    blocks.change(left, |_, block| *block = joined.finish());
     true
-}
-
-type Range<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
-
-fn before(key: &[u8]) -> Range<'_> {
-    (Bound::Unbounded, Bound::Excluded(key))
-}
-
-fn up_to(key: &[u8]) -> Range<'_> {
-    (Bound::Unbounded, Bound::Included(key))
-}
-
-fn after(key: &[u8]) -> Range<'_> {
-    (Bound::Excluded(key), Bound::Unbounded)
 }
 
 /// Where a key is in a block, or would be.
@@ -430,9 +441,10 @@ mod tests {
     /// All keys, after checking the invariants.
     fn content(set: &KeySet) -> Vec<Vec<u8>> {
         set.blocks.lock(|blocks| {
-            let bounds: Vec<&[u8]> = blocks.keys().map(|lower| &**lower).chain([&[0xff; 300][..]]).collect();
+            let bounds: Vec<&[u8]> =
+                blocks.iter().map(|(lower, _)| &**lower).chain([&[0xff; 300][..]]).collect();
             assert!(bounds[0].is_empty());
-            for (block, bounds) in blocks.values().zip(bounds.windows(2)) {
+            for ((_, block), bounds) in blocks.iter().zip(bounds.windows(2)) {
                 let (mut keys, mut count) = (Walk::new(block), 0);
                 while keys.advance() {
                     assert!(
@@ -451,6 +463,7 @@ mod tests {
             found.push(key.to_vec());
             true
         });
+        assert_eq!(set.len(), found.len());
         found
     }
 

@@ -25,6 +25,8 @@ pub(crate) mod page;
 
 mod table;
 
+pub(crate) mod footprint;
+
 pub(crate) mod deadlines;
 
 pub(crate) mod database;

@@ -27,7 +27,7 @@ const MAX_RECORDS: usize = 48;
 const MAX_BYTES: usize = 4 << 10;
 
 /// A key and a value that are longer together have their own allocations.
-const MAX_PACKED_BYTES: usize = 1 << 10;
+pub(crate) const MAX_PACKED_BYTES: usize = 1 << 10;
 
 /// A longer value is stored with its hash. XXH3 has a slower method for these lengths.
 const MAX_REHASHED_BYTES: usize = 240;
@@ -340,6 +340,9 @@ impl Page {
             }
         };
         if record.is_large() {
+            if self.large.len() == self.large.capacity() {
+                self.large.reserve_exact(1 + self.large.len() / 8);
+            }
             self.large.insert(spot.large, Large { key: key.into(), revision, datum });
         }
         kept
@@ -425,6 +428,7 @@ impl Page {
         self.heads.extend_from_slice(&next.heads);
         self.bodies.reserve_exact(next.bodies.len());
         self.bodies.extend_from_slice(&next.bodies);
+        self.large.reserve_exact(next.large.len());
         self.large.extend_from_slice(&next.large);
         true
     }
@@ -477,7 +481,8 @@ impl Page {
             self.bodies[at..at + part.len()].copy_from_slice(part);
             at += part.len();
         }
-        if self.bodies.len() < self.bodies.capacity() / 2 {
+        if self.bodies.len() < self.bodies.capacity() / 2 || self.large.len() + 1 < self.large.capacity() / 2
+        {
             self.shrink();
         }
     }

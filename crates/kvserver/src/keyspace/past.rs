@@ -28,6 +28,7 @@ type Shard = FxHashMap<u64, Chain>;
 pub(super) struct Past {
     shards: Box<[Spin<Shard>]>,
     versions: AtomicUsize,
+    bytes: AtomicUsize,
 }
 
 /// A version with its key, because several keys may have one hash.
@@ -35,6 +36,8 @@ struct Old {
     key: Arc<[u8]>,
     revision: u64,
     datum: Option<Datum>,
+    /// The memory that only this version needs.
+    bytes: usize,
 }
 
 /// The versions of the keys with one hash, by their revisions.
@@ -75,6 +78,7 @@ impl Past {
         Past {
             shards: (0..1 << SHARD_BITS).map(|_| Spin::new(Shard::default())).collect(),
             versions: AtomicUsize::new(0),
+            bytes: AtomicUsize::new(0),
         }
     }
 
@@ -87,9 +91,16 @@ impl Past {
         self.versions.load(Ordering::Relaxed)
     }
 
-    /// Adds a version of a key. It is not there yet.
-    pub(super) fn insert(&self, hash: u64, key: Arc<[u8]>, (revision, datum): Version) {
-        let old = Old { key, revision, datum };
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Adds a version of a key that keeps `value_bytes` of memory in use. It is not there yet.
+    pub(super) fn insert(&self, hash: u64, key: Arc<[u8]>, (revision, datum): Version, value_bytes: usize) {
+        // The table is about half full.
+        let bytes = 2 * size_of::<Chain>() + key.len() + value_bytes;
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        let old = Old { key, revision, datum, bytes };
         self.shard(hash).lock(|shard| match shard.entry(hash) {
             Entry::Vacant(place) => drop(place.insert(Chain::One(old))),
             Entry::Occupied(mut chain) => chain.get_mut().insert(old),
@@ -110,15 +121,16 @@ impl Past {
         let removed = self.shard(hash).lock(|shard| {
             let Entry::Occupied(mut chain) = shard.entry(hash) else { return None };
             let is_it = |old: &Old| old.revision == revision && *old.key == *key;
-            let (old, is_empty) = match chain.get_mut() {
-                Chain::One(old) if is_it(old) => (None, true),
+            let (bytes, old, is_empty) = match chain.get_mut() {
+                Chain::One(old) if is_it(old) => (old.bytes, None, true),
                 Chain::One(_) => return None,
                 Chain::Many(all) => {
                     let first = all.partition_point(|old| old.revision < revision);
                     let place = first + all.range(first..).position(is_it)?;
-                    (all.remove(place), all.is_empty())
+                    (all[place].bytes, all.remove(place), all.is_empty())
                 }
             };
+            self.bytes.fetch_sub(bytes, Ordering::Relaxed);
             // Freed behind the lock.
             let chain = is_empty.then(|| chain.remove());
             if shard.capacity() > KEPT_ROOM && shard.len() < shard.capacity() / 8 {
@@ -158,7 +170,7 @@ mod tests {
             let number = random.below(60);
             let (hash, key) = ((number / 3) << 55, Bytes::from(number.to_string()));
             if random.below(10) < if revision < 3000 { 7 } else { 3 } {
-                past.insert(hash, key[..].into(), (revision, datum(revision)));
+                past.insert(hash, key[..].into(), (revision, datum(revision)), 8);
                 model.insert((key, revision), hash);
             } else if let Some(((key, revision), hash)) = model.range((key, 0)..).next() {
                 let (key, revision, hash) = (key.clone(), *revision, *hash);
@@ -177,7 +189,7 @@ mod tests {
         for ((key, revision), hash) in model {
             past.remove(hash, &key, revision);
         }
-        assert_eq!(past.len(), 0);
+        assert_eq!((past.len(), past.memory_bytes()), (0, 0));
         assert!(past.shards.iter().all(|shard| shard.lock(|shard| shard.is_empty())));
     }
 
@@ -187,7 +199,7 @@ mod tests {
         let hash = |number: u64| number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 8;
         let key = |number: u64| Bytes::from(number.to_string());
         (1..20_000)
-            .for_each(|number| past.insert(hash(number), key(number)[..].into(), (number, datum(number))));
+            .for_each(|number| past.insert(hash(number), key(number)[..].into(), (number, datum(number)), 8));
         let room = || past.shards[0].lock(|shard| shard.capacity());
         assert!(room() >= 20_000 - 1);
         (1..20_000).for_each(|number| past.remove(hash(number), &key(number), number));

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::contents::{Item, Value};
+use super::contents::Item;
 use super::draft::Changes;
 use super::sessions::SessionRecord;
 use crate::command::program::DATABASES;
@@ -38,8 +38,15 @@ pub(crate) struct Pending {
     /// What entries add to the memory of the store, oldest first, and the sum for each database.
     growth: VecDeque<(u64, u8, i64)>,
     total_growth: [i64; DATABASES as usize],
-    /// Changes that were added since applied ones were last removed, and their bytes.
-    added: (usize, usize),
+    /// Bytes that all entries so far have allocated.
+    allocated: usize,
+    /// The last entry of each round that is not applied, with `allocated` after it.
+    rounds: VecDeque<(u64, usize)>,
+    /// The part of `allocated` that belongs to applied rounds, and the part whose changes are gone.
+    applied_bytes: usize,
+    freed_bytes: usize,
+    /// Changes that were added since applied ones were last removed.
+    added: usize,
 }
 
 impl Pending {
@@ -49,18 +56,32 @@ impl Pending {
         while let Some((_, database, bytes)) = self.growth.pop_front_if(|(index, ..)| *index <= applied) {
             self.total_growth[usize::from(database)] -= bytes;
         }
-        // Removing looks at all changes, so it waits until many of them are new.
-        let (changes, bytes) = self.added;
-        let is_due = applied >= self.last || changes > self.len() / 2 + 256 || bytes > 1 << 20;
+        if self.rounds.back().is_none_or(|(last, _)| *last < self.last) {
+            self.rounds.push_back((self.last, self.allocated));
+        }
+        while let Some((_, bytes)) = self.rounds.pop_front_if(|(last, _)| *last <= applied) {
+            self.applied_bytes = bytes;
+        }
+        // Removing looks at all changes, so it waits until many of them are new, or large.
+        let is_due = applied >= self.last
+            || self.added > self.len() / 2 + 256
+            || self.applied_bytes - self.freed_bytes > 1 << 20;
         if !is_due {
             return;
         }
-        self.added = (0, 0);
+        self.added = 0;
+        self.freed_bytes = self.applied_bytes;
         self.sessions.retain(|_, record| record.used > applied);
         for keys in self.keys.iter_mut().filter(|keys| !keys.is_empty()) {
             keys.retain(|_, (index, _)| *index > applied);
             keys.shrink_to(KEPT_KEYS.max(2 * keys.len()));
         }
+    }
+
+    /// Bytes that the entries which are not applied have allocated, with the entries themselves.
+    /// Each node allocates as much again to apply them.
+    pub(crate) fn allocated_bytes(&self) -> usize {
+        self.allocated - self.applied_bytes
     }
 
     /// Changes of keys and sessions in memory.
@@ -71,21 +92,17 @@ impl Pending {
     /// Adds the changes of entry `index`.
     pub(super) fn add(&mut self, index: u64, changes: &mut Changes, growth: &Growth) {
         self.last = index;
+        self.allocated += changes.allocated;
         for database in changes.emptied().map(usize::from) {
             self.emptied[database] = index;
         }
         for (database, key, item) in changes.keys.drain() {
-            self.added.0 += 1;
-            self.added.1 += match item.as_ref().map(|item| &item.value) {
-                // The versions of a collection share most of their memory.
-                Some(Value::Collection(collection)) => collection.bytes().min(4 << 10),
-                value => value.map_or(0, Value::len),
-            };
+            self.added += 1;
             self.keys[usize::from(database)].insert(key, (index, item));
         }
         if let Some((session, outcome)) = changes.remembered.take().map(|boxed| *boxed) {
-            self.added.0 += 1;
-            self.added.1 += outcome.payload_bytes();
+            self.added += 1;
+            self.allocated += outcome.payload_bytes();
             self.sessions.insert(
                 session.client_id,
                 SessionRecord { sequence: session.sequence, used: index, outcome },
@@ -128,6 +145,11 @@ impl Pending {
 
     pub(super) fn session(&self, client_id: u128) -> Option<&SessionRecord> {
         self.sessions.get(&client_id).filter(|record| record.used > self.applied)
+    }
+
+    /// Bytes that all entries add to the memory of the store.
+    pub(super) fn total_growth(&self) -> i64 {
+        self.total_growth.iter().sum()
     }
 
     /// Bytes that all entries add to the memory of a database.

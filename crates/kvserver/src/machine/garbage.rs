@@ -6,6 +6,15 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::TURN_KEYS;
+use crate::keyspace::contents::Contents;
+use crate::keyspace::database::Retained;
+use crate::keyspace::pins::Horizon;
+
+/// Versions removed per published batch beyond four for each one the batch superseded: the queue
+/// shrinks faster than it grows, and no batch pays for a long pin all at once.
+const COMPACTION_STEP: usize = 256;
+
 /// Versions in a block.
 const BLOCK: usize = 1024;
 
@@ -25,6 +34,9 @@ pub(super) enum Version {
 #[derive(Debug, Default)]
 pub(super) struct Garbage {
     blocks: VecDeque<VecDeque<(u64, Version)>>,
+    /// The values among them that are newer than the oldest pin, with their databases. They need
+    /// not wait for the end of that pin.
+    young: VecDeque<(u8, Retained)>,
     /// Versions that were added since [`Garbage::take_added`].
     added: usize,
 }
@@ -38,8 +50,43 @@ impl Garbage {
         }
     }
 
+    /// Adds a value that one of the readers of `horizon` needs.
+    pub(super) fn retain(&mut self, database: u8, value: Retained, horizon: &Horizon) {
+        if value.revision > horizon.revision && horizon.revision < horizon.floor {
+            self.young.push_back((database, value.clone()));
+        }
+        self.push(value.replaced_at, Version::Datum(database, value.key, value.revision));
+    }
+
+    /// Removes some of the versions that no reader can see any more, and at least `least` of them.
+    pub(super) fn collect(&mut self, contents: &Contents, horizon: &Horizon, least: usize) {
+        let step = COMPACTION_STEP + 4 * self.take_added();
+        for _ in 0..step.min(self.young.len()) {
+            let (database, value) = self.young.pop_front().expect("they were counted");
+            if horizon.sees(value.revision, value.replaced_at) {
+                self.young.push_back((database, value));
+            } else {
+                contents.database(database).remove(&value.key, value.revision);
+            }
+        }
+        for count in 1..=step.max(least) {
+            let Some(version) = self.pop(horizon.revision) else { return };
+            if count.is_multiple_of(TURN_KEYS) {
+                fiber_runtime::yield_now();
+            }
+            match version {
+                Version::Datum(database, key, revision) => contents.database(database).remove(&key, revision),
+                Version::Tombstone(database, key, revision) => {
+                    contents.database(database).remove_tombstone(&key, revision);
+                }
+                Version::Time(revision) => contents.clock.remove(0, revision),
+                Version::Session(client_id, revision) => contents.sessions.remove(client_id, revision),
+            }
+        }
+    }
+
     /// Takes the first version, unless it was superseded after `horizon`.
-    pub(super) fn pop(&mut self, horizon: u64) -> Option<Version> {
+    fn pop(&mut self, horizon: u64) -> Option<Version> {
         let block = self.blocks.front_mut()?;
         let (_, version) = block.pop_front_if(|(superseded_at, _)| *superseded_at <= horizon)?;
         if block.is_empty() && self.blocks.len() > 1 {
@@ -49,7 +96,7 @@ impl Garbage {
     }
 
     /// Returns how many versions were added since the last call.
-    pub(super) fn take_added(&mut self) -> usize {
+    fn take_added(&mut self) -> usize {
         std::mem::take(&mut self.added)
     }
 }

@@ -18,10 +18,11 @@ mod shard;
 
 mod snapshot;
 
+mod sweeps;
+
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
@@ -31,14 +32,15 @@ use raft_core::core::{EntryId, Index};
 use raft_core::replica::{FrozenState, StateMachine};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::budget::{Charge, Part};
 use crate::command::effect::{Effect, Effects};
 use crate::command::program::{Body, DATABASES, Entry};
 use crate::command::write::MAX_VALUE_BYTES;
 use crate::command::{CommandError, DatabaseCounts, Outcome, Session};
 use crate::keyspace::changes::Fresh;
 use crate::keyspace::contents::{Contents, Datum, Item, Pin, Store, Summary, Value};
-use crate::keyspace::database::Share;
-use crate::keyspace::deadlines::Deadlines;
+use crate::keyspace::database::{Database, Share};
+use crate::keyspace::deadlines::{Deadlines, Due};
 use crate::keyspace::draft::{Changes, Counts, Draft};
 use crate::keyspace::notices::Notice;
 use crate::keyspace::page::{self, HeldValue};
@@ -50,10 +52,7 @@ use ahead::Ahead;
 use garbage::{Garbage, Version};
 use shard::Shard;
 pub use snapshot::{Frozen, SnapshotError};
-
-/// Versions removed per published batch beyond four for each one the batch superseded: the queue
-/// shrinks faster than it grows, and no batch pays for a long pin all at once.
-const COMPACTION_STEP: usize = 256;
+use sweeps::Sweeps;
 
 /// Keys that one entry removes because they have ended. Part of the state machine: equal on every
 /// node.
@@ -62,16 +61,19 @@ const EXPIRY_STEP: usize = 256;
 /// Other fibers of the worker get their turn after an entry has changed so many keys.
 const TURN_KEYS: usize = 4096;
 
-/// Versions of keys that are looked at after each batch when a database was emptied.
-const SWEEP_STEP: usize = 1024;
-
 /// A flush of up to so many versions notes each key for `WATCH`. After a larger one, `EXEC` cannot
 /// judge the keys that did not exist.
 const MAX_RECORDED_FLUSH: usize = 16 << 10;
 
-/// Replaced values stay in memory until the next publication. Past so many bytes of them, it comes
-/// before the end of the batch: a thousand short appends may each replace a large value.
-const MAX_REPLACED_BYTES: u64 = 16 << 20;
+/// Replaced values stay in memory until the next publication. When entries have allocated so many
+/// bytes, or their share of the budget, it comes before the end of the batch: a thousand short
+/// entries may each build a large value.
+const MAX_UNPUBLISHED_BYTES: usize = 16 << 20;
+
+/// An ordinary entry allocates no more than this, and so many times its length. The size of the log
+/// stands for that. The rest counts as [`StateMachine::replay_bytes`].
+const ORDINARY_BYTES: usize = 32 << 10;
+const ORDINARY_FACTOR: usize = 256;
 
 /// The key-value state machine. Owns the state; readers share it through [`KvMachine::store`].
 ///
@@ -86,8 +88,12 @@ pub struct KvMachine {
     garbage: Garbage,
     /// Keys that were removed since the last publication, with their databases and the revisions.
     tombstones: Vec<(u8, Arc<[u8]>, u64)>,
-    /// Bytes of the keys and values that were replaced or removed since the last publication.
-    replaced_bytes: u64,
+    /// Bytes that entries have allocated since the last publication.
+    allocated: usize,
+    /// What the budget counts for [`KvMachine::replaced_bytes`].
+    replaced: Charge,
+    /// See [`StateMachine::replay_bytes`].
+    replay_bytes: u64,
     index: u64,
     revision: u64,
     databases: Box<[Totals; DATABASES as usize]>,
@@ -96,7 +102,7 @@ pub struct KvMachine {
     /// See [`Summary::ended_keys`].
     ended_keys: u64,
     /// What is left of databases that were emptied.
-    sweeps: VecDeque<Sweep>,
+    sweeps: Sweeps,
     /// What watches will be told.
     fresh: Fresh,
     /// What the clients of this node will be told, each with its entry.
@@ -114,7 +120,7 @@ pub struct KvMachine {
 }
 
 /// The writer's side of one database.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Totals {
     counts: DatabaseCounts,
     /// Sum of the hashes of its keys.
@@ -123,16 +129,10 @@ struct Totals {
     deadlines: Deadlines,
 }
 
-/// A database that was emptied: its former keys are removed from memory step by step.
-#[derive(Debug)]
-struct Sweep {
-    database: u8,
-    /// The revision that has emptied it.
-    before: u64,
-    /// The hash to go on from; `None` at the end.
-    next: Option<u64>,
-    /// `None` when their memory is free.
-    deadlines: Option<Deadlines>,
+impl Totals {
+    fn new(database: &Database) -> Totals {
+        Totals { counts: DatabaseCounts::default(), hash: 0, deadlines: Deadlines::new(database) }
+    }
 }
 
 impl Default for KvMachine {
@@ -145,19 +145,23 @@ impl KvMachine {
     /// An empty state.
     pub fn new() -> KvMachine {
         let contents = Arc::new(Contents::new());
+        let databases = Box::new(std::array::from_fn(|number| Totals::new(contents.database(number as u8))));
+        let store = Store::new(Arc::clone(&contents));
         KvMachine {
-            store: Store::new(Arc::clone(&contents)),
+            replaced: store.budget.charge(Part::Replaced),
+            store,
             contents,
             sessions: SessionTable::default(),
             garbage: Garbage::default(),
             tombstones: Vec::new(),
-            replaced_bytes: 0,
+            allocated: 0,
+            replay_bytes: 0,
             index: 0,
             revision: 0,
-            databases: Default::default(),
+            databases,
             time: 0,
             ended_keys: 0,
-            sweeps: VecDeque::new(),
+            sweeps: Sweeps::default(),
             fresh: Fresh::default(),
             notices: Vec::new(),
             author: 0,
@@ -181,6 +185,7 @@ impl KvMachine {
     fn take_over(&mut self) {
         self.load_routes();
         let store = &self.store;
+        self.replaced = store.budget.charge(Part::Replaced);
         store.receipts.note_gap();
         store.replace(Arc::clone(&self.contents));
         store.changes().restart(self.shard.holding(self.index));
@@ -290,6 +295,8 @@ impl KvMachine {
     /// Stores the changes of an entry. Old entries do not note the keys that [may
     /// vanish](KvMachine::store_key).
     fn commit(&mut self, index: u64, mut changes: Changes, notes_vanishing: bool) {
+        // The draft has counted its values, also those that it has replaced again.
+        let allocated = self.allocated + changes.allocated;
         for database in changes.emptied() {
             self.empty(index, database);
         }
@@ -300,6 +307,7 @@ impl KvMachine {
             }
             self.store_key(index, database, &key, item, notes_vanishing);
         }
+        self.allocated = allocated;
         if let Some((session, outcome)) = changes.remembered.map(|boxed| *boxed) {
             self.remember(index, session, outcome);
         }
@@ -399,8 +407,8 @@ impl KvMachine {
         if totals.counts.keys == 0 {
             return;
         }
-        let Totals { counts, deadlines, .. } = std::mem::take(totals);
-        self.replaced_bytes += counts.bytes;
+        let Totals { counts, deadlines, .. } =
+            std::mem::replace(totals, Totals::new(self.contents.database(database)));
         if database == 0 {
             // Naming each key would take longer the more of them are still in memory.
             self.fresh.note_all_removed(index);
@@ -409,8 +417,7 @@ impl KvMachine {
             self.note_flush(index, database);
         }
         self.contents.empty(database, index);
-        let (next, deadlines) = (Some(0), Some(deadlines));
-        self.sweeps.push_back(Sweep { database, before: index, next, deadlines });
+        self.sweeps.push(database, index, deadlines, counts.record_bytes);
         self.revision = index;
     }
 
@@ -428,24 +435,11 @@ impl KvMachine {
         });
     }
 
-    /// Removes some of what emptied databases have left in memory. `horizon` is the oldest revision
-    /// that can be read.
-    fn sweep(&mut self, horizon: u64) {
-        let Some(sweep) = self.sweeps.front_mut().filter(|sweep| sweep.before <= horizon) else { return };
-        sweep.deadlines.take_if(|deadlines| !deadlines.discard(SWEEP_STEP));
-        if let Some(from) = sweep.next {
-            sweep.next = self.contents.database(sweep.database).sweep(from, sweep.before, SWEEP_STEP);
-        }
-        if sweep.next.is_none() && sweep.deadlines.is_none() {
-            self.sweeps.pop_front();
-        }
-    }
-
     /// Shows readers everything applied so far; `index` is the last applied entry, whatever
     /// its kind. Then removes some of the versions that no reader can see any more.
     pub fn publish(&mut self, index: u64) {
         self.index = self.index.max(index);
-        self.replaced_bytes = 0;
+        let allocated = std::mem::take(&mut self.allocated);
         self.edits.clear();
         for database in 0..DATABASES {
             self.databases[usize::from(database)].deadlines.tidy(self.contents.database(database));
@@ -461,28 +455,22 @@ impl KvMachine {
         self.store.notices.publish(self.index, &mut self.notices);
         let horizon = self.contents.advance_horizon();
         (0..DATABASES).for_each(|database| self.settle(database, &horizon));
-        let horizon = horizon.revision;
         // Behind the versions that they hide.
         for (database, key, revision) in std::mem::take(&mut self.tombstones) {
             self.garbage.push(revision, Version::Tombstone(database, key, revision));
         }
-        self.sweep(horizon);
-        self.contents.note_sweep(self.sweeps.front().map(|sweep| sweep.before));
-        for _ in 0..COMPACTION_STEP + 4 * self.garbage.take_added() {
-            match self.garbage.pop(horizon) {
-                Some(Version::Datum(database, key, revision)) => {
-                    self.contents.database(database).remove(&key, revision);
-                }
-                Some(Version::Tombstone(database, key, revision)) => {
-                    self.contents.database(database).remove_tombstone(&key, revision);
-                }
-                Some(Version::Time(revision)) => self.contents.clock.remove(0, revision),
-                Some(Version::Session(client_id, revision)) => {
-                    self.contents.sessions.remove(client_id, revision);
-                }
-                None => break,
-            }
-        }
+        // Old values leave memory at least as fast as new ones come.
+        let records = allocated / DatabaseCounts::KEY_BYTES as usize;
+        self.sweeps.run(&self.contents, &horizon, records);
+        self.contents.note_sweep(self.sweeps.first());
+        self.garbage.collect(&self.contents, &horizon, records);
+        self.replaced.set(self.replaced_bytes() as usize);
+    }
+
+    /// The memory of the values that were replaced or flushed, and are not freed yet.
+    fn replaced_bytes(&self) -> u64 {
+        let past: u64 = (0..DATABASES).map(|database| self.contents.database(database).past_bytes()).sum();
+        past + self.sweeps.memory_bytes()
     }
 
     /// The counts after the last applied entry.
@@ -504,7 +492,7 @@ impl KvMachine {
             next_deadline: first.max(self.time.saturating_add(1)),
             has_ended: first <= self.time,
             ended_keys: self.ended_keys,
-            is_sweeping: !self.sweeps.is_empty(),
+            is_sweeping: self.sweeps.first().is_some(),
         }
     }
 
@@ -517,7 +505,14 @@ impl KvMachine {
     }
 
     fn counts(&self) -> [DatabaseCounts; DATABASES as usize] {
-        std::array::from_fn(|database| self.databases[database].counts)
+        std::array::from_fn(|database| {
+            let Totals { counts, deadlines, .. } = &self.databases[database];
+            if counts.keys == 0 {
+                return *counts;
+            }
+            let names = self.contents.database(database as u8).index_bytes(counts.keys);
+            DatabaseCounts { index_bytes: names + deadlines.memory_bytes(), ..*counts }
+        })
     }
 
     /// The state as it is now, in constant time; it can be written out while entries are applied.
@@ -531,7 +526,8 @@ impl KvMachine {
     }
 
     /// Sets a key. An entry sets a key at most once. Returns the deadline that it had.
-    fn set(&mut self, index: u64, database: u8, key: &[u8], item: Item) -> u64 {
+    fn set(&mut self, index: u64, database: u8, key: &[u8], mut item: Item) -> u64 {
+        self.allocated += key.len() + item.value.take_allocated();
         if database == 0 && !self.shard.is_foreign(key) {
             if self.expired(0, key).is_some_and(|old| old.has_ended(self.time)) {
                 self.fresh.note_removed(index, key);
@@ -556,7 +552,7 @@ impl KvMachine {
         if database == 0 && !self.shard.is_foreign(key) {
             self.fresh.note_removed(index, key);
         }
-        self.put(database, key, (index, None), 0);
+        self.put(database, key, (index, None), Due::default());
         // Nodes of the first release, whose logs have no time, do not have the table.
         if self.time > 0 {
             self.contents.removals.note_key(database, key, index);
@@ -569,7 +565,7 @@ impl KvMachine {
 
     /// Replaces what a key holds by a version that is [`due`](HeldValue::due) then. Takes the old
     /// one out of the counts and the hash, and returns its deadline.
-    fn put(&mut self, database: u8, key: &[u8], version: page::Version, due: u64) -> u64 {
+    fn put(&mut self, database: u8, key: &[u8], version: page::Version, due: Due) -> u64 {
         if is_hidden(database, key) {
             self.has_changed_users |= key == USERS;
             self.note_reserved(key);
@@ -579,12 +575,11 @@ impl KvMachine {
         }
         let share = |revision, old: HeldValue<'_>| share(database, key, revision, old);
         let replaced = self.contents.database(database).put(key, version, share);
-        let (old_deadline, old_due) = replaced.share.as_ref().map_or((0, 0), |old| (old.deadline, old.due));
+        let (old_deadline, old_due) =
+            replaced.share.as_ref().map_or((0, Due::default()), |old| (old.deadline, old.due));
         self.databases[usize::from(database)].deadlines.change(key, old_due, due);
         if let Some(old) = replaced.share {
             self.discount(database, &old);
-            // The versions of a collection share most of their memory.
-            self.replaced_bytes += if old.is_collection { old.bytes.min(16 << 10) } else { old.bytes };
         }
         if replaced.must_settle {
             self.settle(database, &self.contents.horizon());
@@ -594,9 +589,9 @@ impl KvMachine {
 
     /// Removes values that were replaced since the last publication and that no reader needs.
     fn settle(&mut self, database: u8, horizon: &Horizon) {
-        self.contents.database(database).settle(horizon, |key, revision, superseded_at| {
-            self.garbage.push(superseded_at, Version::Datum(database, key, revision));
-        });
+        self.contents
+            .database(database)
+            .settle(horizon, |value| self.garbage.retain(database, value, horizon));
     }
 
     /// Adds a version to the counts and the hash.
@@ -604,6 +599,7 @@ impl KvMachine {
         let Totals { counts, hash, .. } = &mut self.databases[usize::from(database)];
         counts.keys += 1;
         counts.bytes += share.bytes;
+        counts.record_bytes += share.memory_bytes;
         counts.ending += u64::from(share.deadline != 0);
         *hash = hash.wrapping_add(share.hash);
     }
@@ -613,6 +609,7 @@ impl KvMachine {
         let Totals { counts, hash, .. } = &mut self.databases[usize::from(database)];
         counts.keys -= 1;
         counts.bytes -= share.bytes;
+        counts.record_bytes -= share.memory_bytes;
         counts.ending -= u64::from(share.deadline != 0);
         *hash = hash.wrapping_sub(share.hash);
     }
@@ -628,14 +625,24 @@ impl StateMachine for KvMachine {
     /// To skip a command that another release knows would give this node another state than the
     /// others.
     fn try_apply(&mut self, id: EntryId, command: Bytes) -> io::Result<Outcome> {
+        let ordinary = ORDINARY_BYTES + ORDINARY_FACTOR * command.len();
         let entry = self.ahead.decode(id, command).map_err(|error| {
             let advice = "A newer release wrote it. Start the node with that release: nothing is lost";
             io::Error::new(io::ErrorKind::Unsupported, format!("{error}. {advice}"))
         })?;
-        if self.replaced_bytes >= MAX_REPLACED_BYTES {
+        if self.allocated >= MAX_UNPUBLISHED_BYTES.min(self.store.budget.share()) {
             self.publish(self.index);
+            // The owner of the log may run on this worker, and has to send heartbeats.
+            fiber_runtime::yield_now();
         }
-        Ok(self.apply_entry(id.index, entry))
+        let before = self.allocated;
+        let outcome = self.apply_entry(id.index, entry);
+        self.replay_bytes += (self.allocated - before).saturating_sub(ordinary) as u64;
+        Ok(outcome)
+    }
+
+    fn replay_bytes(&self) -> u64 {
+        self.replay_bytes
     }
 
     fn look_ahead(&mut self, entries: &[raft_core::core::Entry]) {
@@ -647,6 +654,7 @@ impl StateMachine for KvMachine {
     }
 
     fn freeze(&mut self) -> Box<dyn FrozenState> {
+        self.replay_bytes = 0;
         Box::new(self.frozen())
     }
 
@@ -670,11 +678,12 @@ fn datum(database: u8, key: &[u8], item: Item, revision: u64) -> Datum {
 
 /// What a version of a key adds to the counts and the hash.
 fn share(database: u8, key: &[u8], revision: u64, held: HeldValue<'_>) -> Share {
+    let footprint = held.footprint();
     Share {
-        bytes: counted_bytes(database, key, held.bytes()),
+        bytes: counted_bytes(database, key, footprint.value_bytes),
+        memory_bytes: footprint.bytes(database, key),
         deadline: held.deadline,
-        due: held.due(),
-        is_collection: held.kind.is_some(),
+        due: Due { time: held.due(), has_ttl: footprint.has_ttl },
         hash: held.hash.unwrap_or_else(|| hash_key(database, key, revision, held)),
     }
 }

@@ -7,7 +7,7 @@ use super::{KvMachine, SnapshotError, share};
 use crate::command::program::DATABASES;
 use crate::keyspace::contents::Datum;
 use crate::keyspace::database::Load;
-use crate::keyspace::deadlines::{Deadlines, Expiring};
+use crate::keyspace::deadlines::Expiring;
 
 impl KvMachine {
     /// Replaces the state by what [`Frozen::write`](super::Frozen::write) wrote. Readers see the
@@ -36,7 +36,7 @@ impl KvMachine {
         }
         for (database, (load, expiring)) in (0..).zip(loads) {
             fresh.contents.database(database).end_load(load);
-            fresh.databases[usize::from(database)].deadlines = Deadlines::of(expiring);
+            fresh.databases[usize::from(database)].deadlines.fill(expiring);
         }
         reader.verify(fresh.summary())?;
         fresh.contents.publish(fresh.summary());
@@ -54,7 +54,7 @@ impl KvMachine {
     ) -> bool {
         let ((load, expiring), share) =
             (&mut loads[usize::from(database)], share(database, key, revision, string));
-        if share.due != 0 {
+        if share.due.time != 0 {
             expiring.push(share.due, key);
         }
         self.count(database, &share);

@@ -425,7 +425,9 @@ impl<'a> SnapshotReader<'a> {
             last = Some((database, stored.key));
             let is_new = match self.large.take() {
                 None => load(stored),
-                Some(large) => {
+                Some(mut large) => {
+                    // No entry has allocated it.
+                    large.take_allocated();
                     let item = Item { value: Value::Collection(large), deadline: stored.string.deadline };
                     load(StoredKey { string: HeldValue::of(&Datum { item, hash: None }), ..stored })
                 }

@@ -11,6 +11,8 @@ pub mod value;
 
 mod distribution;
 
+mod cgroup;
+
 pub mod process;
 
 pub mod fibers;

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use fiber_runtime::sim::is_simulated;
 
+use super::cgroup;
 use super::text::Text;
 
 /// Linux reports times in ticks of this length on every architecture.
@@ -74,16 +75,22 @@ pub(crate) fn kernel_bytes(file: &str, name: &str) -> u64 {
     number.unwrap_or(0_u64) * 1024
 }
 
-/// The memory that this process may take: that of the machine, or the limit of its control group
-/// or of one above it.
+/// The memory that this process may take: that of its container, or of the machine.
 pub(crate) fn usable_memory_bytes() -> u64 {
-    let groups = read("/proc/self/cgroup").unwrap_or_default();
-    let own = groups.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default();
-    let limits = Path::new(own).ancestors().filter_map(|group| {
-        let file = Path::new("/sys/fs/cgroup").join(group).join("memory.max");
-        read(file).ok()?.trim().parse().ok()
-    });
-    limits.fold(kernel_bytes("/proc/meminfo", "MemTotal:"), u64::min)
+    container_memory_bytes().unwrap_or_else(machine_memory_bytes)
+}
+
+/// The limit of its control group, if that is within the memory of the machine.
+pub(crate) fn container_memory_bytes() -> Option<u64> {
+    if is_simulated() {
+        return None;
+    }
+    // Some containers show their limit as the memory of the machine.
+    cgroup::memory_limit(Path::new("/")).filter(|limit| *limit <= machine_memory_bytes())
+}
+
+fn machine_memory_bytes() -> u64 {
+    kernel_bytes("/proc/meminfo", "MemTotal:")
 }
 
 /// When the machine was started, in seconds since 1970.

@@ -78,6 +78,8 @@ mod signals;
 #[doc(hidden)]
 pub mod sim;
 
+mod sizing;
+
 mod space;
 
 mod startup;

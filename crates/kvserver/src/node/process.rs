@@ -20,10 +20,11 @@ use super::signals::{Terminal, stop_signals};
 use super::startup::{load_password, load_secret, no_traces, start_on};
 use super::supervisor::{Event, MAX_EVENTS, Stop, supervise};
 use super::volume::Volume;
-use super::{check_certificates, directory, manager};
+use super::{check_certificates, directory, manager, sizing};
 use crate::command::APPLICATION_VERSION;
 use crate::config::{Config, LogFormat, Settings};
 use crate::logging;
+use crate::metrics::process::container_memory_bytes;
 use crate::panics::ExitOnPanic;
 use crate::traces::Traces;
 
@@ -173,7 +174,12 @@ pub fn run_reloading(
     run_node(config, id, options, Some(Box::new(read)))
 }
 
-fn run_node(config: Config, id: u64, options: Options, read: Option<reload::Read>) -> Result<(), NodeError> {
+fn run_node(
+    mut config: Config,
+    id: u64,
+    options: Options,
+    read: Option<reload::Read>,
+) -> Result<(), NodeError> {
     if !config.nodes.contains_key(&id) {
         let last = *config.nodes.keys().last().expect("a configuration has at least one node");
         return Err(NodeError::UnknownNode { id, last });
@@ -196,6 +202,9 @@ fn run_node(config: Config, id: u64, options: Options, read: Option<reload::Read
     fiber_runtime::diagnostics::dump_on_signal(SIGUSR1)
         .map_err(|source| NodeError::System { action: "listen for SIGUSR1", source })?;
 
+    if let Some(bytes) = container_memory_bytes() {
+        sizing::fit_into_container(&mut config.settings, bytes);
+    }
     let runtime = runtime(&settings)?;
     let running = runtime.block_on(move || start_on(Volume::REAL, config, NodeId(id), options));
     let running = match running {

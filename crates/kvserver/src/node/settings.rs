@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::Node;
 use crate::command::since::RESERVED_SINCE;
 use crate::command::{Backend as _, Call, KvError, Program, ReadMode};
-use crate::group::MEMORY_SETTING;
+use crate::group::{MEMORY_SETTING, POLICY_SETTING};
 use crate::keyspace::{RESERVED_DATABASE, reserved};
 
 impl Node {
@@ -34,6 +34,13 @@ impl Node {
         let transaction =
             Program::Transaction { watched: Vec::new(), calls: settings.iter().map(call).collect() };
         self.run(&[transaction], deadline, usize::MAX, ReadMode::Configured).remove(0)?;
+        if settings.iter().any(|(name, _)| [MEMORY_SETTING, POLICY_SETTING].contains(name)) {
+            // The leader follows them from its next write on. This one changes nothing. If it
+            // fails, the executor notices them when it is idle.
+            let words = vec![Bytes::from("DEL"), reserved::key(reserved::SETTING, b"")];
+            let nothing = Program::Single(Call { database: RESERVED_DATABASE, words });
+            self.run(&[nothing], deadline, usize::MAX, ReadMode::Configured);
+        }
         self.await_own_state(deadline);
         Ok(true)
     }

@@ -14,6 +14,7 @@ use crate::value::{Collection, Kind};
 pub(super) fn rows() -> Vec<Spec> {
     let gets = |line, run| read(line, run).key(1, RO | ACCESS);
     let sets = |line, run| write(line, run).key(1, RW | UPDATE).flags(DENYOOM | FAST);
+    let expires = |line, run| write(line, run).key(1, RW | UPDATE).flags(FAST);
     family("hash", "hash", TYPES_SINCE, [
         sets("hset key (field value)...", |draft, words| set(draft, words, "hset").map(count))
             .doc("Sets fields, and counts the new ones."),
@@ -42,13 +43,13 @@ pub(super) fn rows() -> Vec<Spec> {
         gets("hscan key cursor [MATCH pattern] [COUNT count] [NOVALUES]", |draft, words| collections::scan(draft, words, Kind::Hash, Some(value)))
             .doc("Iterates over the fields page by page."),
 
-        sets("hexpire key seconds [NX|XX|GT|LT] FIELDS numfields field...", |draft, words| expire(draft, words, 1000, false))
+        expires("hexpire key seconds [NX|XX|GT|LT] FIELDS numfields field...", |draft, words| expire(draft, words, 1000, false))
             .doc("Sets the TTL of fields."),
-        sets("hpexpire key milliseconds [NX|XX|GT|LT] FIELDS numfields field...", |draft, words| expire(draft, words, 1, false))
+        expires("hpexpire key milliseconds [NX|XX|GT|LT] FIELDS numfields field...", |draft, words| expire(draft, words, 1, false))
             .doc("Sets the TTL of fields."),
-        sets("hexpireat key unix-time-seconds [NX|XX|GT|LT] FIELDS numfields field...", |draft, words| expire(draft, words, 1000, true))
+        expires("hexpireat key unix-time-seconds [NX|XX|GT|LT] FIELDS numfields field...", |draft, words| expire(draft, words, 1000, true))
             .doc("Sets the expiry of fields, as a Unix time."),
-        sets("hpexpireat key unix-time-milliseconds [NX|XX|GT|LT] FIELDS numfields field...", |draft, words| expire(draft, words, 1, true))
+        expires("hpexpireat key unix-time-milliseconds [NX|XX|GT|LT] FIELDS numfields field...", |draft, words| expire(draft, words, 1, true))
             .doc("Sets the expiry of fields, as a Unix time."),
         write("hpersist key FIELDS numfields field...", persist).key(1, RW | UPDATE).flags(FAST).doc("Removes the expiry of fields."),
         gets("httl key FIELDS numfields field...", |draft, words| ttl(draft, words, 1000, draft.now()))

@@ -17,6 +17,7 @@ use crate::command::{cursor, glob, random};
 use crate::keyspace::contents::Item;
 use crate::keyspace::draft::KEY_WORK;
 use crate::keyspace::is_hidden;
+use crate::keyspace::page::MAX_PACKED_BYTES;
 use crate::value::{Kind, Value};
 
 #[rustfmt::skip]
@@ -53,7 +54,7 @@ pub(super) fn rows() -> Vec<Spec> {
     let databases = family("server", "keyspace", 2, [
         read("dbsize", dbsize).flags(FAST | ALL_SHARDS).doc("Counts the keys."),
         write("swapdb index1 index2", swapdb).since(TYPES_SINCE).flags(FAST).categories("dangerous").doc("Exchanges two databases.")
-            .differs("Takes time for each key, and is refused beyond a million keys."),
+            .differs("Takes time and memory for each key. It is refused beyond a million keys, or if `max_memory` leaves no room for the copies."),
         write("flushdb [ASYNC|SYNC]", flushdb).flags(ALL_SHARDS).categories("dangerous").doc("Removes all keys of the database."),
         write("flushall [ASYNC|SYNC]", flushall).flags(ALL_SHARDS).categories("dangerous").doc("Removes all keys of all databases."),
     ]);
@@ -71,13 +72,15 @@ pub(super) fn rows() -> Vec<Spec> {
 
 const SAME_OBJECT: &str = "ERR source and destination objects are the same";
 const NO_SUCH_DATABASE: &str = "ERR DB index is out of range";
+const NO_ROOM_TO_SWAP: &str =
+    "OOM SWAPDB copies the keys of both databases: remove keys, or raise max_memory";
 const NO_SUCH_KEY: &str = "ERR no such key";
 
 /// Longest string that Redis keeps in the same piece of memory as its header.
 const EMBEDDED_BYTES: usize = 44;
 
-/// About how many bytes a key takes beside its name and its value.
-const KEY_OVERHEAD: usize = 32;
+/// What `MEMORY USAGE` adds to a key and its value in an old entry, whose reply a session may keep.
+const OLD_KEY_BYTES: usize = 32;
 
 const NO_FREQUENCY: &str = "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
 const DIAGNOSIS: &str = "INFO memory has the figures of this node.";
@@ -285,6 +288,11 @@ fn swapdb(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let (one, other) = (database_of(words, 1)?, database_of(words, 2)?);
     let keys: u64 = [one, other].map(|database| draft.within(database, |draft| draft.len())).iter().sum();
     if one != other && draft.affords(keys as usize * 2 * KEY_WORK) {
+        let bytes: u64 = [one, other].iter().map(|it| draft.stored_counts()[usize::from(*it)].bytes).sum();
+        // Longer values are shared, and not copied.
+        if !draft.has_room_for_changes(keys, bytes.min(keys * MAX_PACKED_BYTES as u64)) {
+            return Err(NO_ROOM_TO_SWAP.into());
+        }
         if draft.would_hide(one, other) || draft.would_hide(other, one) {
             return Err("ERR a key has a name that the last database keeps for the server".into());
         }
@@ -343,8 +351,12 @@ fn memory_usage(draft: &Draft<'_>, words: Words<'_>) -> Result {
     if words.len() > 3 && !(words.len() == 5 && words.is(3, "samples") && words.integer(4)? >= 0) {
         return Err(SYNTAX);
     }
-    let bytes = |item: Item| count(words.get(2).len() + item.value.len() + KEY_OVERHEAD);
-    Ok(draft.get(words.get(2)).map_or(Reply::Null, bytes))
+    let key = words.get(2);
+    let bytes = |item: Item| match draft.is_old() {
+        true => key.len() + item.value.len() + OLD_KEY_BYTES,
+        false => draft.key_bytes(draft.database(), key, item.footprint()) as usize,
+    };
+    Ok(draft.get(key).map(bytes).map_or(Reply::Null, count))
 }
 
 fn lines(lines: &[&'static str]) -> Result {

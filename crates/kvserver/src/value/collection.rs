@@ -89,6 +89,18 @@ impl Collection {
         }
     }
 
+    /// See [`Value::tree_bytes`](super::Value::tree_bytes).
+    pub(crate) fn tree_bytes(&self) -> Option<usize> {
+        self.as_large().map(Large::memory_bytes)
+    }
+
+    /// See [`Value::take_allocated`](super::Value::take_allocated). A large one that is shared has
+    /// not changed.
+    pub(crate) fn take_allocated(&mut self) -> usize {
+        let Form::Large(large) = &mut self.form else { return self.bytes() };
+        Arc::get_mut(large).map_or(0, |large| std::mem::take(&mut large.allocated))
+    }
+
     /// For the state hash: that of the records of a large one; otherwise 0.
     pub(crate) fn sum(&self) -> u64 {
         self.as_large().map_or(0, |large| xxh3_64_with_seed(&large.sum.to_le_bytes(), large.len() as u64))

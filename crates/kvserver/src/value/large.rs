@@ -15,6 +15,7 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Kind;
+use super::allocation::{ARC_BYTES, allocation_bytes};
 use super::record::{self, Record, Records};
 use super::tree::Tree;
 use crate::command::position;
@@ -35,6 +36,8 @@ pub(super) struct Large {
     /// The sum of the hashes of the records; for a list, of the pairs of neighbours. It does not
     /// depend on the shape of the trees.
     pub(super) sum: u64,
+    /// Bytes that changes have copied or hashed, until a draft or the store counts them.
+    pub(super) allocated: usize,
 }
 
 fn key(prefix: &[u8], field: &[u8]) -> Key {
@@ -67,7 +70,14 @@ fn records(tree: &Tree, mut ranks: Range<usize>) -> impl Iterator<Item = Record<
 
 impl Large {
     pub(super) fn new(kind: Kind) -> Large {
-        Large { kind, by_hash: Tree::default(), ordered: Tree::default(), bytes: 0, sum: 0 }
+        Large { kind, by_hash: Tree::default(), ordered: Tree::default(), bytes: 0, sum: 0, allocated: 0 }
+    }
+
+    /// The memory of all its nodes, also of those that other versions share.
+    pub(super) fn memory_bytes(&self) -> usize {
+        allocation_bytes(ARC_BYTES + size_of::<Large>())
+            + self.by_hash.memory_bytes()
+            + self.ordered.memory_bytes()
     }
 
     fn is_hashed(&self) -> bool {
@@ -143,15 +153,16 @@ impl Large {
         self.bytes = self.bytes - removed.1 + added.1;
         let (before, after, replaced) =
             (old.and_then(order), value.and_then(order), usize::from(old.is_some()));
-        tree.splice(rank..rank + replaced, value.map(|value| (&own[..], value)));
+        self.allocated += removed.1 + added.1;
+        self.allocated += tree.splice(rank..rank + replaced, value.map(|value| (&own[..], value)));
         if let Some(key) = before {
             let (rank, _) = self.ordered.find(&key);
-            self.ordered.splice(rank..rank + 1, None);
+            self.allocated += self.ordered.splice(rank..rank + 1, None);
             self.bytes -= record::size((&key, &[]));
         }
         if let Some(key) = after {
             let (rank, _) = self.ordered.find(&key);
-            self.ordered.splice(rank..rank, Some((&key, &[])));
+            self.allocated += self.ordered.splice(rank..rank, Some((&key, &[])));
             self.bytes += record::size((&key, &[]));
         }
     }
@@ -165,19 +176,20 @@ impl Large {
         let new = element.map(|element| (element, &[][..]));
         let (removed, added) =
             (self.share(ranks.clone()), ranks.start..ranks.start + usize::from(new.is_some()));
-        self.ordered.splice(ranks, new);
+        self.allocated += self.ordered.splice(ranks, new);
         let added = self.share(added);
         self.sum = self.sum.wrapping_sub(removed.0).wrapping_add(added.0);
         self.bytes = self.bytes - removed.1 + added.1;
     }
 
     /// The hashes and the bytes that change with the records of `ordered` at these ranks.
-    fn share(&self, ranks: Range<usize>) -> (u64, usize) {
+    fn share(&mut self, ranks: Range<usize>) -> (u64, usize) {
         let margin = usize::from(self.kind == Kind::List);
         let around = ranks.start.saturating_sub(margin)..self.len().min(ranks.end + margin);
         let (mut sum, mut bytes, mut last) = (0_u64, 0, 0_u64);
         for (rank, record) in around.clone().zip(records(&self.ordered, around)) {
             let own = hash(record);
+            self.allocated += record.0.len() + record.1.len();
             if rank >= ranks.start {
                 sum = sum.wrapping_add(if margin == 0 {
                     own

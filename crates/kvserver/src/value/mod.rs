@@ -15,6 +15,7 @@
 //! cloned in constant time, so pins and snapshots keep old versions as they keep strings. Only an
 //! [`Edit`](crate::command::edit::Edit) changes a collection.
 
+mod allocation;
 mod collection;
 mod editor;
 mod large;
@@ -29,6 +30,7 @@ mod tests;
 use bytes::Bytes;
 
 pub(crate) use crate::command::edit::Kind;
+pub(crate) use allocation::allocation_bytes;
 pub(crate) use collection::Collection;
 pub(crate) use editor::Editor;
 pub(crate) use tree::lazily_freed;
@@ -42,11 +44,27 @@ pub(crate) enum Value {
 }
 
 impl Value {
-    /// About how many bytes it takes. Equal on every node.
+    /// The bytes of the string or of the records. Equal on every node, and stated in snapshots.
     pub(crate) fn len(&self) -> usize {
         match self {
             Value::String(value) => value.len(),
             Value::Collection(collection) => collection.bytes(),
+        }
+    }
+
+    /// The memory of a large collection; `None` for a value that is one string of bytes.
+    pub(crate) fn tree_bytes(&self) -> Option<usize> {
+        match self {
+            Value::String(_) => None,
+            Value::Collection(collection) => collection.tree_bytes(),
+        }
+    }
+
+    /// Returns about the bytes that were allocated or hashed to make this version of it.
+    pub(crate) fn take_allocated(&mut self) -> usize {
+        match self {
+            Value::String(value) => value.len(),
+            Value::Collection(collection) => collection.take_allocated(),
         }
     }
 

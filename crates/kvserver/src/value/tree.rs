@@ -16,6 +16,7 @@ use std::thread;
 
 use smallvec::{SmallVec, smallvec};
 
+use super::allocation::{ARC_BYTES, allocation_bytes};
 use super::record::{self, Record, Records};
 
 const LEAF_BYTES: usize = 1024;
@@ -40,6 +41,8 @@ struct Child {
     node: Node,
     /// Records below it.
     count: usize,
+    /// The memory of its node and of all below it.
+    bytes: usize,
     /// See [`head`]: that of its first field. Most searches need no more of it.
     head: [u64; 2],
 }
@@ -58,6 +61,10 @@ fn head(field: &[u8]) -> [u64; 2] {
 impl Tree {
     pub(super) fn len(&self) -> usize {
         self.len
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.root.memory_bytes()
     }
 
     /// Returns how many fields are before `field`, and its value if it is there.
@@ -100,22 +107,25 @@ impl Tree {
         }
     }
 
-    /// Replaces the records with these ranks by one record, or by none.
-    pub(super) fn splice(&mut self, ranks: Range<usize>, new: Option<Record<'_>>) {
+    /// Replaces the records with these ranks by one record, or by none. Returns the bytes of the
+    /// shared nodes that it has copied.
+    pub(super) fn splice(&mut self, ranks: Range<usize>, new: Option<Record<'_>>) -> usize {
         assert!(ranks.end <= self.len, "{ranks:?} of {} records", self.len);
         self.len = self.len - ranks.len() + usize::from(new.is_some());
         if self.root.0.is_empty() {
             self.root.0 =
                 new.and_then(|new| Child::leaf(&record::spliced(&[], 0..0, Some(new)))).into_iter().collect();
-            return;
+            return 0;
         }
-        self.root.splice(ranks, new);
+        let mut copied = 0;
+        self.root.splice(ranks, new, &mut copied);
         if self.root.0.len() > FANOUT {
             self.root.0 = Child::branches(Arc::new(std::mem::take(&mut self.root))).into_vec();
         }
         while let [Child { node: Node::Branch(only), .. }] = &self.root.0[..] {
             self.root = Branch::clone(only);
         }
+        copied
     }
 
     #[cfg(test)]
@@ -129,6 +139,11 @@ impl Tree {
 }
 
 impl Branch {
+    fn memory_bytes(&self) -> usize {
+        let below: usize = self.0.iter().map(|child| child.bytes).sum();
+        allocation_bytes(self.0.capacity() * size_of::<Child>()) + below
+    }
+
     /// Returns the child that has a rank, and the rank within it. The end belongs to the last one.
     fn locate(&self, mut rank: usize) -> (usize, usize) {
         let mut place = 0;
@@ -139,13 +154,13 @@ impl Branch {
         (place, rank)
     }
 
-    fn splice(&mut self, ranks: Range<usize>, mut new: Option<Record<'_>>) {
+    fn splice(&mut self, ranks: Range<usize>, mut new: Option<Record<'_>>, copied: &mut usize) {
         let (first, mut offset) = self.locate(ranks.start);
         let (mut place, mut left) = (first, ranks.len());
         while left > 0 || new.is_some() {
             let child = self.0.remove(place);
             let taken = left.min(child.count - offset);
-            for part in child.spliced(offset..offset + taken, new.take()) {
+            for part in child.spliced(offset..offset + taken, new.take(), copied) {
                 self.0.insert(place, part);
                 place += 1;
             }
@@ -161,9 +176,18 @@ impl Branch {
 }
 
 impl Child {
+    #[inline]
+    fn new(node: Node, count: usize, head: [u64; 2]) -> Child {
+        let bytes = match &node {
+            Node::Leaf(leaf) => allocation_bytes(ARC_BYTES + leaf.len()),
+            Node::Branch(branch) => allocation_bytes(ARC_BYTES + size_of::<Branch>()) + branch.memory_bytes(),
+        };
+        Child { node, count, bytes, head }
+    }
+
     fn leaf(packed: &[u8]) -> Option<Child> {
         let (first, _) = Records(packed).next()?;
-        Some(Child { node: Node::Leaf(packed.into()), count: Records(packed).count(), head: head(first) })
+        Some(Child::new(Node::Leaf(packed.into()), Records(packed).count(), head(first)))
     }
 
     /// Returns no child for an empty branch, and two for one that is too large.
@@ -172,7 +196,7 @@ impl Child {
             .then(|| Arc::new(Branch(Arc::make_mut(&mut branch).0.split_off(FANOUT / 2))));
         let child = |branch: Arc<Branch>| {
             let (head, count) = (branch.0.first()?.head, branch.0.iter().map(|child| child.count).sum());
-            Some(Child { node: Node::Branch(branch), count, head })
+            Some(Child::new(Node::Branch(branch), count, head))
         };
         [branch].into_iter().chain(second).filter_map(child).collect()
     }
@@ -185,12 +209,22 @@ impl Child {
     }
 
     /// Returns what takes its place after a change.
-    fn spliced(self, ranks: Range<usize>, new: Option<Record<'_>>) -> SmallVec<[Child; 3]> {
+    fn spliced(
+        self,
+        ranks: Range<usize>,
+        new: Option<Record<'_>>,
+        copied: &mut usize,
+    ) -> SmallVec<[Child; 3]> {
+        *copied += match &self.node {
+            Node::Leaf(leaf) if Arc::strong_count(leaf) > 1 => leaf.len().min(LEAF_BYTES),
+            Node::Branch(branch) if Arc::strong_count(branch) > 1 => size_of_val(&branch.0[..]),
+            _ => 0,
+        };
         let leaf = match self.node {
             _ if ranks.len() == self.count && new.is_none() => return SmallVec::new(),
             Node::Leaf(ref leaf) => leaf,
             Node::Branch(mut branch) => {
-                Arc::make_mut(&mut branch).splice(ranks, new);
+                Arc::make_mut(&mut branch).splice(ranks, new, copied);
                 return Child::branches(branch);
             }
         };
@@ -204,7 +238,7 @@ impl Child {
                 (record::spliced(leaf, span, new), self.count - ranks.len() + usize::from(new.is_some()));
             let head =
                 if ranks.start > 0 { self.head } else { head(Records(&packed).next().unwrap_or_default().0) };
-            return smallvec![Child { node: Node::Leaf(packed.into()), count, head }];
+            return smallvec![Child::new(Node::Leaf(packed.into()), count, head)];
         }
         // The parent joins short parts. A long record is not copied because of its neighbours.
         let part =
@@ -228,7 +262,7 @@ impl Child {
             }
             _ => return None,
         };
-        Some(Child { node, count: self.count + next.count, head: self.head })
+        Some(Child::new(node, self.count + next.count, self.head))
     }
 }
 

@@ -14,6 +14,7 @@ mod kvctl;
 mod limits;
 mod login;
 mod members;
+mod memory;
 mod monitoring;
 mod operator;
 mod prompt;

@@ -25,7 +25,7 @@ const LEASE_TIME: Duration = Duration::from_millis(3700);
 
 /// The gauges that are 0 on each node when all clients have left. Of the budget, only the log and
 /// the history stay.
-const CLIENT_GAUGES: [&str; 16] = [
+const CLIENT_GAUGES: [&str; 15] = [
     "kv_leader_waiters",
     "kv_leader_leases",
     "kv_blocking_requests",
@@ -40,7 +40,6 @@ const CLIENT_GAUGES: [&str; 16] = [
     "kv_budget_bytes{part=\"monitors\"}",
     "kv_budget_bytes{part=\"tracking\"}",
     "kv_budget_bytes{part=\"drafts\"}",
-    "kv_budget_bytes{part=\"replaced\"}",
     "kv_budget_bytes{part=\"notices\"}",
 ];
 

@@ -69,7 +69,7 @@ pub(crate) fn run(
         ));
     }
     let shard_count = shards::count(&config, wanted_shards)?;
-    let settings = with_shared_cores(settings, &config, shard_count.unwrap_or(1));
+    let settings = with_shared_machine(settings, &config, shard_count.unwrap_or(1));
     let stop_time = config.settings.stop_timeout_ms + STOP_MARGIN;
     let shards = shards::lay_out(settings, config, shard_count)?;
     if let Some(dir) = &log_dir {
@@ -131,14 +131,19 @@ fn with_conf_file(settings: &SettingArguments, count: Option<usize>) -> Result<S
     Ok(SettingArguments { file: Some(path), ..settings.clone() })
 }
 
-/// Gives each node its share of the cores, unless the number of workers is set. More workers than
-/// cores would only wake each other and wait for a CPU.
-fn with_shared_cores(settings: &SettingArguments, config: &Config, shards: usize) -> SettingArguments {
+/// Gives each node its share of the cores and of the container's memory, unless these are set. More
+/// workers than cores would only wake each other and wait for a CPU.
+fn with_shared_machine(settings: &SettingArguments, config: &Config, shards: usize) -> SettingArguments {
     let mut settings = settings.clone();
     if config.settings.workers == 0 {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         settings.set.retain(|(key, _)| !key.eq_ignore_ascii_case("workers"));
         settings.set.push(("workers".to_owned(), cores.div_ceil(config.nodes.len() * shards).to_string()));
+    }
+    if config.settings.later().container_memory_percent == 100 {
+        let key = "container_memory_percent";
+        settings.set.retain(|(other, _)| !other.replace('-', "_").eq_ignore_ascii_case(key));
+        settings.set.push((key.to_owned(), (100 / (config.nodes.len() * shards)).max(1).to_string()));
     }
     settings
 }

@@ -28,7 +28,7 @@ impl ByPosition {
 
 impl Draft<'_> {
     /// The keys of a database that differ from the store, with what they hold, in no order.
-    pub(super) fn unstored(&self, database: u8) -> impl Iterator<Item = (&Bytes, Option<&Item>)> {
+    pub(crate) fn unstored(&self, database: u8) -> impl Iterator<Item = (&Bytes, Option<&Item>)> {
         let pending = self.pending().filter(|_| !self.changes.has_emptied(database));
         let pending = pending.into_iter().flat_map(move |pending| pending.changes(database));
         self.changes

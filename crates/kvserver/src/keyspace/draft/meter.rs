@@ -4,8 +4,6 @@
 use std::cell::Cell;
 
 use super::Draft;
-use crate::command::DatabaseCounts;
-use crate::command::program::DATABASES;
 use crate::command::stop::Stop;
 
 /// Most work, in bytes that are copied or looked at. Old entries depend on this number and the next
@@ -108,57 +106,8 @@ impl Draft<'_> {
         self.effect_bytes() > self.bounds.effect_bytes && !self.meter.allows_effects
     }
 
-    /// Stops the entry if the keys and values take more than `max_memory` with it.
-    pub(crate) fn check_memory(&self) {
-        let is_allowed = self.meter.allows_memory && self.growth_bytes() <= self.bounds.effect_bytes as i64;
-        if self.exceeds_memory(0) && !is_allowed {
-            self.stop(Stop::Memory);
-        }
-    }
-
-    /// Whether `max_memory` has no room for a further key.
-    pub(crate) fn is_full(&self) -> bool {
-        self.exceeds_memory(DatabaseCounts::KEY_BYTES)
-    }
-
-    fn exceeds_memory(&self, more: u64) -> bool {
-        self.excess_bytes(more) > 0
-    }
-
-    /// By how much the keys and values would pass `max_memory` with `more`.
-    pub(crate) fn excess_bytes(&self, more: u64) -> u64 {
-        let used = || (0..DATABASES).map(|database| self.memory_bytes(database)).sum::<i64>();
-        if self.counts_memory() {
-            more.saturating_add_signed(used()).saturating_sub(self.bounds.memory_bytes)
-        } else {
-            0
-        }
-    }
-
-    /// Bytes that the entry adds to the memory of the store.
-    pub(crate) fn growth_bytes(&self) -> i64 {
-        self.writer.as_ref().map_or(0, |writer| writer.growth.iter().map(|(_, bytes)| bytes).sum())
-    }
-
-    /// What a database takes with all changes.
-    pub(super) fn memory_bytes(&self, database: u8) -> i64 {
-        let growth = self.writer.as_ref().map_or(0, |writer| {
-            let own = writer.growth.iter().find(|(other, _)| *other == database);
-            writer.pending.growth(database) + own.map_or(0, |(_, bytes)| *bytes)
-        });
-        self.counts[usize::from(database)].memory_bytes() as i64 + growth
-    }
-
-    /// Counting costs a lookup of each key that is set.
-    pub(super) fn counts_memory(&self) -> bool {
-        self.writer.is_some() && self.bounds.memory_bytes > 0
-    }
-
-    pub(super) fn grow(&mut self, database: u8, bytes: i64) {
-        let Some(writer) = &mut self.writer else { return };
-        match writer.growth.iter_mut().find(|(other, _)| *other == database) {
-            Some((_, sum)) => *sum += bytes,
-            None => writer.growth.push((database, bytes)),
-        }
+    /// See [`Draft::allow_memory`].
+    pub(super) fn may_exceed_memory(&self) -> bool {
+        self.meter.allows_memory && self.growth_bytes() <= self.bounds.effect_bytes as i64
     }
 }

@@ -65,7 +65,8 @@ impl Sorter {
         let mut keys = Keys::default();
         self.spans.drain(..).for_each(|span| keys.push(key(&span)));
         self.bytes.clear();
-        self.runs.push(Run { blocks: keys.finish().into_values().rev().collect(), ..Run::default() });
+        let blocks = keys.finish().into_iter().rev().map(|(_, block)| block).collect();
+        self.runs.push(Run { blocks, ..Run::default() });
     }
 
     pub(in crate::keyspace) fn finish(mut self) -> Keys {

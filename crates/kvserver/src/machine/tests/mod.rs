@@ -17,6 +17,8 @@ mod watch;
 
 mod history;
 
+mod memory;
+
 mod model;
 
 mod programs;

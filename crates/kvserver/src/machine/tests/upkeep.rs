@@ -8,7 +8,7 @@ use crate::machine::KvMachine;
 
 impl Driver {
     /// Applies and publishes the effects of a command, and returns its entry.
-    fn effects(&mut self, time: u64, line: &str) -> bytes::Bytes {
+    pub(super) fn effects(&mut self, time: u64, line: &str) -> bytes::Bytes {
         let entry = self.entry(time, &[Program::Single(call(0, line))]);
         self.index += 1;
         self.machine.apply_command(self.index, entry.clone());

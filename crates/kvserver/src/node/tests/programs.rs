@@ -257,7 +257,7 @@ fn a_leader_takes_no_more_than_its_memory_until_keys_are_removed() {
 #[test]
 fn what_would_pass_a_limit_is_refused_alone_and_without_effect() {
     in_simulation(|| {
-        let cluster = Cluster::start(1, &[("max_memory", "4MiB"), ("max_key_bytes", "16")]);
+        let cluster = Cluster::start(1, &[("max_memory", "5500000"), ("max_key_bytes", "16")]);
         let node = cluster.node(cluster.leader());
         let transaction = |lines: &[String]| {
             let calls = lines.iter().flat_map(|line| call(line).calls().to_vec()).collect();

@@ -4,6 +4,7 @@ mod blocked;
 mod deadlines;
 mod differences;
 mod greedy;
+mod memory;
 mod scripts;
 mod subscribers;
 

@@ -1,0 +1,105 @@
+//! When the executor evicts: before an operation, when one has not fitted, and by itself after
+//! `maxmemory` was lowered. [`eviction`](crate::group::eviction) chooses the keys.
+
+use std::sync::atomic::Ordering;
+
+use fiber_runtime::time;
+
+use super::{Executor, Round};
+use crate::command::DatabaseCounts;
+use crate::group::Group;
+use crate::group::eviction::{Evicted, Policy, Pool};
+use crate::group::job::Job;
+use crate::group::operation::Chore;
+
+/// The executor's state of eviction.
+#[derive(Default)]
+pub(super) struct Room {
+    /// `max_memory` in the last round.
+    pub(super) limit: u64,
+    /// `None` if nothing is evicted.
+    pool: Option<Pool>,
+    /// The data is above the limit by more than one entry evicts.
+    pub(super) is_behind: bool,
+}
+
+impl Room {
+    pub(super) fn policy(&self) -> Option<Policy> {
+        self.pool.as_ref().map(|pool| pool.policy)
+    }
+
+    /// Takes the settings for a round.
+    pub(super) fn begin(&mut self, group: &Group, version: u16) {
+        let policy = group.policy_at(version);
+        if policy != self.policy() {
+            self.pool = policy.map(Pool::new);
+        }
+        self.limit = group.memory_limit();
+        self.is_behind = false;
+    }
+}
+
+impl Executor<'_> {
+    /// Queues a round if eviction has work that no client asks for.
+    pub(super) fn continue_eviction(&mut self, is_idle: bool) {
+        let group = self.group;
+        let has_new_settings = || {
+            let policy = group.policy_at(group.version());
+            policy.is_some() && (policy, group.memory_limit()) != (self.room.policy(), self.room.limit)
+        };
+        if self.room.is_behind || (is_idle && has_new_settings()) {
+            self.room.is_behind = false;
+            let terms = Chore::terms(time::now() + group.leader_patience());
+            // If the queue is full, its jobs evict.
+            let _ = group.jobs.try_send(Job::new(vec![Chore::Evict], false, terms).0);
+        }
+    }
+}
+
+impl Round<'_> {
+    /// Evicts one entry of keys if there is no room for a further key. If that is not enough, the
+    /// next operation may use half of what was freed: it neither waits for the rest nor gets `OOM`.
+    pub(super) fn evict_excess(&mut self) {
+        self.draft.set_memory_limit(self.room.limit);
+        let before = self.missing_bytes(DatabaseCounts::KEY_BYTES);
+        let has_more = before > 0 && self.evict(DatabaseCounts::KEY_BYTES).is_some_and(|it| it.is_cut_short);
+        let after = if has_more { self.missing_bytes(DatabaseCounts::KEY_BYTES) } else { 0 };
+        self.room.is_behind = after > 0;
+        if self.room.is_behind {
+            self.draft.set_memory_limit(self.room.limit + before.midpoint(after));
+        }
+    }
+
+    /// Evicts for an operation that was stopped when it had added `bytes`. Returns whether it has
+    /// evicted keys.
+    ///
+    /// A transaction or a script that `is_repeated` may go on growing, and gets half as much again.
+    pub(super) fn make_room(&mut self, bytes: u64, is_repeated: bool) -> bool {
+        if bytes > self.room.limit {
+            return false;
+        }
+        let wanted = bytes + DatabaseCounts::KEY_BYTES + if is_repeated { bytes / 2 } else { 0 };
+        let mut has_evicted = false;
+        while self.missing_bytes(wanted) > 0 && self.evict(wanted).is_some() {
+            has_evicted = true;
+        }
+        has_evicted
+    }
+
+    /// Begins an entry, and returns how many of `bytes` have no room.
+    fn missing_bytes(&mut self, bytes: u64) -> u64 {
+        self.draft.begin(self.output.next_index());
+        self.draft.excess_bytes(bytes)
+    }
+
+    /// Fills the entry with evictions that make room for `bytes`. `None` if there are none.
+    fn evict(&mut self, bytes: u64) -> Option<Evicted> {
+        let evicted = self.room.pool.as_mut()?.evict(&mut self.draft, bytes);
+        if evicted.keys == 0 || self.draft.stopped().is_some() {
+            return None;
+        }
+        self.group.evicted.fetch_add(evicted.keys as u64, Ordering::Relaxed);
+        self.append(None, || false);
+        Some(evicted)
+    }
+}

@@ -1,0 +1,140 @@
+//! Eviction, and short commands that take much memory.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use fiber_runtime::time;
+
+use super::scenario;
+use crate::client::{Client, Value};
+use crate::cluster::{Cluster, Layout};
+
+fn single(body: impl Fn(&Cluster, &mut Client) + Sync) {
+    scenario(Layout { nodes: 1, ..Layout::default() }, |cluster| {
+        body(cluster, &mut cluster.leader(0).connect())
+    });
+}
+
+/// Repeats `text` with each of the numbers in place of `#`.
+fn numbered(text: &str, numbers: Range<usize>) -> String {
+    numbers.map(|number| text.replace('#', &number.to_string())).collect()
+}
+
+/// Sends a command for each number in one pipeline. None may fail.
+#[track_caller]
+fn each(client: &mut Client, command: &str, numbers: Range<usize>) {
+    client.send(&numbered(&format!("{command}\n"), numbers.clone()));
+    for number in numbers {
+        assert_eq!(client.reply().error_code(), None, "{command:.30} with {number}");
+    }
+}
+
+fn existing(client: &mut Client, key: &str, numbers: Range<usize>) -> usize {
+    client.call(&format!("EXISTS{}", numbered(&format!(" {key}"), numbers))).number()
+}
+
+fn used(cluster: &Cluster) -> usize {
+    cluster.leader(0).metric("kv_memory_used_bytes") as usize
+}
+
+/// Sets a policy, and a limit of `room` above the present data.
+fn limit(cluster: &Cluster, client: &mut Client, policy: &str, room: usize) {
+    client.call(&format!("CONFIG SET maxmemory-policy {policy} maxmemory {}", used(cluster) + room));
+}
+
+#[test]
+fn volatile_policies_keep_their_order_beside_many_keys_without_a_ttl() {
+    single(|cluster, client| {
+        client.call(&format!("MSET{}", numbered(" user# 1", 0..3000)));
+        let page = "x".repeat(2000);
+        for policy in ["volatile-lru", "volatile-lfu", "volatile-ttl"] {
+            client.call(&format!("CONFIG SET maxmemory 0 maxmemory-policy {policy}"));
+            each(client, &format!("SET hot# {page} EX 90000"), 0..10);
+            each(client, &format!("SET cold# {page} EX 900"), 0..100);
+            time::sleep(Duration::from_secs(1));
+            each(client, "GET hot#", 0..10);
+            limit(cluster, client, policy, 0);
+            each(client, &format!("SET new# {page} EX 900"), 0..40);
+            assert_eq!(existing(client, "hot#", 0..10), 10, "{policy}");
+            assert!(existing(client, "cold#", 0..100) < 90, "{policy}");
+            each(client, "DEL hot# cold# new#", 0..100);
+        }
+        assert_eq!(client.call("DBSIZE").number(), 3000);
+    });
+}
+
+#[test]
+fn no_write_gets_oom_while_a_key_can_be_evicted() {
+    single(|cluster, client| {
+        each(client, "HSET hash# field 1", 0..300);
+        each(client, "HEXPIRE hash# 900 FIELDS 1 field", 0..300);
+        let page = "x".repeat(2000);
+        for policy in ["volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"] {
+            // One page fits, and the one to evict is not applied yet.
+            limit(cluster, client, policy, 4000);
+            each(client, &format!("SET page# {page} EX 900"), 0..20);
+            assert_eq!(existing(client, "page#", 0..20), 1, "{policy}");
+            client.call("DEL page19");
+        }
+        // A script shows only step by step what it needs.
+        limit(cluster, client, "volatile-lru", 100_000);
+        each(client, &format!("SET page# {page} EX 900"), 0..60);
+        let script = |name| {
+            format!("EVAL \"for i = 1, 30 do redis.call('SET', '{name}' .. i, ARGV[1]) end\" 0 {page}")
+        };
+        assert_eq!(client.call(&script("first")), Value::Null);
+        assert_eq!(client.call(&script("second")).error_code(), Some("OOM"));
+        assert_eq!(client.call("DBSIZE").number(), 330);
+    });
+}
+
+#[test]
+fn a_lower_limit_evicts_without_a_write_and_refuses_none() {
+    scenario(Layout::default(), |cluster| {
+        let mut client = cluster.followers(0)[0].connect();
+        client.call(&format!("MSET{}", numbered(" key# 1", 0..6000)));
+        assert_eq!(
+            client.call("CONFIG SET maxmemory-policy allkeys-lfu\nOBJECT FREQ key0"),
+            Value::Integer(5)
+        );
+        assert_eq!(client.call("CONFIG SET maxmemory 20000\nSET new 1").text(), "OK");
+        time::sleep(Duration::from_millis(100));
+        assert!((10_000..=20_000).contains(&used(cluster)), "{} bytes", used(cluster));
+    });
+}
+
+#[test]
+fn fields_get_a_ttl_at_the_limit() {
+    single(|_, client| {
+        let reply = client.call("HSET hash field 1\nCONFIG SET maxmemory 1\nHEXPIRE hash 9 FIELDS 1 field");
+        assert_eq!(reply.items(), [Value::Integer(1)]);
+    });
+}
+
+#[test]
+fn memory_usage_adds_up_to_the_used_memory() {
+    single(|cluster, client| {
+        each(client, "XADD stream# * event 1", 0..50);
+        each(client, "SETBIT bitmap# 800000 1", 0..2);
+        client.send(&(numbered("MEMORY USAGE stream#\n", 0..50) + &numbered("MEMORY USAGE bitmap#\n", 0..2)));
+        let sum: usize = (0..52).map(|_| client.reply().number()).sum();
+        // The share of each key in the index is rounded down.
+        assert!((sum..sum + 52).contains(&used(cluster)), "{sum} of {}", used(cluster));
+    });
+}
+
+#[test]
+fn a_short_log_that_takes_long_to_replay_gets_a_snapshot() {
+    single(|cluster, client| {
+        let snapshot = || {
+            time::sleep(Duration::from_secs(1));
+            cluster.leader(0).status().unwrap().snapshot_index
+        };
+        client.call(&format!("SET key {}", "x".repeat(2 << 20)));
+        // Each of them hashes the value.
+        each(client, "EXPIRE key 1000#", 0..100);
+        assert_eq!(snapshot(), 0);
+        each(client, "EXPIRE key 1000#", 100..540);
+        assert!(snapshot() > 500);
+    });
+}
