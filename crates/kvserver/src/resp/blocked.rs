@@ -40,7 +40,8 @@ pub(super) struct Blocked {
     /// Clients that the leader has confirmed as blocked, and those that `CLIENT PAUSE` holds.
     pub(super) count: AtomicUsize,
     /// Orphans that have no fiber yet. A connection whose fiber is cancelled starts none.
-    orphans: Spin<Vec<Ticket>>,
+    /// `None` when nobody settles them any more: a ticket here would keep the server in memory.
+    orphans: Spin<Option<Vec<Ticket>>>,
     pub(super) has_orphans: Notify,
 }
 
@@ -81,7 +82,7 @@ impl Default for Blocked {
             sockets: Arc::default(),
             next: AtomicU64::new(random::any() >> 2),
             count: AtomicUsize::new(0),
-            orphans: Spin::default(),
+            orphans: Spin::new(Some(Vec::new())),
             has_orphans: Notify::new(),
         }
     }
@@ -193,8 +194,22 @@ impl Drop for Wait {
     fn drop(&mut self) {
         let Some(ticket) = self.ticket.take().filter(|ticket| !ticket.is_settled()) else { return };
         self.mailbox.mail.lock(|mail| mail.connection = None);
-        self.door.blocked.orphans.lock(|orphans| orphans.push(ticket));
+        let mut orphan = Some(ticket);
+        self.door.blocked.orphans.lock(|orphans| {
+            if let Some(orphans) = orphans {
+                orphans.extend(orphan.take());
+            }
+        });
         self.door.blocked.has_orphans.notify_one();
+    }
+}
+
+/// Drops all present and later orphans when their fiber ends or is cancelled.
+struct Settling<'a>(&'a Blocked);
+
+impl Drop for Settling<'_> {
+    fn drop(&mut self) {
+        drop(self.0.orphans.lock(Option::take));
     }
 }
 
@@ -202,9 +217,11 @@ impl Door {
     /// Gives each orphan a fiber, until the server has stopped. A ticket needs an open lease to
     /// become one, so a node without a leader has about as many as it had clients.
     pub(super) fn settle_orphans(self: &Arc<Self>) {
+        let _settling = Settling(&self.blocked);
         while !self.leases.stop.has_begun() {
             self.blocked.has_orphans.wait();
-            for ticket in self.blocked.orphans.lock(std::mem::take) {
+            let orphans = self.blocked.orphans.lock(|orphans| orphans.replace(Vec::new()));
+            for ticket in orphans.into_iter().flatten() {
                 let door = Arc::clone(self);
                 FiberBuilder::new().name("orphan").spawn(move || door.settle(ticket)).detach();
             }
