@@ -72,6 +72,15 @@ impl Cluster {
         cluster
     }
 
+    /// Starts the nodes of another cluster, and returns their [`Machine::shard`].
+    pub(crate) fn start_empty(&self) -> usize {
+        let shard = self.machines().iter().map(|machine| machine.shard + 1).max().unwrap_or(0);
+        let machines: Vec<_> = (0..self.layout.nodes).map(|_| self.new_machine(shard)).collect();
+        machines.iter().for_each(|machine| self.boot(machine));
+        self.leader(shard);
+        shard
+    }
+
     fn new_machine(&self, shard: usize) -> Arc<Machine> {
         let id = self.machines().iter().filter(|other| other.shard == shard).count();
         let machine = Arc::new(Machine::new(shard, id as u64));

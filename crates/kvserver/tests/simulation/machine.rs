@@ -36,6 +36,7 @@ pub(crate) struct Life {
     state: Spin<State>,
     /// When it was last thawed.
     thawed: Spin<Duration>,
+    may_be_refused: Spin<bool>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -74,6 +75,11 @@ impl Life {
         self.state() == State::Running && self.thawed.lock(|thawed| *thawed <= moment)
     }
 
+    /// Allows the node to end because its cluster has a successor.
+    pub(crate) fn expect_refusal(&self) {
+        self.may_be_refused.lock(|may| *may = true);
+    }
+
     fn die(&self) {
         let silent_since = match self.state() {
             State::Frozen { since } | State::Dead { silent_since: since } => since,
@@ -107,9 +113,9 @@ impl Machine {
         let id = self.id;
         let disk = self.disk();
         let run = move || {
-            life.process
-                .run(config, id, options, disk)
-                .unwrap_or_else(|error| panic!("a node ends: {error}"));
+            if let Err(error) = life.process.run(config, id, options, disk) {
+                assert!(life.may_be_refused.lock(|may| *may), "a node ends: {error}");
+            }
             life.enter(State::Exited);
         };
         self.host.spawn(run).detach();

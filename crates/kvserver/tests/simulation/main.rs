@@ -6,12 +6,14 @@
 //!                   ├─► faults      crashes, partitions, disks, clocks, members, moves
 //!                   ├─► workloads   clients, each kind with its invariant
 //!                   └─► invariants  what holds for the nodes in every run
+//!   seeds ──► disasters ─► cluster  lost shards, and an operator who repairs them
 //!   scenarios ────────► cluster     one fault at a chosen moment
 //! ```
 #![allow(clippy::unwrap_used, reason = "a test says what it expects by unwrapping it")]
 
 mod client;
 mod cluster;
+mod disasters;
 mod draw;
 mod faults;
 mod invariants;

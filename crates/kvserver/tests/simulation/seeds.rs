@@ -14,8 +14,10 @@ use std::process::Command;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use crate::disasters;
 use crate::faults::FAULTS;
 use crate::run::run;
+use crate::trace::Trace;
 use crate::workloads::WORKLOADS;
 
 /// Without a variable. An unoptimised build takes seconds for each.
@@ -24,7 +26,7 @@ const USUAL_SEEDS: u64 = 4;
 /// The search ends after so many failures.
 const MAX_FAILURES: usize = 20;
 
-/// A search of so many seeds must reach all faults, workloads and [`RARE_PATHS`].
+/// A search of so many seeds must reach all its paths.
 const COVERING_SEEDS: usize = 1000;
 
 /// The beginnings of log messages.
@@ -73,12 +75,24 @@ fn variable(name: &str) -> Option<u64> {
 
 #[test]
 fn no_seed_violates_an_invariant() {
+    let faults = FAULTS.iter().map(|fault| format!("fault {}", fault.name));
+    let workloads = WORKLOADS.iter().map(|(name, _)| format!("workload {name}"));
+    search(run, faults.chain(workloads).chain(RARE_PATHS.iter().map(ToString::to_string)));
+}
+
+#[test]
+fn no_disaster_violates_an_invariant() {
+    search(disasters::run, disasters::PATHS.iter().map(ToString::to_string));
+}
+
+/// Tries seeds, and counts the runs that log each of `paths`.
+fn search(run: fn(u64) -> Trace, paths: impl Iterator<Item = String>) {
     let seconds = variable("MOON_SECONDS");
     let first = variable("MOON_SEED").or(variable("MOON_FIRST")).unwrap_or(0);
     let count = variable("MOON_SEED").map(|_| 1).or(variable("MOON_SEEDS")).or(seconds.map(|_| u64::MAX));
     let seeds = Mutex::new(first..first.saturating_add(count.unwrap_or(USUAL_SEEDS)));
     let began = Instant::now();
-    let search = Mutex::new(Search::default());
+    let search = Mutex::new(Search { reached: paths.map(|path| (path, 0)).collect(), ..Search::default() });
     let next = || {
         let is_late = seconds.is_some_and(|seconds| began.elapsed() >= Duration::from_secs(seconds));
         let has_enough = search.lock().unwrap().failed.len() >= MAX_FAILURES;
@@ -86,7 +100,7 @@ fn no_seed_violates_an_invariant() {
     };
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, NonZero::get) {
-            scope.spawn(|| std::iter::from_fn(next).for_each(|seed| try_seed(seed, &search)));
+            scope.spawn(|| std::iter::from_fn(next).for_each(|seed| try_seed(run, seed, &search)));
         }
     });
     let Search { passed, mut failed, reached } = search.into_inner().unwrap();
@@ -98,7 +112,7 @@ fn no_seed_violates_an_invariant() {
     assert!(passed < COVERING_SEEDS || missed.is_empty(), "no seed has reached {missed:?}");
 }
 
-fn try_seed(seed: u64, search: &Mutex<Search>) {
+fn try_seed(run: fn(u64) -> Trace, seed: u64, search: &Mutex<Search>) {
     let outcome = catch_unwind(|| run(seed));
     let mut search = search.lock().unwrap();
     let Ok(trace) = outcome else {
@@ -109,11 +123,8 @@ fn try_seed(seed: u64, search: &Mutex<Search>) {
     if search.passed == 1 || search.passed.is_multiple_of(500) {
         println!("{} passed; seed {seed} has the trace {:016x}", search.passed, trace.hash);
     }
-    let faults = FAULTS.iter().map(|fault| format!("fault {}", fault.name));
-    let workloads = WORKLOADS.iter().map(|(name, _)| format!("workload {name}"));
-    for path in faults.chain(workloads).chain(RARE_PATHS.iter().map(|path| (*path).to_owned())) {
-        let is_reached = trace.count(&path) > 0;
-        *search.reached.entry(path).or_default() += u64::from(is_reached);
+    for (path, runs) in &mut search.reached {
+        *runs += u64::from(trace.count(path) > 0);
     }
 }
 
