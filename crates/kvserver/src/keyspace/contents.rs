@@ -68,7 +68,13 @@ impl Item {
     /// Whether the key or one of its fields expires after `after`, and not after `until`.
     pub(crate) fn expires_within(&self, after: u64, until: u64) -> bool {
         let is_within = |deadline| deadline > after && deadline <= until;
-        let fields = || self.clone().at(after).map_or(0, |item| item.value.next_expiry());
+        let fields = || match self.value.next_expiry() {
+            next if (1..=after).contains(&next) => {
+                self.clone().at(after).map_or(0, |item| item.value.next_expiry())
+            }
+            _ if self.has_ended(after) => 0,
+            next => next,
+        };
         after < until
             && (is_within(self.deadline)
                 || (matches!(self.value, Value::Collection(_)) && is_within(fields())))

@@ -2,13 +2,14 @@
 //!
 //! ```text
 //!   heads     place 48 bits, bytes of the body 16 bits | the next one ...
-//!   bodies    kind | key length | revision | deadline | (hash) | key | value | the next one ...
+//!   bodies    kind | key length | revision | deadline | (hash) | (outline) | key | value | ...
 //! ```
 //!
 //! Records lie in the order of their places and, at the same place, of their keys. A search looks
 //! at the heads, which are close together, and then at one body. A key with a large value has no
 //! body but its own allocation, so that neither a change nor a read copies the value. So has a
-//! large collection. A packed one is kept as a string is, with its type in the high half of `kind`.
+//! large collection. A packed one is kept as a string is, with its type in the high half of `kind`
+//! and with its [`Outline`].
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -18,7 +19,7 @@ use fiber_runtime::cache::prefetch;
 
 use super::contents::{Datum, Item, Value};
 use super::keyset::varint;
-use crate::value::{Collection, Kind};
+use crate::value::{Collection, Kind, Outline};
 
 /// A page with more records is divided.
 const MAX_RECORDS: usize = 48;
@@ -32,8 +33,8 @@ pub(crate) const MAX_PACKED_BYTES: usize = 1 << 10;
 /// A longer value is stored with its hash. XXH3 has a slower method for these lengths.
 const MAX_REHASHED_BYTES: usize = 240;
 
-/// Most bytes of a body before its key: the kind, three numbers of up to ten bytes, and a hash.
-const MAX_PREFIX_BYTES: usize = 1 + 3 * 10 + 8;
+/// Most bytes of a body before its key: the kind, three numbers, a hash and an outline.
+const MAX_PREFIX_BYTES: usize = 1 + 3 * 10 + 8 + 2;
 
 // The length of a body fits into its head.
 const _: () = assert!(MAX_PREFIX_BYTES + MAX_PACKED_BYTES <= u16::MAX as usize);
@@ -67,6 +68,8 @@ pub(crate) struct HeldValue<'a> {
     pub(crate) kind: Option<Kind>,
     /// The string, or the packed collection. Empty for a large collection.
     pub(crate) value: &'a [u8],
+    /// That of a packed collection, if it is known.
+    pub(crate) outline: Option<Outline>,
     /// See [`Item::deadline`].
     pub(crate) deadline: u64,
     /// See [`Datum::hash`].
@@ -85,13 +88,20 @@ impl Held<'_> {
 
 impl<'a> HeldValue<'a> {
     pub(crate) fn of(datum: &'a Datum) -> HeldValue<'a> {
-        let (kind, value) = match &datum.item.value {
-            Value::String(value) => (None, &value[..]),
+        let (kind, value, outline) = match &datum.item.value {
+            Value::String(value) => (None, &value[..], None),
             Value::Collection(collection) => {
-                (Some(collection.kind()), collection.packed().unwrap_or_default())
+                (Some(collection.kind()), collection.packed().unwrap_or_default(), collection.outline())
             }
         };
-        HeldValue { kind, value, deadline: datum.item.deadline, hash: datum.hash, datum: Some(datum) }
+        HeldValue {
+            kind,
+            value,
+            outline,
+            deadline: datum.item.deadline,
+            hash: datum.hash,
+            datum: Some(datum),
+        }
     }
 
     /// The collection, if it is not packed.
@@ -107,22 +117,28 @@ impl<'a> HeldValue<'a> {
         self.large().map_or(self.value.len(), Collection::bytes)
     }
 
+    fn outline_as(&self, kind: Kind) -> Outline {
+        self.outline.unwrap_or_else(|| Outline::of(kind, self.value))
+    }
+
     /// The first deadline of the key and its fields; 0 if there is none.
     pub(crate) fn due(&self) -> u64 {
         let Some(kind) = self.kind else { return self.deadline };
-        let fields = self
-            .large()
-            .map_or_else(|| Collection::next_packed_expiry(kind, self.value), Collection::next_expiry);
+        let fields = match self.datum {
+            Some(datum) => datum.item.value.next_expiry(),
+            None => self.outline_as(kind).next_expiry(self.value),
+        };
         [self.deadline, fields].into_iter().filter(|deadline| *deadline > 0).min().unwrap_or(0)
     }
 
     /// A copy that lasts.
     pub(crate) fn datum(&self) -> Datum {
         self.datum.cloned().unwrap_or_else(|| {
-            let bytes = Bytes::copy_from_slice(self.value);
             let value = match self.kind {
-                None => Value::String(bytes),
-                Some(kind) => Value::Collection(Collection::from_packed(kind, bytes)),
+                None => Value::String(Bytes::copy_from_slice(self.value)),
+                Some(kind) => {
+                    Value::Collection(Collection::from_packed(kind, self.value, self.outline_as(kind)))
+                }
             };
             Datum { item: Item { value, deadline: self.deadline }, hash: self.hash }
         })
@@ -198,6 +214,7 @@ struct Body<'a> {
     revision: u64,
     deadline: u64,
     hash: Option<u64>,
+    outline: Option<Outline>,
     value: &'a [u8],
 }
 
@@ -211,8 +228,12 @@ impl<'a> Body<'a> {
             Some((hash, rest)) if kind & 0xf == HASHED_STRING => (Some(u64::from_le_bytes(*hash)), rest),
             _ => (None, &bytes[at..]),
         };
+        let (outline, rest) = match kind >> 4 {
+            0 => (None, rest),
+            _ => (Some(Outline(u16::from_le_bytes([rest[0], rest[1]]))), &rest[2..]),
+        };
         let (key, value) = rest.split_at(key);
-        Body { kind, key, revision: revision as u64, deadline: deadline as u64, hash, value }
+        Body { kind, key, revision: revision as u64, deadline: deadline as u64, hash, outline, value }
     }
 }
 
@@ -244,6 +265,9 @@ impl<'a> Record<'a> {
         [key.len() as u64, revision, deadline].into_iter().for_each(|number| record.push_varint(number));
         if let Some(hash) = hash {
             hash.to_le_bytes().into_iter().for_each(|byte| record.push(byte));
+        }
+        if let Some(held @ HeldValue { kind: Some(kind), .. }) = &string {
+            held.outline_as(*kind).0.to_le_bytes().into_iter().for_each(|byte| record.push(byte));
         }
         record
     }
@@ -302,10 +326,10 @@ impl Page {
             let Large { revision, datum, .. } = &self.large[spot.large];
             return Held { revision: *revision, string: datum.as_ref().map(HeldValue::of) };
         }
-        let Body { kind, revision, deadline, hash, value, .. } = self.body(head, spot.body);
+        let Body { kind, revision, deadline, hash, outline, value, .. } = self.body(head, spot.body);
         let (exists, kind) =
             (kind != REMOVED, (kind >> 4 > 0).then(|| Kind::of(kind >> 4).expect("it was written so")));
-        let string = exists.then_some(HeldValue { kind, value, deadline, hash, datum: None });
+        let string = exists.then_some(HeldValue { kind, value, outline, deadline, hash, datum: None });
         Held { revision, string }
     }
 

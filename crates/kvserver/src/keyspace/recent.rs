@@ -76,7 +76,17 @@ impl Olds {
             Content::Removed => None,
             Content::Small { kind, deadline } => {
                 let value = &self.bytes[old.value as usize..old.end as usize];
-                Some(HeldValue { kind: *kind, value, deadline: *deadline, hash: None, datum: None }.datum())
+                Some(
+                    HeldValue {
+                        kind: *kind,
+                        value,
+                        outline: None,
+                        deadline: *deadline,
+                        hash: None,
+                        datum: None,
+                    }
+                    .datum(),
+                )
             }
             Content::Large(place) => Some(self.large[*place as usize].clone()),
         };

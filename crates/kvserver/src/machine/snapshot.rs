@@ -468,7 +468,7 @@ fn take_key<'a>(kind: u8, database: u8, rest: &mut &'a [u8]) -> Result<StoredKey
         database,
         key,
         revision,
-        string: HeldValue { kind: value_kind, value, deadline, hash: None, datum: None },
+        string: HeldValue { kind: value_kind, value, outline: None, deadline, hash: None, datum: None },
     })
 }
 

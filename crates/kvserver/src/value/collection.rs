@@ -4,19 +4,13 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::Kind;
 use super::large::Large;
+use super::packed::{Outline, Packed};
 use super::record::{self, Record, Records};
-use super::{Kind, parse_integer};
 use crate::command::edit::Edit;
-
-/// The limits of the packed form, which are Redis' defaults: records, records of a hash or of a set
-/// of integers, and the bytes of a field or a value. They are part of the state machine.
-const PACKED_RECORDS: usize = 128;
-const PACKED_FIELDS: usize = 512;
-const PACKED_BYTES: usize = 64;
 
 /// Records that a walk in descending order looks up at a time.
 const BACKWARD_STEP: usize = 64;
@@ -33,7 +27,7 @@ pub(crate) struct Collection {
 
 #[derive(Clone)]
 enum Form {
-    Packed(Bytes),
+    Packed(Arc<Packed>),
     Large(Arc<Large>),
 }
 
@@ -43,7 +37,7 @@ impl Collection {
     pub(crate) fn new(kind: Kind) -> Collection {
         match kind {
             Kind::Stream | Kind::Pieces => Collection::large(kind),
-            _ => Collection::from_packed(kind, Bytes::new()),
+            _ => Collection::from_packed(kind, &[], Outline::of(kind, &[])),
         }
     }
 
@@ -53,11 +47,20 @@ impl Collection {
     }
 
     /// The one whose [packed](Collection::packed) form this is.
-    pub(crate) fn from_packed(kind: Kind, packed: Bytes) -> Collection {
-        Collection { kind, form: Form::Packed(packed) }
+    pub(crate) fn from_packed(kind: Kind, packed: &[u8], outline: Outline) -> Collection {
+        Collection { kind, form: Form::Packed(Arc::new(Packed::new(kind, packed.to_vec(), outline))) }
     }
 
     pub(crate) fn packed(&self) -> Option<&[u8]> {
+        self.as_packed().map(Packed::bytes)
+    }
+
+    /// `None` for a large one.
+    pub(crate) fn outline(&self) -> Option<Outline> {
+        self.as_packed().map(Packed::outline)
+    }
+
+    fn as_packed(&self) -> Option<&Packed> {
         if let Form::Packed(packed) = &self.form { Some(packed) } else { None }
     }
 
@@ -72,7 +75,7 @@ impl Collection {
     /// The number of records.
     pub(crate) fn len(&self) -> usize {
         match &self.form {
-            Form::Packed(packed) => Records(packed).count(),
+            Form::Packed(packed) => packed.len(),
             Form::Large(large) => large.len(),
         }
     }
@@ -84,7 +87,7 @@ impl Collection {
     /// See [`Value::len`](super::Value::len).
     pub(crate) fn bytes(&self) -> usize {
         match &self.form {
-            Form::Packed(packed) => packed.len(),
+            Form::Packed(packed) => packed.bytes().len(),
             Form::Large(large) => large.bytes,
         }
     }
@@ -109,7 +112,7 @@ impl Collection {
     /// The value of a field.
     pub(crate) fn get(&self, field: &[u8]) -> Option<&[u8]> {
         match &self.form {
-            Form::Packed(packed) => Records(packed).find(|(own, _)| *own == field).map(|(_, value)| value),
+            Form::Packed(packed) => packed.get(field),
             Form::Large(large) => large.get(field),
         }
     }
@@ -118,9 +121,7 @@ impl Collection {
     /// of the score. Not for hashes, sets and lists.
     pub(crate) fn rank(&self, ordinal: u64, field: &[u8]) -> usize {
         match &self.form {
-            Form::Packed(packed) => {
-                Records(packed).take_while(|record| order(*record) < (ordinal, field)).count()
-            }
+            Form::Packed(packed) => packed.rank(ordinal, field),
             Form::Large(large) => large.rank(ordinal, field),
         }
     }
@@ -187,22 +188,15 @@ impl Collection {
 
     /// Whether it is a packed set of integers.
     pub(crate) fn has_only_integers(&self) -> bool {
-        self.kind == Kind::Set
-            && self.packed().is_some_and(|it| Records(it).all(|(member, _)| parse_integer(member).is_some()))
+        self.as_packed().is_some_and(Packed::has_only_integers)
     }
 
     /// The first deadline of a field; 0 if none has one.
     pub(crate) fn next_expiry(&self) -> u64 {
         match &self.form {
-            Form::Packed(packed) => Collection::next_packed_expiry(self.kind, packed),
+            Form::Packed(packed) => packed.next_expiry(),
             Form::Large(large) => large.expiring().next().map_or(0, |(deadline, _)| deadline),
         }
-    }
-
-    /// The same for the packed form.
-    pub(crate) fn next_packed_expiry(kind: Kind, packed: &[u8]) -> u64 {
-        let fields = Records(if kind == Kind::Hash { packed } else { &[] });
-        fields.map(|(_, value)| record::split_deadline(value).0).filter(|it| *it > 0).min().unwrap_or(0)
     }
 }
 
@@ -245,6 +239,10 @@ impl Collection {
 
     /// Removes them. It may yield.
     pub(crate) fn expire(&mut self, time: u64) {
+        if let (Kind::Hash, Form::Packed(packed)) = (self.kind, &mut self.form) {
+            *packed = Arc::new(packed.unexpired(time));
+            return;
+        }
         let before = self.clone();
         for (count, field) in (1..).zip(before.expired(time)) {
             self.delete(field);
@@ -255,59 +253,31 @@ impl Collection {
     }
 
     fn put(&mut self, field: &[u8], value: &[u8]) {
-        if self.kind == Kind::SortedSet && self.packed().is_some() {
-            self.delete(field);
-        }
-        match self.packed().and_then(|packed| self.put_packed(packed, (field, value))) {
-            Some(packed) => self.form = Form::Packed(packed.into()),
-            None => self.grown().set(field, Some(value)),
-        }
-    }
-
-    /// Returns the packed form with a record; `None` if that would pass a limit.
-    fn put_packed(&self, packed: &[u8], new @ (field, value): Record<'_>) -> Option<Vec<u8>> {
-        let shown = if self.kind == Kind::Hash { record::split_deadline(value).1 } else { value };
-        if field.len().max(shown.len()) > PACKED_BYTES {
-            return None;
-        }
-        let mut count = 0;
-        for (span, (own, _)) in record::spans(packed) {
-            if own == field {
-                return Some(record::spliced(packed, span, Some(new)));
-            }
-            count += 1;
-        }
-        let integer = parse_integer(field).filter(|_| self.has_only_integers());
-        let next = match self.kind {
-            Kind::SortedSet => record::spans(packed).find(|(_, other)| order(*other) > order(new)),
-            _ if integer.is_some() => {
-                record::spans(packed).find(|(_, (other, _))| parse_integer(other) > integer)
-            }
-            _ => None,
+        let is_done = match &mut self.form {
+            Form::Packed(packed) => packed.put((field, value)),
+            Form::Large(_) => false,
         };
-        let most = if self.kind == Kind::Hash || integer.is_some() { PACKED_FIELDS } else { PACKED_RECORDS };
-        let place = next.map_or(packed.len(), |(span, _)| span.start);
-        (count < most).then(|| record::spliced(packed, place..place, Some(new)))
+        if !is_done {
+            self.grown().set(field, Some(value));
+        }
     }
 
     fn delete(&mut self, field: &[u8]) {
-        let Some(packed) = self.packed() else { return self.grown().set(field, None) };
-        let found = record::spans(packed).find(|(_, (own, _))| *own == field);
-        if let Some((span, _)) = found {
-            self.form = Form::Packed(record::spliced(packed, span, None).into());
+        match &mut self.form {
+            Form::Packed(packed) => packed.delete(field),
+            Form::Large(_) => self.grown().set(field, None),
         }
     }
 
     fn splice(&mut self, ranks: Range<usize>, element: Option<&[u8]>) {
         let length = self.len();
         let ranks = ranks.start.min(length)..ranks.end.min(length);
-        let fits = element.is_none_or(|element| length < PACKED_RECORDS && element.len() <= PACKED_BYTES);
-        match self.packed().filter(|_| fits) {
-            Some(packed) => {
-                let new = element.map(|element| (element, &[][..]));
-                self.form = Form::Packed(record::spliced(packed, record::span(packed, ranks), new).into());
-            }
-            None => self.grown().splice(ranks, element),
+        let is_done = match &mut self.form {
+            Form::Packed(packed) => packed.splice(ranks.clone(), element),
+            Form::Large(_) => false,
+        };
+        if !is_done {
+            self.grown().splice(ranks, element);
         }
     }
 
@@ -315,17 +285,12 @@ impl Collection {
     fn grown(&mut self) -> &mut Large {
         if let Form::Packed(packed) = &self.form {
             let mut large = Collection::large(self.kind);
-            large.extend(Records(packed));
+            large.extend(Records(packed.bytes()));
             *self = large;
         }
         let Form::Large(large) = &mut self.form else { unreachable!("it was made large") };
         Arc::make_mut(large)
     }
-}
-
-/// What orders the records of a sorted set.
-fn order((member, score): Record<'_>) -> (u64, &[u8]) {
-    (record::ordinal_of(score), member)
 }
 
 impl PartialEq for Collection {

@@ -11,7 +11,7 @@
 //! | stream | see [`stream`] | | by field |
 //! | long string | number of the piece | 4 KiB | by field |
 //!
-//! A small collection is *packed* into one string. A large one is a persistent [tree]. Either is
+//! A small collection is [packed] into one string. A large one is a persistent [tree]. Either is
 //! cloned in constant time, so pins and snapshots keep old versions as they keep strings. Only an
 //! [`Edit`](crate::command::edit::Edit) changes a collection.
 
@@ -19,6 +19,7 @@ mod allocation;
 mod collection;
 mod editor;
 mod large;
+mod packed;
 mod pieces;
 pub(crate) mod record;
 pub(crate) mod stream;
@@ -33,6 +34,7 @@ pub(crate) use crate::command::edit::Kind;
 pub(crate) use allocation::allocation_bytes;
 pub(crate) use collection::Collection;
 pub(crate) use editor::Editor;
+pub(crate) use packed::Outline;
 pub(crate) use tree::lazily_freed;
 
 /// The value of a key.
@@ -89,10 +91,12 @@ impl Value {
 /// spaces.
 pub(crate) fn parse_integer(bytes: &[u8]) -> Option<i64> {
     let digits = bytes.strip_prefix(b"-").unwrap_or(bytes);
-    let is_canonical = match digits {
-        [b'0'] => bytes.len() == 1,
-        [b'1'..=b'9', rest @ ..] => rest.len() < 19 && rest.iter().all(u8::is_ascii_digit),
-        _ => false,
-    };
-    if is_canonical { std::str::from_utf8(bytes).ok()?.parse().ok() } else { None }
+    let is_negative = digits.len() < bytes.len();
+    if !matches!(digits, [b'1'..=b'9', ..]) || digits.len() > 19 {
+        return (bytes == b"0").then_some(0);
+    }
+    let append =
+        |number: u64, digit: &u8| digit.is_ascii_digit().then(|| number * 10 + u64::from(digit - b'0'));
+    let magnitude = digits.iter().try_fold(0, append)?;
+    if is_negative { 0_i64.checked_sub_unsigned(magnitude) } else { i64::try_from(magnitude).ok() }
 }

@@ -64,6 +64,30 @@ pub(super) fn spans(packed: &[u8]) -> impl Iterator<Item = (Range<usize>, Record
     })
 }
 
+/// Returns the place of the bytes of the record that has a field.
+pub(super) fn find(packed: &[u8], field: &[u8]) -> Option<Range<usize>> {
+    let last = field.last().copied().unwrap_or(0);
+    let mut start = 0;
+    loop {
+        // Short records are passed without decoding them if their length or last byte differs.
+        while let Some(&[head @ ..0x80, second]) = packed.get(start..start + 2) {
+            let own = usize::from(head >> 1);
+            let (field_end, value) =
+                if head & 1 == 1 { (start + 2 + own, second) } else { (start + 1 + own, 0) };
+            if value >= 0x80 || (own == field.len() && (own == 0 || packed.get(field_end - 1) == Some(&last)))
+            {
+                break;
+            }
+            start = field_end + usize::from(value);
+        }
+        let (span, (own, _)) = spans(packed.get(start..)?).next()?;
+        if own == field {
+            return Some(start..start + span.end);
+        }
+        start += span.end;
+    }
+}
+
 /// Returns the place of the bytes of the records with these ranks.
 pub(super) fn span(packed: &[u8], ranks: Range<usize>) -> Range<usize> {
     let mut records = Records(packed);
@@ -81,6 +105,18 @@ pub(super) fn spliced(packed: &[u8], span: Range<usize>, new: Option<Record<'_>>
     new.into_iter().for_each(|record| put(&mut out, record));
     out.extend_from_slice(&packed[span.end..]);
     out
+}
+
+/// The same in place. It leaves no spare capacity, because the store may keep the bytes for long.
+pub(super) fn splice(packed: &mut Vec<u8>, span: Range<usize>, new: Option<Record<'_>>) {
+    packed.drain(span.clone());
+    if let Some(new) = new {
+        let bytes = size(new);
+        packed.reserve_exact(bytes);
+        put(packed, new);
+        packed[span.start..].rotate_right(bytes);
+    }
+    packed.shrink_to_fit();
 }
 
 /// The bytes that a record takes when it is packed.

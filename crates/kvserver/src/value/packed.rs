@@ -1,0 +1,261 @@
+//! `Packed`: a small collection as one string of [records](record), and what is known about them.
+//!
+//! The first edit of a command copies the string, and its further edits change that copy in place.
+//! Only the string is part of snapshots and of the state hash.
+
+use std::cmp::Ordering;
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::record::{self, Record, Records};
+use super::{Kind, parse_integer};
+
+/// The limits of the packed form, which are Redis' defaults: records, records of a hash or of a set
+/// of integers, and the bytes of a field or a value. They are part of the state machine.
+const MAX_RECORDS: usize = 128;
+const MAX_FIELDS: usize = 512;
+const MAX_BYTES: usize = 64;
+
+/// See the module's documentation.
+pub(super) struct Packed {
+    bytes: Vec<u8>,
+    kind: Kind,
+    len: u32,
+    /// The first deadline of a field; 0 if none has one.
+    next_expiry: u64,
+    /// It is a set of integers in ascending order. Those of a set that has had another member may
+    /// be in any order.
+    is_intset: bool,
+}
+
+/// Two bytes that a page keeps with a packed collection, so that a read need not decode all its
+/// records: their number, and two flags.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Outline(pub(crate) u16);
+
+impl Outline {
+    const EXPIRES: u16 = 1 << 15;
+    const INTSET: u16 = 1 << 14;
+    const LEN: u16 = Outline::INTSET - 1;
+
+    fn new(len: usize, expires: bool, is_intset: bool) -> Outline {
+        let flags = (u16::from(expires) * Outline::EXPIRES) | (u16::from(is_intset) * Outline::INTSET);
+        Outline(flags | len.min(Outline::LEN.into()) as u16)
+    }
+
+    /// Decodes all records.
+    pub(crate) fn of(kind: Kind, packed: &[u8]) -> Outline {
+        let expires = kind == Kind::Hash && first_deadline(packed) != 0;
+        Outline::new(Records(packed).count(), expires, kind == Kind::Set && is_intset(packed))
+    }
+
+    /// The first deadline of a field; 0 if none has one.
+    pub(crate) fn next_expiry(self, packed: &[u8]) -> u64 {
+        if self.0 & Outline::EXPIRES == 0 { 0 } else { first_deadline(packed) }
+    }
+}
+
+/// Reading.
+impl Packed {
+    pub(super) fn new(kind: Kind, bytes: Vec<u8>, outline: Outline) -> Packed {
+        Packed {
+            kind,
+            len: (outline.0 & Outline::LEN).into(),
+            next_expiry: outline.next_expiry(&bytes),
+            is_intset: outline.0 & Outline::INTSET != 0,
+            bytes,
+        }
+    }
+
+    pub(super) fn outline(&self) -> Outline {
+        Outline::new(self.len(), self.next_expiry != 0, self.is_intset)
+    }
+
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.len as usize
+    }
+
+    pub(super) fn next_expiry(&self) -> u64 {
+        self.next_expiry
+    }
+
+    pub(super) fn has_only_integers(&self) -> bool {
+        let is_integer = |(member, _)| parse_integer(member).is_some();
+        self.is_intset || (self.kind == Kind::Set && Records(&self.bytes).all(is_integer))
+    }
+
+    pub(super) fn get(&self, field: &[u8]) -> Option<&[u8]> {
+        let (_, value) = Records(&self.bytes[self.find(field).ok()?]).next()?;
+        Some(value)
+    }
+
+    /// See [`Collection::rank`](super::Collection::rank).
+    pub(super) fn rank(&self, ordinal: u64, field: &[u8]) -> usize {
+        Records(&self.bytes).take_while(|record| order(*record) < (ordinal, field)).count()
+    }
+
+    /// Returns where the record of a field is. The error is the place of a new integer in an
+    /// intset, and the end of any other collection.
+    fn find(&self, field: &[u8]) -> Result<Range<usize>, usize> {
+        if self.is_intset {
+            find_integer(&self.bytes, field)
+        } else {
+            record::find(&self.bytes, field).ok_or(self.bytes.len())
+        }
+    }
+
+    /// The place of the first record that `is_after`, or the end.
+    fn place(&self, is_after: impl Fn(Record<'_>) -> bool) -> usize {
+        let next = record::spans(&self.bytes).find(|(_, record)| is_after(*record));
+        next.map_or(self.bytes.len(), |(span, _)| span.start)
+    }
+}
+
+/// Changes. Those that return false would pass a limit, and must be made in the large form.
+impl Packed {
+    pub(super) fn put(self: &mut Arc<Self>, new @ (field, value): Record<'_>) -> bool {
+        let shown = if self.kind == Kind::Hash { record::split_deadline(value).1 } else { value };
+        if field.len().max(shown.len()) > MAX_BYTES {
+            return false;
+        }
+        let integer = parse_integer(field).filter(|_| self.has_only_integers());
+        let place = match self.find(field) {
+            found if self.kind == Kind::SortedSet => {
+                if let Ok(span) = found {
+                    self.replace(span, None);
+                }
+                self.place(|other| order(other) > order(new))
+            }
+            Ok(span) => {
+                self.replace(span, Some(new));
+                return true;
+            }
+            Err(_) if integer.is_none() => self.bytes.len(),
+            Err(place) if self.is_intset => place,
+            Err(_) => self.place(|(other, _)| parse_integer(other) > integer),
+        };
+        let most = if self.kind == Kind::Hash || integer.is_some() { MAX_FIELDS } else { MAX_RECORDS };
+        let fits = self.len() < most;
+        if fits {
+            self.replace(place..place, Some(new));
+        }
+        fits
+    }
+
+    pub(super) fn delete(self: &mut Arc<Self>, field: &[u8]) {
+        if let Ok(span) = self.find(field) {
+            self.replace(span, None);
+        }
+    }
+
+    /// Removes the records with these ranks. A list may get an element in their place.
+    pub(super) fn splice(self: &mut Arc<Self>, ranks: Range<usize>, element: Option<&[u8]>) -> bool {
+        if element.is_some_and(|element| self.len() >= MAX_RECORDS || element.len() > MAX_BYTES) {
+            return false;
+        }
+        let end = self.bytes.len();
+        let span = if ranks.start == self.len() { end..end } else { record::span(&self.bytes, ranks) };
+        self.replace(span, element.map(|element| (element, &[][..])));
+        true
+    }
+
+    /// Returns a hash without the fields whose deadline `time` has reached.
+    pub(super) fn unexpired(&self, time: u64) -> Packed {
+        let mut bytes = Vec::new();
+        for kept in Records(&self.bytes).filter(|field| !(1..=time).contains(&deadline(*field))) {
+            record::put(&mut bytes, kept);
+        }
+        bytes.shrink_to_fit();
+        let outline = Outline::of(self.kind, &bytes);
+        Packed::new(self.kind, bytes, outline)
+    }
+
+    /// Replaces the records at `span`.
+    fn replace(self: &mut Arc<Self>, span: Range<usize>, new: Option<Record<'_>>) {
+        let old = &self.bytes[span.clone()];
+        let removed = Records(old).count() as u32;
+        let removes_next_expiry = self.next_expiry != 0 && first_deadline(old) == self.next_expiry;
+        match Arc::get_mut(self) {
+            Some(own) => record::splice(&mut own.bytes, span, new),
+            None => *self = Arc::new(Packed { bytes: record::spliced(&self.bytes, span, new), ..**self }),
+        }
+        let own = Arc::get_mut(self).expect("a shared one was copied");
+        own.len = own.len.saturating_sub(removed) + u32::from(new.is_some());
+        match (own.kind, new) {
+            (Kind::Hash, _) if removes_next_expiry => own.next_expiry = first_deadline(&own.bytes),
+            (Kind::Hash, Some(new)) => own.next_expiry = earliest([own.next_expiry, deadline(new)]),
+            (Kind::Set, Some(new)) => own.is_intset = own.is_intset && integer(new).is_some(),
+            (Kind::Set, None) => own.is_intset = own.is_intset || is_intset(&own.bytes),
+            _ => {}
+        }
+    }
+}
+
+/// What orders the records of a sorted set.
+fn order((member, score): Record<'_>) -> (u64, &[u8]) {
+    (record::ordinal_of(score), member)
+}
+
+fn deadline((_, value): Record<'_>) -> u64 {
+    record::split_deadline(value).0
+}
+
+fn first_deadline(hash: &[u8]) -> u64 {
+    earliest(Records(hash).map(deadline))
+}
+
+fn earliest(deadlines: impl IntoIterator<Item = u64>) -> u64 {
+    deadlines.into_iter().filter(|deadline| *deadline > 0).min().unwrap_or(0)
+}
+
+fn integer((member, value): Record<'_>) -> Option<i64> {
+    parse_integer(member).filter(|_| value.is_empty())
+}
+
+fn is_intset(set: &[u8]) -> bool {
+    let mut last = None;
+    let mut bytes = 0;
+    for member in Records(set) {
+        let number = integer(member);
+        if number <= last {
+            return false;
+        }
+        last = number;
+        bytes += 1 + member.0.len();
+    }
+    bytes == set.len()
+}
+
+/// A binary search in an intset. It needs no index: the first byte of a record is at most 40, which
+/// is below the minus sign and all digits.
+fn find_integer(intset: &[u8], wanted: &[u8]) -> Result<Range<usize>, usize> {
+    let mut rest = 0..intset.len();
+    while !rest.is_empty() {
+        let mut start = rest.start.midpoint(rest.end);
+        while intset[start] >= b'-' {
+            start -= 1;
+        }
+        let end = start + 1 + usize::from(intset[start] >> 1);
+        match compare_integers(&intset[start + 1..end], wanted) {
+            Ordering::Less => rest.start = end,
+            Ordering::Equal => return Ok(start..end),
+            Ordering::Greater => rest.end = start,
+        }
+    }
+    Err(rest.start)
+}
+
+/// Compares decimal integers without parsing them.
+fn compare_integers(one: &[u8], other: &[u8]) -> Ordering {
+    let magnitude = one.len().cmp(&other.len()).then_with(|| one.cmp(other));
+    match (one, other) {
+        ([b'-', ..], [b'-', ..]) => magnitude.reverse(),
+        ([b'-', ..], _) => Ordering::Less,
+        (_, [b'-', ..]) => Ordering::Greater,
+        _ => magnitude,
+    }
+}
