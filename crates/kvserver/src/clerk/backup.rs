@@ -1,12 +1,10 @@
-//! Reads all keys of a cluster, and writes many keys.
+//! Reads all keys of a cluster, and asks how many it can hold.
 
 use fiber_rpc::{CallError, Code};
 use fiber_runtime::time;
 
 use super::{Clerk, ClerkError};
 use crate::command::backend::Capacity;
-use crate::command::{KvError, Program, Reply};
-use crate::wire::programs::Failure;
 use crate::wire::proto::{DumpRequest, KvBackupClient, KvClient, StatusRequest};
 use crate::wire::shards::{self, Listed};
 use crate::wire::{DUMP_TIME, is_refusal};
@@ -109,71 +107,5 @@ impl Clerk {
                 return Err(ClerkError::NotAppended { reason: attempts.reason });
             }
         }
-    }
-
-    /// Executes programs that may be executed more than once, such as `SET` of keys that no other
-    /// client writes.
-    ///
-    /// # Errors
-    /// [`ClerkError::Invalid`] if one is refused, [`ClerkError::OutcomeUnknown`] if the deadline
-    /// passed. Some may have been executed.
-    pub fn repeat_until_done(&self, programs: &[Program]) -> Result<(), ClerkError> {
-        self.replies(programs).map(drop)
-    }
-
-    /// The same with the replies.
-    ///
-    /// # Errors
-    /// As [`Clerk::repeat_until_done`].
-    pub(crate) fn replies(&self, mut programs: &[Program]) -> Result<Vec<Reply>, ClerkError> {
-        let mut replies = Vec::with_capacity(programs.len());
-        let (mut attempts, mut attempt_timeout) = (self.attempts(), self.shared.config.attempt_timeout);
-        while !programs.is_empty() {
-            let began = time::now();
-            let deadline = attempts.deadline.min(began + attempt_timeout);
-            let result = self.shared.endpoints.run(programs, deadline, self.read_mode);
-            // Programs that need longer than an attempt would be cut off each time.
-            if time::now() >= began + attempt_timeout / 2 {
-                attempt_timeout *= 2;
-            }
-            match result {
-                Ok(answers) => {
-                    let before = programs.len();
-                    for answer in answers {
-                        match answer {
-                            Ok(Reply::Error(message)) => {
-                                return Err(ClerkError::Invalid { message: message.into_owned() });
-                            }
-                            Ok(reply) => {
-                                replies.push(reply);
-                                programs = &programs[1..];
-                            }
-                            Err(KvError::Invalid { message }) => return Err(ClerkError::Invalid { message }),
-                            Err(error) => {
-                                attempts.note(error.to_string());
-                                break;
-                            }
-                        }
-                    }
-                    if programs.len() < before {
-                        // Time is limited for an attempt that does not get on, not for all programs
-                        // together.
-                        attempts = self.attempts();
-                        continue;
-                    }
-                }
-                Err(Failure::NotStarted(reason)) => attempts.note_silence(reason.to_string()),
-                Err(Failure::Refused(message)) => return Err(ClerkError::Invalid { message }),
-                Err(
-                    Failure::Unreachable(reason) | Failure::Unsupported(reason) | Failure::Unknown(reason),
-                ) => {
-                    attempts.note_silence(reason);
-                }
-            }
-            if !attempts.pause() {
-                return Err(ClerkError::OutcomeUnknown { reason: attempts.reason });
-            }
-        }
-        Ok(replies)
     }
 }

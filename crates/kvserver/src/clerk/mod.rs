@@ -22,6 +22,7 @@
 
 mod backup;
 
+mod batches;
 mod blocking;
 
 mod coverage;

@@ -53,6 +53,15 @@ pub(crate) enum Edit<'a> {
 }
 
 impl<'a> Edit<'a> {
+    /// The edit that adds a record to a collection of `length` records.
+    pub(crate) fn addition(kind: Kind, length: usize, field: &'a [u8], value: &'a [u8]) -> Edit<'a> {
+        if kind == Kind::List {
+            Edit::Insert { rank: length, element: field }
+        } else {
+            Edit::Put { field, value }
+        }
+    }
+
     pub(crate) fn put(&self, out: &mut Vec<u8>) {
         match self {
             Edit::Put { field, value } => {
@@ -77,8 +86,8 @@ impl<'a> Edit<'a> {
         }
     }
 
-    fn take(rest: &mut &'a [u8]) -> Result<Edit<'a>, DecodeError> {
-        let bytes = |rest: &mut &'a [u8]| take_bytes(rest, "element", MAX_VALUE_BYTES);
+    fn take(rest: &mut &'a [u8], element_bytes: usize) -> Result<Edit<'a>, DecodeError> {
+        let bytes = |rest: &mut &'a [u8]| take_bytes(rest, "element", element_bytes);
         let number = |rest: &mut &[u8]| take_varint(rest).map(|number| number as usize);
         Ok(match take_byte(rest)? {
             1 => Edit::Put { field: bytes(rest)?, value: bytes(rest)? },
@@ -94,6 +103,12 @@ impl<'a> Edit<'a> {
 
     /// Reads edits that stand one after the other.
     pub(crate) fn all(mut bytes: &'a [u8]) -> impl Iterator<Item = Result<Edit<'a>, DecodeError>> {
-        std::iter::from_fn(move || (!bytes.is_empty()).then(|| Edit::take(&mut bytes)))
+        std::iter::from_fn(move || (!bytes.is_empty()).then(|| Edit::take(&mut bytes, MAX_VALUE_BYTES)))
+    }
+
+    /// The same for edits that were checked or written here, each after its offset in `bytes`.
+    pub(crate) fn with_offsets(bytes: &'a [u8]) -> impl Iterator<Item = (usize, Edit<'a>)> {
+        let mut rest = bytes;
+        std::iter::from_fn(move || Some((bytes.len() - rest.len(), Edit::take(&mut rest, bytes.len()).ok()?)))
     }
 }

@@ -218,10 +218,26 @@ impl Program {
     }
 }
 
+/// Whether the word at `place` of a command holds many elements. Only the limit on commands applies
+/// to it, and its command checks each element. `word` returns the words before it.
+pub(crate) fn is_payload<'a>(place: usize, word: impl Fn(usize) -> &'a [u8]) -> bool {
+    let is = |place, name: &str| word(place).eq_ignore_ascii_case(name.as_bytes());
+    match place {
+        3 => is(0, "restore"),
+        4 => is(0, "records"),
+        6 => is(0, "once") && is(3, "restore"),
+        _ => false,
+    }
+}
+
 /// Checks the commands of a program that weighs `payload_bytes`.
 pub(super) fn check_calls(calls: &[Call], payload_bytes: usize, limits: &Limits) -> Result<(), CommandError> {
-    let mut words = calls.iter().flat_map(|call| &call.words);
-    if words.any(|word| word.len() > limits.value_bytes.max(limits.key_bytes)) {
+    let longest = limits.value_bytes.max(limits.key_bytes);
+    let has_long_value = |Call { words, .. }: &Call| {
+        let is_value = |place: usize| !is_payload(place, |before| &words[before]);
+        words.iter().enumerate().any(|(place, word)| word.len() > longest && is_value(place))
+    };
+    if calls.iter().any(has_long_value) {
         return Err(CommandError::ValueTooLarge);
     }
     if calls.iter().any(|call| call.words.len() > 2 * limits.keys + 16) {

@@ -20,6 +20,8 @@ pub(crate) enum Stop {
     Memory,
     /// It copies or looks at too many bytes.
     Work,
+    /// A write holds the executor for too long.
+    Time,
     /// Its effects are too large for one entry of the log.
     Effects,
     /// Its replies are too large together.
@@ -43,8 +45,11 @@ impl Stop {
             Stop::Memory => return OUT_OF_MEMORY.to_owned(),
             Stop::Killed => "Script killed by user with SCRIPT KILL".to_owned(),
             Stop::Late => "Script stopped: it took longer than request_timeout_ms".to_owned(),
-            Stop::Work => format!("the {what} does too much at once"),
-            Stop::Effects => format!("the {what} changes too much at once"),
+            Stop::Work => format!("the {what} does too much at once: split it"),
+            Stop::Time => format!("the {what} takes more than half of request_timeout_ms: split it"),
+            Stop::Effects => {
+                format!("the {what} changes too much at once, more than twice max_command_bytes")
+            }
             Stop::Replies => format!("the reply of the {what} is too large"),
             Stop::Budget => format!("the {what} {OVER_BUDGET}"),
             Stop::Values => format!("the {what} uses too many values at once"),
@@ -61,6 +66,7 @@ impl Stop {
             Stop::Replies => "its replies are too large".to_owned(),
             Stop::Budget => format!("it {OVER_BUDGET}"),
             Stop::Work => "it takes too long".to_owned(),
+            Stop::Time => "it takes more than half of request_timeout_ms".to_owned(),
             Stop::Effects => "it changes too much at once".to_owned(),
             _ => format!("of: {}", self.error("script").trim_start_matches("ERR ")),
         };

@@ -344,16 +344,16 @@ pub enum CommandError {
     #[error("increment or decrement would overflow")]
     Overflow,
     /// A key is longer than allowed.
-    #[error("key exceeds the maximum allowed size")]
+    #[error("key exceeds the maximum allowed size (max_key_bytes)")]
     KeyTooLarge,
     /// A value is, or would become, longer than allowed.
-    #[error("value exceeds the maximum allowed size")]
+    #[error("value exceeds the maximum allowed size (max_value_bytes)")]
     ValueTooLarge,
     /// The command names more keys than allowed.
     #[error("command names too many keys")]
     TooManyKeys,
     /// The command as a whole is larger than allowed.
-    #[error("command exceeds the maximum allowed size")]
+    #[error("command exceeds the maximum allowed size (max_command_bytes): split it, or use kvctl import")]
     CommandTooLarge,
     /// The session was never opened, or was evicted because too many others were used since. This
     /// command was not applied by this attempt; whether an earlier attempt was cannot be told any

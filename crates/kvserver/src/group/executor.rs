@@ -437,6 +437,7 @@ impl Round<'_> {
     ) -> Result<(Answer<T>, Appended), Postponed> {
         let (draft, index) = (&mut self.draft, self.output.next_index());
         draft.begin(index);
+        draft.limit_time(self.group.config.write_time, Stop::Time);
         let mut context = Context {
             scripts: &self.group.scripts,
             presence: Some(self.presence),

@@ -18,9 +18,12 @@ use super::{Terms, from_propose};
 use crate::budget::{Charge, SMALL_BYTES};
 use crate::command::{KvError, Origin, Outcome, Refusal};
 
-/// After so much work, or so long with scripts, the rest of a batch waits for another turn.
+/// After so much work, or after so long, the rest of a batch waits for another turn.
 const TURN_WORK: usize = 64 << 20;
 const TURN: Duration = Duration::from_millis(100);
+
+/// A batch without scripts reads the clock only after so much work.
+const TIMED_WORK: usize = 256 << 10;
 
 /// A job, whatever its operations are.
 pub(super) trait Task: Send {
@@ -148,7 +151,8 @@ impl<T: Operation> Task for Job<T> {
             if place == 1 {
                 round.prefetch(&self.operations[1..]);
             }
-            let is_long = work >= TURN_WORK || (self.head.needs_lua && time::now() >= began + TURN);
+            let is_timed = self.head.needs_lua || work >= TIMED_WORK;
+            let is_long = work >= TURN_WORK || (is_timed && time::now() >= began + TURN);
             if !self.answers.is_empty()
                 && (bytes >= reply_bytes || is_long || !round.takes(operation.is_opaque()))
             {

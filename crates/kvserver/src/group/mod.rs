@@ -116,6 +116,8 @@ pub(crate) struct Config {
     /// Whether reads use the lease unless they ask for a quorum.
     pub(crate) prefers_lease: bool,
     pub(crate) election_timeout: Duration,
+    /// How long a command or a transaction without scripts may hold the executor.
+    pub(crate) write_time: Duration,
 }
 
 /// How a batch is executed.

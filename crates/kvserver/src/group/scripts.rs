@@ -72,6 +72,7 @@ impl Scripts {
         let (began, killed) = (time::now(), Arc::<AtomicBool>::default());
         // The last tenth of the time is for the reply.
         let until = began + context.deadline.saturating_duration_since(began) * 9 / 10;
+        draft.limit_time(until - began, Stop::Late);
         let session = Session {
             patience: Patience {
                 until,

@@ -83,8 +83,14 @@ impl Network {
         };
         let origin = Origin::new(Membership::new(1, (0..3).map(member)));
         let election_timeout = Duration::from_millis(300);
-        let group =
-            Config { id, application, bounds: Bounds::WIDEST, prefers_lease: false, election_timeout };
+        let group = Config {
+            id,
+            application,
+            bounds: Bounds::WIDEST,
+            prefers_lease: false,
+            election_timeout,
+            write_time: Duration::MAX,
+        };
         let group = Group::start(group, Machine { id, started, ahead_ms }, Scripts::new(Arc::default()));
         let disk = Arc::clone(&self.machines.lock().unwrap()[id.0 as usize].0);
         let prepared = Replica::prepare(origin, config, KvMachine::behind(group.store.clone()), disk);

@@ -1,6 +1,7 @@
 //! What the node gives its [`Group`](crate::group::Group): settings, dates, and the disk's room.
 
 use std::sync::Arc;
+use std::time::Duration;
 use std::time::Instant;
 
 use fiber_rpc::{CallContext, ChannelState, Status};
@@ -34,6 +35,8 @@ pub(super) fn group_config(settings: &Settings, id: NodeId, options: Options) ->
         },
         prefers_lease: settings.read_mode == LeaseUse::Always,
         election_timeout: settings.election_ms,
+        // Applying a write takes about as long again, so a slower one would not be answered in time.
+        write_time: (settings.request_timeout_ms / 2).max(Duration::from_secs(1)),
     }
 }
 

@@ -6,7 +6,7 @@ use super::compact::{intset, listpack, ziplist, zipmap};
 use super::read::{Dialect, Reader, Result};
 use super::streams;
 use crate::value::record::{from_score, with_deadline};
-use crate::value::{Collection, Kind, Value};
+use crate::value::{Builder, Kind, Pace, Value};
 
 /// A value, or the name of a type that the store does not have.
 pub(crate) type Found = Result<Value, &'static str>;
@@ -21,7 +21,7 @@ pub(super) fn is_known(dialect: Dialect, encoding: u8) -> bool {
 
 /// The collection that is being read.
 struct Target<'a> {
-    collection: Collection,
+    builder: Builder,
     pass: Pass<'a>,
 }
 
@@ -29,7 +29,7 @@ impl Target<'_> {
     /// Adds an element that consists of these texts: a field with its value and maybe its deadline,
     /// a member with its score, or one text.
     fn add(&mut self, texts: &[Vec<u8>]) -> Option<()> {
-        let value = match (self.collection.kind(), texts) {
+        let value = match (self.builder.kind(), texts) {
             (Kind::Hash, [_, value]) => with_deadline(0, value),
             (Kind::Hash, [_, value, deadline]) => with_deadline(number(deadline)?, value),
             (Kind::SortedSet, [_, score]) => {
@@ -38,7 +38,7 @@ impl Target<'_> {
             (Kind::List | Kind::Set, [_]) => Vec::new(),
             _ => return None,
         };
-        self.collection.extend([(&texts[0][..], &value[..])]);
+        self.builder.add((&texts[0], &value));
         (self.pass)(texts[0].len() + value.len()).then_some(())
     }
 
@@ -92,7 +92,7 @@ pub(super) fn read<R: BufRead>(source: &mut Reader<R>, encoding: u8, pass: Pass<
         3 | 5 | 12 | 17 => Kind::SortedSet,
         _ => Kind::Hash,
     };
-    let mut target = Target { collection: Collection::new(kind), pass };
+    let mut target = Target { builder: Builder::new(kind), pass };
     // Two of the hashes whose fields expire begin with the first deadline.
     let first = if matches!(encoding, 24 | 25) { u64::from_le_bytes(source.array()?) } else { 1 };
     match encoding {
@@ -123,7 +123,8 @@ pub(super) fn read<R: BufRead>(source: &mut Reader<R>, encoding: u8, pass: Pass<
         }),
         _ => target.unpack(source, listpack, 3),
     }?;
-    Ok(Ok(Value::Collection(target.collection)))
+    let built = target.builder.finish(&Pace::new(&|| pass(0))).ok_or_else(|| source.malformed())?;
+    Ok(Ok(Value::Collection(built.collection)))
 }
 
 fn text_score<R: BufRead>(source: &mut Reader<R>) -> Result<Vec<u8>> {

@@ -2,8 +2,11 @@
 
 use super::spec::*;
 use super::strings::{patch, window};
-use super::{Draft, Reply, Result, SYNTAX, Words, count, delete, flag, long_string, number, put_as, string};
+use super::{
+    Draft, Reply, Result, SYNTAX, Words, count, delete, flag, long_string, number, put_as, wrong_type,
+};
 use crate::command::CommandError;
+use crate::keyspace::contents::Item;
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -70,12 +73,13 @@ fn part(words: Words<'_>, first: usize, bytes: usize) -> Result<std::ops::Range<
 }
 
 fn bitcount(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let Some((value, _)) = string(draft, words.get(1))? else { return Ok(Reply::Integer(0)) };
+    let Some(Item { value, .. }) = draft.get(words.get(1)) else { return Ok(Reply::Integer(0)) };
+    let length = value.string_len().ok_or_else(wrong_type)?;
     let range = match words.len() {
-        2 => 0..value.len() * 8,
+        2 => 0..length * 8,
         3 => return Err(SYNTAX),
         _ => {
-            let range = part(words, 2, value.len())?;
+            let range = part(words, 2, length)?;
             // BITPOS does not compare negative places with each other.
             let (start, end) = (words.integer(2)?, words.integer(3)?);
             if start < 0 && end < 0 && start > end { 0..0 } else { range }
@@ -86,10 +90,16 @@ fn bitcount(draft: &Draft<'_>, words: Words<'_>) -> Result {
     }
     draft.count_work(range.len() / 8);
     let (first, last) = (range.start / 8, (range.end - 1) / 8);
-    let whole: usize = value[first..=last].iter().map(|byte| byte.count_ones() as usize).sum();
-    let before = value[first] & !(0xff >> (range.start % 8));
-    let behind = value[last] & (0x7f_u8 >> ((range.end - 1) % 8));
+    let whole: usize = value.slices(first..last + 1).map(count_ones).sum();
+    let before = value.part(first..first + 1)[0] & !(0xff >> (range.start % 8));
+    let behind = value.part(last..last + 1)[0] & (0x7f_u8 >> ((range.end - 1) % 8));
     Ok(count(whole - (before.count_ones() + behind.count_ones()) as usize))
+}
+
+fn count_ones(bytes: &[u8]) -> usize {
+    let (words, rest) = bytes.as_chunks();
+    let words = words.iter().map(|word| u64::from_ne_bytes(*word).count_ones());
+    words.chain(rest.iter().map(|byte| byte.count_ones())).sum::<u32>() as usize
 }
 
 fn bitpos(draft: &Draft<'_>, words: Words<'_>) -> Result {
@@ -98,26 +108,26 @@ fn bitpos(draft: &Draft<'_>, words: Words<'_>) -> Result {
         1 => true,
         _ => return Err("ERR The bit argument must be 1 or 0.".into()),
     };
-    let Some((value, _)) = string(draft, words.get(1))? else {
+    let Some(Item { value, .. }) = draft.get(words.get(1)) else {
         return Ok(Reply::Integer(if wanted { -1 } else { 0 }));
     };
-    let range = if words.len() == 3 { 0..value.len() * 8 } else { part(words, 3, value.len())? };
+    let length = value.string_len().ok_or_else(wrong_type)?;
+    let range = if words.len() == 3 { 0..length * 8 } else { part(words, 3, length)? };
     if range.is_empty() {
         return Ok(Reply::Integer(-1));
     }
     draft.count_work(range.len() / 8);
     // Whole bytes without such a bit are passed over.
     let empty = if wanted { 0 } else { 0xff };
-    let mut place = range.start;
-    while place < range.end {
-        if place % 8 == 0 && value[place / 8] == empty {
-            place += 8;
-            continue;
+    let mut start = range.start / 8;
+    for slice in value.slices(start..range.end.div_ceil(8)) {
+        for (place, byte) in (start..).zip(slice).filter(|(_, byte)| **byte != empty) {
+            let is_wanted = |bit: &usize| range.contains(bit) && (byte & (0x80 >> (bit % 8)) != 0) == wanted;
+            if let Some(bit) = (8 * place..8 * place + 8).find(is_wanted) {
+                return Ok(count(bit));
+            }
         }
-        if (value[place / 8] & (0x80 >> (place % 8)) != 0) == wanted {
-            return Ok(count(place));
-        }
-        place += 1;
+        start += slice.len();
     }
     // Behind a string without a given end there are zeros.
     let has_end = words.len() > 4;
@@ -159,7 +169,7 @@ fn bitop(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     if is_not {
         combine(&mut result, &[]);
     }
-    for source in sources {
+    for source in sources.take_while(|_| draft.affords(0)) {
         draft.count_work(length);
         combine(&mut result, &source);
     }

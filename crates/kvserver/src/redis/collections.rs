@@ -13,7 +13,7 @@ use crate::command::stop::Stop;
 use crate::keyspace::contents::Item;
 use crate::keyspace::draft::{CHANGE_WORK, KEY_WORK};
 use crate::value::record::{RECORD_BYTES, Record};
-use crate::value::{Collection, Editor, Kind, Value};
+use crate::value::{Builder, Collection, Editor, Kind, Pace, Value};
 
 /// Returns what a key holds, with its deadline, if it has this type.
 ///
@@ -101,13 +101,14 @@ pub(super) fn store<F: AsRef<[u8]>, V: AsRef<[u8]>>(
     records: impl IntoIterator<Item = (F, V)>,
     event: &'static str,
 ) -> Result<usize> {
-    let mut editor = Editor::new(Collection::new(kind));
+    let mut builder = Builder::new(kind);
     for (field, value) in records {
-        if !within(draft, editor.edits.len(), 0) {
+        builder.add((field.as_ref(), value.as_ref()));
+        if !within(draft, builder.edit_bytes(), 0) {
             return Ok(0);
         }
-        editor.apply(&editor.addition((field.as_ref(), value.as_ref())));
     }
+    let Some(editor) = builder.finish(&Pace::new(&|| change(draft))) else { return Ok(0) };
     let (length, mut opened) = (editor.len(), Opened { key, editor, deadline: 0, is_new: false });
     opened.check(draft)?;
     opened.is_new = !remove(draft, key);
@@ -308,20 +309,22 @@ pub(super) fn scan(
 }
 
 /// Removes a range of ranks in steps, between which other fibers of the worker go on, here and at
-/// the followers.
+/// the followers. It ends early if the draft is stopped.
 pub(super) fn remove_ranks(draft: &Draft<'_>, editor: &mut Editor, ranks: Range<usize>) {
     let step = if editor.kind() == Kind::SortedSet { 16 } else { 1024 };
     for start in ranks.clone().step_by(step).rev() {
-        draft.take_turn(64 * KEY_WORK);
-        editor.remove(start..ranks.end.min(start + step));
+        let some = start..ranks.end.min(start + step);
+        draft.take_turn(some.len() * (64 * KEY_WORK / step));
+        draft.count_work(some.len() * CHANGE_WORK);
+        if !draft.affords(0) {
+            return;
+        }
+        editor.remove(some);
     }
 }
 
 /// Sorts, and lets other fibers of the worker go on meanwhile. Equal items keep their order.
+/// Returns none if the draft is stopped.
 pub(super) fn sorted<T>(draft: &Draft<'_>, mut items: Vec<T>, order: impl Fn(&T, &T) -> Ordering) -> Vec<T> {
-    items.sort_by(|one, other| {
-        draft.take_turn(CHANGE_WORK);
-        order(one, other)
-    });
-    items
+    Pace::new(&|| change(draft)).sort(&mut items, order).map_or_else(Vec::new, |()| items)
 }

@@ -170,6 +170,9 @@ fn add(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 /// Returns the registers of the union, and whether one of the sketches is dense.
 fn union(draft: &Draft<'_>, keys: &[Bytes]) -> Result<(Vec<u8>, bool)> {
     let (mut registers, mut is_dense) = (vec![0; REGISTERS], false);
+    if !draft.affords(keys.len() * DENSE_BYTES) {
+        return Ok((registers, is_dense));
+    }
     for key in keys.iter().take_while(|_| draft.affords(0)) {
         if let Some((value, _)) = sketch(draft, key)? {
             raise(&mut registers, &value)?;

@@ -85,7 +85,7 @@ fn take(draft: &mut Draft<'_>, key: &Bytes, side: bool, count: usize) -> Result<
     }
     let ranks = end(list.len(), count, side);
     let elements = fields(draft, list.walk(ranks.clone(), side));
-    list.remove(ranks);
+    remove_ranks(draft, &mut list, ranks);
     list.save(draft, &[pop_event(side)]).map(|()| Some(elements))
 }
 
@@ -231,7 +231,7 @@ fn rem(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
         equal(draft, &list, words.get(3), wanted < 0, usize::MAX).take(most).collect();
     found.sort_unstable();
     for run in found.chunk_by(|one, next| one + 1 == *next).rev().take_while(|_| change(draft)) {
-        list.remove(run[0]..run[0] + run.len());
+        remove_ranks(draft, &mut list, run[0]..run[0] + run.len());
     }
     list.save(draft, &["lrem"]).map(|()| count(found.len()))
 }

@@ -12,6 +12,7 @@
 
 pub(crate) mod spec;
 
+mod algebra;
 pub(crate) mod blocking;
 mod catalog;
 mod collections;
@@ -95,6 +96,15 @@ fn wrong_type() -> Failure {
 #[derive(Debug)]
 pub(crate) struct Failure(pub(crate) Cow<'static, str>);
 
+impl Failure {
+    /// The error without the name of a setting. Old entries count its bytes, and sessions keep it.
+    fn in_old_words(self) -> Failure {
+        let shorter =
+            [" (max_key_bytes)", " (max_value_bytes)"].iter().find_map(|name| self.0.strip_suffix(name));
+        shorter.map(str::to_owned).map_or(self, Failure::from)
+    }
+}
+
 impl From<CommandError> for Failure {
     fn from(error: CommandError) -> Failure {
         Failure(format!("ERR {error}").into())
@@ -157,7 +167,7 @@ impl Spec {
             draft.check_memory();
         }
         draft.take_turn(words.len() * crate::keyspace::draft::KEY_WORK);
-        result.unwrap_or_else(Reply::from)
+        result.unwrap_or_else(|failure| if draft.is_old() { failure.in_old_words() } else { failure }.into())
     }
 
     /// Calls the command's function.

@@ -21,13 +21,14 @@ pub(super) fn rows() -> Vec<Spec> {
             .differs("The payload is not compressed, and has at most 64 MiB."),
         write("restore key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", restore)
             .key(1, OW | UPDATE).flags(DENYOOM).categories("dangerous").doc("Sets a key to what DUMP has returned, here or in Redis.")
-            .differs("Takes any version whose encoding it knows. `IDLETIME` and `FREQ` have no effect."),
+            .differs("Takes any version whose encoding it knows. The payload must fit into `max_command_bytes`. `IDLETIME` and `FREQ` have no effect."),
         write("records key type rank records", records).key(1, RW | UPDATE).flags(DENYOOM | NOSCRIPT | INTERNAL),
     ])
 }
 
 fn dump(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let Some(item) = draft.get(words.get(1)) else { return Ok(Reply::Null) };
+    draft.count_work(item.value.len());
     let payload = (item.value.len() <= 2 * MAX_VALUE_BYTES)
         .then(|| rdb::payload::write(&item.value, &|| draft.take_turn(256)));
     let payload = payload.filter(|payload| payload.len() <= MAX_VALUE_BYTES);

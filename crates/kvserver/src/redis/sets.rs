@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 
+use super::algebra::{Operation, intersection};
 use super::collections::{
-    self, at_least, change, fields, find, metered, open, positive, replies, sample, store,
+    self, at_least, change, fields, find, open, positive, replies, sample, sorted, store,
 };
 use super::spec::*;
 use super::{Draft, Reply, Result, SYNTAX, Words, count, flag};
 use crate::command::since::TYPES_SINCE;
-use crate::value::record::Record;
 use crate::value::{Collection, Kind, parse_integer};
 
 #[rustfmt::skip]
@@ -42,41 +42,6 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("Stores the result of SDIFF."),
         read("sintercard numkeys key... [LIMIT limit]", intercard).counted_keys(1, RO | ACCESS).doc("Counts the members of the intersection."),
     ])
-}
-
-/// How sets are combined. Sorted sets share it.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Operation {
-    Union,
-    Intersection,
-    Difference,
-}
-
-impl Operation {
-    /// Returns each member of the result once, as a record of one of the sets.
-    pub(super) fn members<'a>(
-        self,
-        draft: &Draft<'_>,
-        sets: &'a [Collection],
-    ) -> impl Iterator<Item = Record<'a>> {
-        let walked = match self {
-            Operation::Union => 0..sets.len(),
-            Operation::Difference => 0..1,
-            Operation::Intersection => {
-                let smallest = (0..sets.len()).min_by_key(|place| sets[*place].len()).unwrap_or(0);
-                smallest..smallest + 1
-            }
-        };
-        let mut seen = crate::hash::HashSet::default();
-        metered(draft, sets[walked].iter().flat_map(Collection::iter)).filter(move |(member, _)| {
-            let has = |set: &Collection| change(draft) && set.get(member).is_some();
-            match self {
-                Operation::Union => seen.insert(*member),
-                Operation::Intersection => sets.iter().all(has),
-                Operation::Difference => !sets[1..].iter().any(has),
-            }
-        })
-    }
 }
 
 fn set(draft: &Draft<'_>, words: Words<'_>) -> Result<Collection> {
@@ -152,17 +117,17 @@ fn randmember(draft: &Draft<'_>, words: Words<'_>) -> Result {
 
 fn show(draft: &Draft<'_>, words: Words<'_>, operation: Operation) -> Result {
     let sets = sets(draft, words.tail(1))?;
-    let mut members: Vec<_> = operation.members(draft, &sets).collect();
+    let mut members = operation.members(draft, &sets, &());
     // As in Redis, small sets of integers give ascending ones.
     if sets.iter().all(Collection::has_only_integers) {
-        members.sort_by_key(|(member, _)| parse_integer(member));
+        members = sorted(draft, members, |one, other| parse_integer(one.0).cmp(&parse_integer(other.0)));
     }
-    Ok(Reply::Set(fields(draft, members.into_iter())))
+    Ok(Reply::Set(replies(draft, members.into_iter().map(|(member, ())| Reply::text(member)))))
 }
 
 fn keep(draft: &mut Draft<'_>, words: Words<'_>, operation: Operation, event: &'static str) -> Result {
     let sets = sets(draft, words.tail(2))?;
-    let members: Vec<_> = operation.members(draft, &sets).collect();
+    let members = operation.members(draft, &sets, &()).into_iter().map(|(member, ())| (member, []));
     store(draft, (words.get(1), Kind::Set), members, event).map(count)
 }
 
@@ -173,7 +138,7 @@ fn intercard(draft: &Draft<'_>, words: Words<'_>) -> Result {
         .split_at_checked(keys)
         .ok_or("ERR Number of keys can't be greater than number of args")?;
     let limit = limit(options)?;
-    Ok(count(Operation::Intersection.members(draft, &sets(draft, keys)?).take(limit).count()))
+    Ok(count(intersection(draft, &sets(draft, keys)?, &()).take(limit).count()))
 }
 
 /// Reads `[LIMIT limit]`.

@@ -9,6 +9,7 @@ use super::number::parse_bound;
 use super::spec::*;
 use super::{AsWords, Draft, Options, Reply, Result, SYNTAX, Words, count, optional, wrong_type};
 use crate::command::since::TYPES_SINCE;
+use crate::keyspace::draft::CHANGE_WORK;
 use crate::keyspace::is_hidden;
 use crate::slots::slot;
 use crate::value::record::{ordinal, split_deadline};
@@ -56,6 +57,7 @@ fn look_up(draft: &Draft<'_>, pattern: &[u8], element: &[u8]) -> Option<Bytes> {
     if pattern == b"#" {
         return Some(Bytes::copy_from_slice(element));
     }
+    draft.count_work(pattern.len());
     let star = pattern.iter().position(|byte| *byte == b'*').filter(|_| change(draft))?;
     let after = &pattern[star + 1..];
     let arrow = after.windows(2).position(|pair| pair == b"->").filter(|arrow| arrow + 2 < after.len());
@@ -69,6 +71,32 @@ fn look_up(draft: &Draft<'_>, pattern: &[u8], element: &[u8]) -> Option<Bytes> {
         _ => None,
     };
     found.inspect(|value| draft.count_work(key.len() + value.len()))
+}
+
+/// An element after the number or the text by which it is sorted.
+type Weighed<'a> = (u64, Option<Bytes>, &'a [u8]);
+
+fn weigh<'a>(draft: &Draft<'_>, all: &'a Collection, by: &[u8], is_text: bool) -> Result<Vec<Weighed<'a>>> {
+    let mut weighed = Vec::new();
+    if !draft.affords(all.len() * 5 * CHANGE_WORK) {
+        return Ok(weighed);
+    }
+    let mut bytes = 0;
+    for (element, _) in metered(draft, all.iter()) {
+        let text = look_up(draft, by, element);
+        if is_text {
+            bytes += text.as_ref().map_or(0, Bytes::len);
+            weighed.push((0, text, element));
+        } else {
+            let number = text.map_or(Some(0.0), |text| parse_bound(&text));
+            let number = number.ok_or("ERR One or more scores can't be converted into double")?;
+            weighed.push((ordinal(number), None, element));
+        }
+        if !within(draft, 0, bytes) {
+            break;
+        }
+    }
+    Ok(weighed)
 }
 
 /// Returns the values of the result, and where they are to be stored.
@@ -115,34 +143,22 @@ fn result<'a>(
         // As in Redis, which needs the same order on its replicas.
         (sorts, is_text, by) = (true, true, None);
     }
-    let walk = collection.walk(0..collection.len(), !sorts && descends && collection.kind() != Kind::Set);
-    let mut elements: Vec<&[u8]> = metered(draft, walk).map(|(element, _)| element).collect();
-    if sorts {
-        let mut bytes = 0;
-        let weigh = |element| {
-            let text = look_up(draft, by.unwrap_or(b"#"), element);
-            if is_text {
-                bytes += text.as_ref().map_or(0, Bytes::len);
-                return Ok((0, text.filter(|_| within(draft, 0, bytes)), element));
-            }
-            let number = text.map_or(Some(0.0), |text| parse_bound(&text));
-            Ok((
-                ordinal(number.ok_or("ERR One or more scores can't be converted into double")?),
-                None,
-                element,
-            ))
-        };
-        let weighed = elements.into_iter().map(weigh).collect::<Result<Vec<_>>>()?;
+    let length = collection.len();
+    let first = (limit.0.max(0) as usize).min(length);
+    let chosen = first..usize::try_from(limit.1).map_or(length, |count| length.min(first + count));
+    let elements: Vec<&[u8]> = if sorts {
+        let weighed = weigh(draft, &collection, by.unwrap_or(b"#"), is_text)?;
         let weighed =
             sorted(draft, weighed, |one, other| if descends { other.cmp(one) } else { one.cmp(other) });
-        elements = weighed.into_iter().map(|(.., element)| element).collect();
-    }
+        weighed.into_iter().take(chosen.end).skip(first).map(|(.., element)| element).collect()
+    } else {
+        let descends = descends && collection.kind() != Kind::Set;
+        let ranks = if descends { length - chosen.end..length - first } else { chosen };
+        metered(draft, collection.walk(ranks, descends)).map(|(element, _)| element).collect()
+    };
     shown.extend(shown.is_empty().then_some(&b"#"[..]));
-    let chosen = elements
+    let values = elements
         .into_iter()
-        .skip(limit.0.max(0) as usize)
-        .take(usize::try_from(limit.1).unwrap_or(usize::MAX));
-    let values = chosen
         .flat_map(|element| shown.iter().map(move |pattern| optional(look_up(draft, pattern, element))));
     Ok((replies(draft, values), destination))
 }

@@ -207,7 +207,9 @@ fn length(draft: &Draft<'_>, key: &Bytes) -> Result<usize> {
 fn getrange(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let (start, end) = (words.integer(2)?, words.integer(3)?);
     let (value, length) = long_string(draft, words.get(1))?;
-    Ok(Reply::Bulk(value.part(range(length, start, end))))
+    let range = range(length, start, end);
+    draft.take_turn(range.len());
+    Ok(Reply::Bulk(value.part(range)))
 }
 
 /// Offsets as Redis reads them: both ends count, negative ones from the end, beyond is cut.
@@ -227,8 +229,12 @@ fn setrange(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     if part.is_empty() {
         return Ok(count(length));
     }
-    if offset.saturating_add(part.len()) > draft.bounds().value_bytes {
-        return Err("ERR string exceeds maximum allowed size (proto-max-bulk-len)".into());
+    let end = offset.saturating_add(part.len());
+    if end > draft.bounds().value_bytes {
+        // Beyond Redis' own limit no setting helps.
+        let setting =
+            if draft.is_old() || end > 512 << 20 { "proto-max-bulk-len" } else { "max_value_bytes" };
+        return Err(format!("ERR string exceeds maximum allowed size ({setting})").into());
     }
     let length = patch(draft, words.get(1), offset, part.clone())?;
     draft.notify(b'$', "setrange", words.get(1));

@@ -26,6 +26,7 @@ use bytes::{Bytes, BytesMut};
 
 use crate::command::CommandError;
 use crate::command::inline::split_words;
+use crate::command::program::is_payload;
 use crate::command::write::MAX_VALUE_BYTES;
 use crate::redis::AsWords;
 
@@ -427,7 +428,8 @@ impl Decoder {
                     if self.refusal.is_none() && request_bytes > self.limits.request_bytes {
                         return Err(ProtocolError::RequestTooBig);
                     }
-                    if length > self.kept.bulk_bytes {
+                    let word = |place: usize| &buffer[self.spans[place].clone()];
+                    if length > self.kept.bulk_bytes && !is_payload(self.spans.len(), word) {
                         self.refuse(CommandError::ValueTooLarge);
                     } else if request_bytes > self.kept.request_bytes {
                         self.refuse(CommandError::CommandTooLarge);

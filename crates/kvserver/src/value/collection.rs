@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::Kind;
-use super::large::Large;
+use super::large::{Additions, Large};
 use super::packed::{Outline, Packed};
 use super::record::{self, Record, Records};
+use super::{Kind, Pace};
 use crate::command::edit::Edit;
 
 /// Records that a walk in descending order looks up at a time.
@@ -202,6 +202,20 @@ impl Collection {
 
 /// Changes.
 impl Collection {
+    /// Returns what `edits` make of an empty one; `None` if it is stopped.
+    pub(crate) fn of_edits(kind: Kind, edits: &[u8], pace: &Pace<'_>) -> Option<Collection> {
+        let mut collection = Collection::new(kind);
+        let additions = Additions::of(kind, edits);
+        for (_, edit) in Edit::with_offsets(edits) {
+            pace.edit()?;
+            if let Some(all) = additions.filter(|_| collection.packed().is_none()) {
+                return Some(Collection { kind, form: Form::Large(Arc::new(all.load(pace)?)) });
+            }
+            collection.apply(&edit);
+        }
+        Some(collection)
+    }
+
     /// Makes a change. One that does not fit the type or the length does less, or nothing.
     pub(crate) fn apply(&mut self, edit: &Edit<'_>) {
         match (edit, self.kind) {
@@ -217,11 +231,7 @@ impl Collection {
 
     /// The edit that adds a record of a [part](Collection::part).
     pub(crate) fn addition<'a>(&self, (field, value): Record<'a>) -> Edit<'a> {
-        if self.kind == Kind::List {
-            Edit::Insert { rank: self.len(), element: field }
-        } else {
-            Edit::Put { field, value }
-        }
+        Edit::addition(self.kind, self.len(), field, value)
     }
 
     pub(crate) fn extend<'a>(&mut self, records: impl IntoIterator<Item = Record<'a>>) {

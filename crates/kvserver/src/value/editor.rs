@@ -24,11 +24,14 @@ impl Editor {
     }
 
     pub(crate) fn apply(&mut self, edit: &Edit<'_>) {
-        self.longest = self.longest.max(match edit {
+        let longest = match edit {
             Edit::Put { field, value } => field.len().max(value.len()),
             Edit::Insert { element, .. } => element.len(),
             Edit::Delete { .. } | Edit::Remove { .. } => 0,
-        });
+        };
+        self.longest = self.longest.max(longest);
+        // Most commands then allocate once.
+        self.edits.reserve(longest + 32);
         edit.put(&mut self.edits);
         self.collection.apply(edit);
     }

@@ -9,6 +9,8 @@
 //!
 //! The hash is that of `SCAN`, so the order and the cursors depend on the contents alone.
 
+mod bulk;
+
 use std::ops::Range;
 
 use smallvec::SmallVec;
@@ -19,6 +21,7 @@ use super::allocation::{ARC_BYTES, allocation_bytes};
 use super::record::{self, Record, Records};
 use super::tree::Tree;
 use crate::command::position;
+pub(super) use bulk::Additions;
 
 /// Bytes of the hash before a field, and of the score or the deadline.
 const HASH_BYTES: usize = 4;
@@ -49,6 +52,15 @@ fn key(prefix: &[u8], field: &[u8]) -> Key {
 /// Where a field stands in `by_hash`.
 pub(super) fn place(field: &[u8]) -> u32 {
     (position::hash(field) >> 32) as u32
+}
+
+/// Where a field of a hash or a sorted set stands in `ordered`, if it is there.
+fn ordinal(kind: Kind, value: &[u8]) -> Option<u64> {
+    match kind {
+        Kind::Hash => Some(record::split_deadline(value).0).filter(|deadline| *deadline > 0),
+        Kind::SortedSet => Some(record::ordinal_of(value)),
+        _ => None,
+    }
 }
 
 fn hash((field, value): Record<'_>) -> u64 {
@@ -132,14 +144,7 @@ impl Large {
     /// Sets the value of a field, or removes the field.
     pub(super) fn set(&mut self, field: &[u8], value: Option<&[u8]>) {
         let (kind, is_hashed) = (self.kind, self.is_hashed());
-        let order = |value: &[u8]| {
-            let number = match kind {
-                Kind::Hash => Some(record::split_deadline(value).0).filter(|deadline| *deadline > 0),
-                Kind::SortedSet => Some(record::ordinal_of(value)),
-                _ => None,
-            };
-            number.map(|number| key(&number.to_be_bytes(), field))
-        };
+        let order = |value: &[u8]| ordinal(kind, value).map(|number| key(&number.to_be_bytes(), field));
         let own = if is_hashed { key(&place(field).to_be_bytes(), field) } else { key(&[], field) };
         let tree = if is_hashed { &mut self.by_hash } else { &mut self.ordered };
         let (rank, old) = tree.find(&own);

@@ -16,9 +16,11 @@
 //! [`Edit`](crate::command::edit::Edit) changes a collection.
 
 mod allocation;
+mod builder;
 mod collection;
 mod editor;
 mod large;
+mod pace;
 mod packed;
 mod pieces;
 pub(crate) mod record;
@@ -32,8 +34,10 @@ use bytes::Bytes;
 
 pub(crate) use crate::command::edit::Kind;
 pub(crate) use allocation::allocation_bytes;
+pub(crate) use builder::Builder;
 pub(crate) use collection::Collection;
 pub(crate) use editor::Editor;
+pub(crate) use pace::Pace;
 pub(crate) use packed::Outline;
 pub(crate) use tree::lazily_freed;
 

@@ -43,22 +43,23 @@ impl Value {
         if let Value::String(value) = self { Some(value) } else { self.string() }
     }
 
-    /// A part of a string, as far as it exists.
+    /// The bytes of a string in a range, as far as they exist, piece by piece.
+    pub(crate) fn slices(&self, range: Range<usize>) -> impl Iterator<Item = &[u8]> {
+        let whole = if let Value::String(value) = self { Some((0, &value[..])) } else { None };
+        let ranks = range.start / PIECE_BYTES..range.end.div_ceil(PIECE_BYTES);
+        let pieces = self.pieces().map(|pieces| ranks.clone().zip(pieces.range(ranks)));
+        let pieces = pieces.into_iter().flatten().map(|(rank, (_, piece))| (rank * PIECE_BYTES, piece));
+        whole.into_iter().chain(pieces).map(move |(start, piece)| &piece[overlap(&range, start, piece.len())])
+    }
+
+    /// The same in one piece.
     pub(crate) fn part(&self, range: Range<usize>) -> Bytes {
-        let clamp = |length: usize, start: usize| {
-            range.start.saturating_sub(start).min(length)..range.end.saturating_sub(start).min(length)
-        };
         let Value::String(value) = self else {
-            let ranks = range.start / PIECE_BYTES..range.end.div_ceil(PIECE_BYTES);
             let mut part = Vec::with_capacity(range.len());
-            for (rank, (_, piece)) in
-                ranks.clone().zip(self.pieces().into_iter().flat_map(|it| it.range(ranks.clone())))
-            {
-                part.extend_from_slice(&piece[clamp(piece.len(), rank * PIECE_BYTES)]);
-            }
+            self.slices(range).for_each(|slice| part.extend_from_slice(slice));
             return part.into();
         };
-        let part = value.slice(clamp(value.len(), 0));
+        let part = value.slice(overlap(&range, 0, value.len()));
         // A short part must not keep a long value in memory that a later command replaces.
         if part.len() < value.len() / 2 { Bytes::copy_from_slice(&part) } else { part }
     }
@@ -96,6 +97,11 @@ impl Value {
         }
         Value::Collection(pieces)
     }
+}
+
+/// The bytes of `range` in a piece that begins at `start`, counted from there.
+fn overlap(range: &Range<usize>, start: usize, length: usize) -> Range<usize> {
+    range.start.saturating_sub(start).min(length)..range.end.saturating_sub(start).min(length)
 }
 
 fn put(pieces: &mut Collection, rank: usize, piece: &[u8]) {

@@ -9,6 +9,8 @@
 //! A clone shares all nodes. A change copies those on its path that are shared. The tree changes by
 //! rank only: its user keeps the fields ascending if it wants to find them.
 
+mod bulk;
+
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, mpsc};
@@ -18,6 +20,7 @@ use smallvec::{SmallVec, smallvec};
 
 use super::allocation::{ARC_BYTES, allocation_bytes};
 use super::record::{self, Record, Records};
+pub(super) use bulk::Leaves;
 
 const LEAF_BYTES: usize = 1024;
 const FANOUT: usize = 16;

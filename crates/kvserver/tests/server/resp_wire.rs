@@ -209,10 +209,13 @@ fn a_request_too_large_to_keep_gets_an_error_and_the_connection_goes_on() {
     client.send(&vec![&b"MSET"[..]; 70_001]);
     client.send(&[b"MSET", b"k", &half, b"l", &half]);
     client.send(&[b"GET", b"k"]);
-    assert_eq!(client.reply().error(), "ERR value exceeds the maximum allowed size");
+    assert_eq!(client.reply().error(), "ERR value exceeds the maximum allowed size (max_value_bytes)");
     assert_eq!(client.reply(), Value::Simple("OK".into()));
     assert_eq!(client.reply().error(), "ERR command names too many keys");
-    assert_eq!(client.reply().error(), "ERR command exceeds the maximum allowed size");
+    assert_eq!(
+        client.reply().error(),
+        "ERR command exceeds the maximum allowed size (max_command_bytes): split it, or use kvctl import"
+    );
     assert_eq!(client.reply(), Value::bulk("small"));
 }
 

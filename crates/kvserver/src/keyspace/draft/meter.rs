@@ -1,7 +1,10 @@
-//! What a command, a transaction or a script costs: work and memory. Past a limit it is stopped,
-//! and its changes are dropped.
+//! What a command, a transaction or a script costs: work, time and memory. Past a limit it is
+//! stopped, and its changes are dropped.
 
 use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+use fiber_runtime::time;
 
 use super::Draft;
 use crate::command::stop::Stop;
@@ -27,6 +30,10 @@ pub(super) struct Meter {
     work: Cell<usize>,
     /// Work since other fibers had their turn.
     turn: Cell<usize>,
+    /// See [`Draft::limit_time`].
+    time_limit: Option<(Duration, Stop)>,
+    /// The time of the first turn. So short commands read no clock.
+    began: Cell<Option<Instant>>,
     stop: Cell<Option<Stop>>,
     /// See [`Draft::allow_memory`].
     allows_memory: bool,
@@ -67,7 +74,25 @@ impl Draft<'_> {
         let turn = self.meter.turn.get().saturating_add(work);
         self.meter.turn.set(if turn < TURN_WORK { turn } else { 0 });
         if turn >= TURN_WORK {
+            self.check_time();
             fiber_runtime::yield_now();
+        }
+    }
+
+    /// Stops the entry with `stop` at the first turn after it has worked for `limit`. Long loops
+    /// learn that from [`Draft::affords`].
+    pub(crate) fn limit_time(&mut self, limit: Duration, stop: Stop) {
+        self.meter.time_limit = Some((limit, stop));
+    }
+
+    #[cold]
+    fn check_time(&self) {
+        let Some((limit, stop)) = self.meter.time_limit else { return };
+        let now = time::now();
+        let began = self.meter.began.get().unwrap_or(now);
+        self.meter.began.set(Some(began));
+        if now - began >= limit {
+            self.stop(stop);
         }
     }
 
@@ -96,10 +121,11 @@ impl Draft<'_> {
         self.meter.allows_memory = allows;
     }
 
-    /// Lets the entry be as long as the log takes it: its effects were within the limits of another
-    /// shard.
+    /// Lets the entry be as long as the log takes it, and take any time: its effects were within
+    /// the limits of another shard.
     pub(crate) fn allow_effects(&mut self) {
         self.meter.allows_effects = true;
+        self.meter.time_limit = None;
     }
 
     pub(super) fn exceeds_effects(&self) -> bool {

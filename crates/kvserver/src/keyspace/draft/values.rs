@@ -9,7 +9,7 @@ use crate::command::edit::Edit;
 use crate::command::effect::Effect;
 use crate::keyspace::contents::Item;
 use crate::keyspace::reserved::{RESERVED_DATABASE, is_hidden};
-use crate::value::{Collection, Editor, Kind, Value};
+use crate::value::{Collection, Editor, Kind, Pace, Value};
 
 impl Draft<'_> {
     /// Makes the edits of a command that has begun with what `key` holds now, and keeps `deadline`.
@@ -24,7 +24,7 @@ impl Draft<'_> {
     pub(super) fn edit(&mut self, database: u8, key: Bytes, kind: Kind, edits: &[u8]) {
         let (mut collection, deadline) = match self.get_from(database, &key) {
             Some(Item { value: Value::Collection(own), deadline }) if own.kind() == kind => (own, deadline),
-            _ => (Collection::new(kind), 0),
+            _ => return self.create(database, key, kind, edits),
         };
         // They were checked when the entry was read.
         for edit in Edit::all(edits).map_while(Result::ok) {
@@ -32,6 +32,15 @@ impl Draft<'_> {
             collection.apply(&edit);
         }
         self.put_collection(database, key, collection, deadline);
+    }
+
+    fn create(&mut self, database: u8, key: Bytes, kind: Kind, edits: &[u8]) {
+        let pass = || {
+            self.take_turn(4 * KEY_WORK);
+            true
+        };
+        let collection = Collection::of_edits(kind, edits, &Pace::new(&pass)).expect("nothing stops it");
+        self.put_collection(database, key, collection, 0);
     }
 
     fn put_collection(&mut self, database: u8, key: Bytes, collection: Collection, deadline: u64) {

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 
-use crate::redis::collections::{change, find, pairs, replies, store};
+use crate::redis::algebra::{Operation, Scoring, intersection};
+use crate::redis::collections::{find, pairs, replies, sorted, store};
 use crate::redis::number::{self, parse_double};
-use crate::redis::sets::{self, Operation};
+use crate::redis::sets;
 use crate::redis::{Draft, Options, Reply, Result, SYNTAX, Words, count};
 use crate::value::{Collection, Kind, record};
 
@@ -28,17 +29,34 @@ fn sources(draft: &Draft<'_>, words: Words<'_>, place: usize) -> Result<Vec<Coll
         .collect()
 }
 
-/// Members with their scores.
-type Scored<'a> = Vec<(&'a [u8], f64)>;
+/// The sources of a command, with its options.
+struct Combination {
+    sets: Vec<Collection>,
+    weights: Vec<f64>,
+    aggregate: fn(f64, f64) -> f64,
+    with_scores: bool,
+}
 
-/// Returns the members of the result with their scores, in order, and whether `WITHSCORES` is
-/// given.
-fn combine<'a>(
-    draft: &Draft<'_>,
-    (words, place): (Words<'_>, usize),
-    sets: &'a [Collection],
-    operation: Operation,
-) -> Result<(Scored<'a>, bool)> {
+impl Scoring for Combination {
+    type Score = f64;
+
+    fn score(&self, place: usize, value: &[u8]) -> f64 {
+        let score = if self.sets[place].kind() == Kind::Set { 1.0 } else { record::score(value) };
+        zero_if_nan(self.weights[place] * score)
+    }
+
+    fn aggregate(&self, one: f64, other: f64) -> f64 {
+        zero_if_nan((self.aggregate)(one, other))
+    }
+}
+
+fn zero_if_nan(score: f64) -> f64 {
+    if score.is_nan() { 0.0 } else { score }
+}
+
+/// Reads `numkeys key... option...` from `place` on.
+fn parse(draft: &Draft<'_>, words: Words<'_>, place: usize, operation: Operation) -> Result<Combination> {
+    let sets = sources(draft, words, place)?;
     let (mut weights, mut with_scores) = (vec![1.0; sets.len()], false);
     let mut aggregate: fn(f64, f64) -> f64 = |one, other| one + other;
     let mut options = Options::new(words, place + 1 + sets.len());
@@ -62,30 +80,22 @@ fn combine<'a>(
         }
     }
     // Sums depend on their order, which in Redis is that of the lengths.
-    let mut weighted: Vec<_> = sets.iter().zip(weights).collect();
+    let mut weighted: Vec<_> = sets.into_iter().zip(weights).collect();
     if operation != Operation::Difference {
-        weighted.sort_by_cached_key(|(set, _)| set.len());
+        weighted.sort_by_key(|(set, _)| set.len());
     }
-    let number = |score: f64| if score.is_nan() { 0.0 } else { score };
-    let score = |member: &[u8]| {
-        let scores = weighted.iter().take_while(|_| change(draft)).filter_map(|(set, weight)| {
-            set.get(member)
-                .map(|own| number(weight * if set.kind() == Kind::Set { 1.0 } else { record::score(own) }))
-        });
-        scores.reduce(|one, other| number(aggregate(one, other))).unwrap_or(0.0)
-    };
-    let members = operation.members(draft, sets).map(|(member, _)| (member, score(member))).collect();
-    Ok((members, with_scores))
+    let (sets, weights) = weighted.into_iter().unzip();
+    Ok(Combination { sets, weights, aggregate, with_scores })
 }
 
 pub(super) fn show(draft: &Draft<'_>, words: Words<'_>, operation: Operation) -> Result {
-    let sets = sources(draft, words, 1)?;
-    let (members, with_scores) = combine(draft, (words, 1), &sets, operation)?;
-    let members = crate::redis::collections::sorted(draft, members, |one, other| {
+    let combination = parse(draft, words, 1, operation)?;
+    let members = operation.members(draft, &combination.sets, &combination);
+    let members = sorted(draft, members, |one, other| {
         (record::ordinal(one.1), one.0).cmp(&(record::ordinal(other.1), other.0))
     });
     let members = members.into_iter();
-    Ok(match with_scores {
+    Ok(match combination.with_scores {
         true => Reply::Pairs(pairs(
             draft,
             members.map(|(member, score)| (Reply::text(member), number::double(score))),
@@ -100,8 +110,8 @@ pub(super) fn keep(
     operation: Operation,
     event: &'static str,
 ) -> Result {
-    let sets = sources(draft, words, 2)?;
-    let (members, _) = combine(draft, (words, 2), &sets, operation)?;
+    let combination = parse(draft, words, 2, operation)?;
+    let members = operation.members(draft, &combination.sets, &combination);
     let records = members.into_iter().map(|(member, score)| (member, record::from_score(score)));
     store(draft, (words.get(1), Kind::SortedSet), records, event).map(count)
 }
@@ -109,5 +119,5 @@ pub(super) fn keep(
 pub(super) fn length(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let sets = sources(draft, words, 1)?;
     let limit = sets::limit(words.tail(2 + sets.len()))?;
-    Ok(count(Operation::Intersection.members(draft, &sets).take(limit).count()))
+    Ok(count(intersection(draft, &sets, &()).take(limit).count()))
 }

@@ -6,10 +6,10 @@ mod ranges;
 
 use bytes::Bytes;
 
+use super::algebra::Operation::{Difference, Intersection, Union};
 use super::blocking::timeout;
 use super::collections::{self, change, end, find, open, pairs, positive, replies, several};
 use super::number::{self, parse_double};
-use super::sets::Operation::{Difference, Intersection, Union};
 use super::spec::*;
 use super::{Draft, Reply, Result, SYNTAX, Words, count};
 use crate::command::since::TYPES_SINCE;

@@ -1,0 +1,142 @@
+//! Unions, intersections and differences, which sets and sorted sets share.
+//!
+//! | operation | steps |
+//! |---|---|
+//! | union | the sum of all lengths |
+//! | intersection | the shortest length, for each set |
+//! | difference | for each set, the shorter of its length and that of the first |
+//!
+//! A result is incomplete if the draft is stopped.
+
+use super::Draft;
+use super::collections::{change, metered};
+use crate::hash::{HashMap, HashSet};
+use crate::keyspace::draft::CHANGE_WORK;
+use crate::value::Collection;
+use crate::value::record::Record;
+
+/// The work of looking for a member in a hash table.
+const MEMBER_WORK: usize = CHANGE_WORK;
+
+/// A lookup in a collection takes about as long as so many steps of a walk.
+const LOOKUP_STEPS: usize = 8;
+
+/// How sets are combined.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Operation {
+    Union,
+    Intersection,
+    Difference,
+}
+
+/// What the members of a result carry, such as scores.
+pub(super) trait Scoring {
+    type Score: Copy;
+
+    /// The score of a record with this value in the set at `place`.
+    fn score(&self, place: usize, value: &[u8]) -> Self::Score;
+
+    fn aggregate(&self, one: Self::Score, other: Self::Score) -> Self::Score;
+}
+
+/// Members without scores.
+impl Scoring for () {
+    type Score = ();
+
+    fn score(&self, _: usize, _: &[u8]) {}
+
+    fn aggregate(&self, (): (), (): ()) {}
+}
+
+impl Operation {
+    /// Returns each member of the result once. Scores are aggregated in the order of `sets`.
+    pub(super) fn members<'a, S: Scoring>(
+        self,
+        draft: &Draft<'_>,
+        sets: &'a [Collection],
+        scoring: &S,
+    ) -> Vec<(&'a [u8], S::Score)> {
+        match self {
+            Operation::Union => union(draft, sets, scoring),
+            Operation::Intersection => intersection(draft, sets, scoring).collect(),
+            Operation::Difference => {
+                difference(draft, sets).map(|(member, value)| (member, scoring.score(0, value))).collect()
+            }
+        }
+    }
+}
+
+fn union<'a, S: Scoring>(
+    draft: &Draft<'_>,
+    sets: &'a [Collection],
+    scoring: &S,
+) -> Vec<(&'a [u8], S::Score)> {
+    let mut members: Vec<(&[u8], S::Score)> = Vec::new();
+    if !affords(draft, sets.iter().map(Collection::len).sum()) {
+        return members;
+    }
+    let mut ranks = HashMap::default();
+    for (place, set) in sets.iter().enumerate() {
+        for (member, value) in walk(draft, set) {
+            let score = scoring.score(place, value);
+            let rank = *ranks.entry(member).or_insert(members.len());
+            match members.get_mut(rank) {
+                Some((_, sum)) => *sum = scoring.aggregate(*sum, score),
+                None => members.push((member, score)),
+            }
+        }
+    }
+    members
+}
+
+/// It is lazy, for commands with a `LIMIT`.
+pub(super) fn intersection<'a, S: Scoring>(
+    draft: &Draft<'_>,
+    sets: &'a [Collection],
+    scoring: &S,
+) -> impl Iterator<Item = (&'a [u8], S::Score)> {
+    let shortest = (0..sets.len()).min_by_key(|place| sets[*place].len()).unwrap_or(0);
+    metered(draft, sets[shortest].iter()).filter_map(move |(member, own)| {
+        let mut scores = sets.iter().enumerate().map(|(place, set)| {
+            let value = if place == shortest { own } else { look_up(draft, set, member)? };
+            Some(scoring.score(place, value))
+        });
+        let first = scores.next()??;
+        Some((member, scores.try_fold(first, |sum, score| Some(scoring.aggregate(sum, score?)))?))
+    })
+}
+
+fn difference<'a>(draft: &Draft<'_>, sets: &'a [Collection]) -> impl Iterator<Item = Record<'a>> {
+    let first = &sets[0];
+    let mut left = HashSet::default();
+    if affords(draft, 2 * first.len()) {
+        left.extend(walk(draft, first).map(|(member, _)| member));
+    }
+    for set in &sets[1..] {
+        if set.len() < LOOKUP_STEPS * left.len() {
+            for (member, _) in walk(draft, set) {
+                left.remove(member);
+            }
+        } else if draft.affords(0) {
+            // `retain` takes time for the capacity.
+            left.shrink_to(2 * left.len());
+            left.retain(|member| look_up(draft, set, member).is_none());
+        }
+    }
+    walk(draft, first).filter(move |(member, _)| left.contains(member))
+}
+
+/// Whether a [`walk`] over so many records is within the limit. Stops the draft if it is not.
+fn affords(draft: &Draft<'_>, records: usize) -> bool {
+    draft.affords(records.saturating_mul(CHANGE_WORK + MEMBER_WORK))
+}
+
+/// The records of a set, each of which is looked for in a hash table.
+fn walk<'a>(draft: &Draft<'_>, set: &'a Collection) -> impl Iterator<Item = Record<'a>> {
+    metered(draft, set.iter()).inspect(move |_| draft.count_work(MEMBER_WORK))
+}
+
+fn look_up<'a>(draft: &Draft<'_>, set: &'a Collection, member: &[u8]) -> Option<&'a [u8]> {
+    draft.count_work(member.len());
+    if change(draft) { set.get(member) } else { None }
+}

@@ -1,0 +1,44 @@
+//! `Builder`: gathers the records of a new collection as edits, and makes it in one step.
+//!
+//! So the size of a result is known before the work of building it.
+
+use super::record::Record;
+use super::{Collection, Editor, Kind, Pace};
+use crate::command::edit::Edit;
+
+/// See the module's documentation.
+pub(crate) struct Builder {
+    kind: Kind,
+    edits: Vec<u8>,
+    records: usize,
+    /// See [`Editor::longest`].
+    longest: usize,
+}
+
+impl Builder {
+    pub(crate) fn new(kind: Kind) -> Builder {
+        Builder { kind, edits: Vec::new(), records: 0, longest: 0 }
+    }
+
+    pub(crate) fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    /// What the records so far take in the log.
+    pub(crate) fn edit_bytes(&self) -> usize {
+        self.edits.len()
+    }
+
+    /// Adds a record. It replaces an earlier one with its field, except in a list.
+    pub(crate) fn add(&mut self, (field, value): Record<'_>) {
+        Edit::addition(self.kind, self.records, field, value).put(&mut self.edits);
+        self.records += 1;
+        self.longest = self.longest.max(field.len()).max(value.len());
+    }
+
+    /// `None` if it is stopped.
+    pub(crate) fn finish(self, pace: &Pace<'_>) -> Option<Editor> {
+        let collection = Collection::of_edits(self.kind, &self.edits, pace)?;
+        Some(Editor { collection, edits: self.edits, longest: self.longest })
+    }
+}
