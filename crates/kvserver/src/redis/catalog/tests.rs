@@ -64,6 +64,19 @@ fn every_listed_row_has_a_summary() {
 }
 
 #[test]
+fn every_command_of_clients_has_a_case_at_two_sizes() {
+    let file = include_str!("../../../../../bench/complexity.txt");
+    let cases = file.lines().skip_while(|line| *line != "[constant]").filter(|line| !line.starts_with('#'));
+    let counted = cases.filter_map(|case| case.rsplit(';').next());
+    let counted = counted.map(|command| words(command.trim_start_matches(['}', ' ', '!'])));
+    let covered: Vec<_> = counted.filter_map(|words| find(&&words[..])).collect();
+    let lacks_case = |row: &&Spec| !covered.iter().any(|case| case.id == row.id || case.command_id == row.id);
+    let rows = rows().iter().filter(|row| !row.has(MISSING) && !row.command().has(MISSING | INTERNAL));
+    let names: Vec<_> = rows.filter(lacks_case).map(|row| row.name).collect();
+    assert!(names.is_empty(), "add a line to bench/complexity.txt for each of {names:?}");
+}
+
+#[test]
 fn a_new_command_names_its_version() {
     let is_old = |row: &&Spec| !row.has(LOCAL | MISSING) && row.since < EFFECTS_SINCE;
     let old = rows().iter().filter(is_old).count();
