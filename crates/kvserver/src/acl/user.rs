@@ -1,6 +1,8 @@
 //! One user: whether it may log in, its passwords, and its rights as rules of `ACL SETUSER` have
 //! made them.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use subtle::{Choice, ConstantTimeEq as _};
@@ -66,9 +68,9 @@ enum Origin {
 #[derive(Clone, Debug)]
 struct Selector {
     /// Patterns with what may be done with the keys.
-    keys: Vec<(u8, Bytes)>,
+    keys: Patterns,
     has_all_keys: bool,
-    channels: Vec<Bytes>,
+    channels: Patterns,
     has_all_channels: bool,
     /// The rules about commands, in order. The first is `+@all` or `-@all`.
     commands: Vec<String>,
@@ -77,6 +79,34 @@ struct Selector {
     has_all_commands: bool,
     /// Commands that are allowed with a certain first argument.
     first: Vec<(usize, String)>,
+}
+
+/// Patterns with their rights, each once, in the order of their rules.
+#[derive(Clone, Debug, Default)]
+struct Patterns {
+    list: Vec<(u8, Bytes)>,
+    places: BTreeMap<Bytes, usize>,
+}
+
+impl Patterns {
+    /// Adds rights to a pattern, and returns all that it has.
+    fn grant(&mut self, pattern: &[u8], rights: u8) -> u8 {
+        let pattern = Bytes::copy_from_slice(pattern);
+        let place = *self.places.entry(pattern.clone()).or_insert(self.list.len());
+        if place == self.list.len() {
+            self.list.push((0, pattern));
+        }
+        self.list[place].0 |= rights;
+        self.list[place].0
+    }
+
+    fn clear(&mut self) {
+        *self = Patterns::default();
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &(u8, Bytes)> {
+        self.list.iter()
+    }
 }
 
 impl User {
@@ -326,9 +356,9 @@ impl User {
 impl Selector {
     fn new() -> Selector {
         Selector {
-            keys: Vec::new(),
+            keys: Patterns::default(),
             has_all_keys: false,
-            channels: Vec::new(),
+            channels: Patterns::default(),
             has_all_channels: false,
             commands: vec!["-@all".to_owned()],
             allowed: Rights::default(),
@@ -357,12 +387,9 @@ impl Selector {
                     );
                 }
                 let (used, pattern) = key_pattern(rule).ok_or(SYNTAX)?;
-                match self.keys.iter_mut().find(|(_, own)| own == pattern) {
-                    Some((own, _)) => *own |= used,
-                    None => self.keys.push((used, Bytes::copy_from_slice(pattern))),
-                }
+                let used = self.keys.grant(pattern, used);
                 // Written as `~*`, which is the rule for all keys.
-                if self.keys.iter().any(|(used, pattern)| *used == READ | WRITE && &pattern[..] == b"*") {
+                if used == READ | WRITE && pattern == b"*" {
                     self.has_all_keys = true;
                     self.keys.clear();
                 }
@@ -376,9 +403,7 @@ impl Selector {
                 if rule.iter().any(|byte| is_space(*byte)) {
                     return Err(SYNTAX);
                 }
-                if !self.channels.iter().any(|own| *own == rule[1..]) {
-                    self.channels.push(Bytes::copy_from_slice(&rule[1..]));
-                }
+                self.channels.grant(&rule[1..], READ | WRITE);
             }
             [sign @ (b'+' | b'-'), name @ ..] => {
                 let name = std::str::from_utf8(name).unwrap_or_default();
@@ -445,7 +470,7 @@ impl Selector {
             if !self
                 .channels
                 .iter()
-                .any(|own| if is_pattern { own == name } else { glob::matches(own, name) })
+                .any(|(_, own)| if is_pattern { own == name } else { glob::matches(own, name) })
             {
                 return Err((place, Denied::Channel(Bytes::copy_from_slice(name))));
             }
@@ -503,7 +528,7 @@ impl Selector {
         if self.has_all_channels {
             return vec![Bytes::from_static(b"&*")];
         }
-        self.channels.iter().map(|pattern| Bytes::from([&b"&"[..], &pattern[..]].concat())).collect()
+        self.channels.iter().map(|(_, pattern)| Bytes::from([&b"&"[..], &pattern[..]].concat())).collect()
     }
 
     fn parts(&self) -> [Vec<u8>; 3] {

@@ -14,6 +14,9 @@ use crate::wire::programs::Failure;
 /// A cluster that answers reads, but executes no program of a batch for so long, counts as gone.
 const MAX_STALL: Duration = Duration::from_secs(600);
 
+/// The time for an attempt grows up to this, or up to the clerk's timeout.
+const MAX_ATTEMPT: Duration = Duration::from_secs(60);
+
 /// A batch in progress.
 struct Batch<'a> {
     /// The programs without a reply.
@@ -81,7 +84,8 @@ impl Clerk {
             let result = self.shared.endpoints.run(sent, deadline, self.read_mode);
             if time::now() >= began + batch.attempt_timeout / 2 {
                 batch.window = sent.len().div_ceil(2);
-                batch.attempt_timeout = (2 * batch.attempt_timeout).min(MAX_STALL);
+                batch.attempt_timeout =
+                    (2 * batch.attempt_timeout).min(MAX_ATTEMPT.max(self.shared.config.timeout));
             }
             match result {
                 Ok(answers) => batch.take(answers, &mut attempts)?,
@@ -124,3 +128,6 @@ impl Batch<'_> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -44,7 +44,7 @@ impl Audience {
     }
 
     /// The names that have subscribers, in no order.
-    pub(crate) fn names(&self, topic: Topic) -> impl Iterator<Item = &Bytes> {
+    pub(crate) fn names(&self, topic: Topic) -> impl ExactSizeIterator<Item = &Bytes> {
         self.subscribers[topic as usize].keys()
     }
 }

@@ -33,7 +33,7 @@ pub(super) fn rows() -> Vec<Spec> {
             .differs("After a failover, the counts lack a node until it has reported to the new leader."),
         leader("pubsub|channels [pattern]", |draft, words| channels(draft, words, Topic::Channel)).doc("Lists the channels with subscribers."),
         leader("pubsub|numsub [channel...]", |draft, words| subscribers(draft, words, Topic::Channel)).doc("Counts the subscribers of channels."),
-        leader("pubsub|numpat", |draft, _| Ok(count(audience(draft)?.names(Topic::Pattern).count()))).doc("Counts the patterns."),
+        leader("pubsub|numpat", |draft, _| Ok(count(audience(draft)?.names(Topic::Pattern).len()))).doc("Counts the patterns."),
         leader("pubsub|shardchannels [pattern]", |draft, words| channels(draft, words, Topic::Shard))
             .doc("Lists the sharded channels with subscribers."),
         leader("pubsub|shardnumsub [shardchannel...]", |draft, words| subscribers(draft, words, Topic::Shard))
@@ -47,8 +47,10 @@ fn audience<'a>(draft: &'a Draft<'_>) -> Result<&'a Audience> {
 
 fn publish(draft: &mut Draft<'_>, words: Words<'_>, is_sharded: bool) -> Result {
     let (audience, channel) = (audience(draft)?, words.get(1));
-    let patterns =
-        audience.names(Topic::Pattern).filter(|pattern| !is_sharded && matches(draft, pattern, channel));
+    let patterns = audience
+        .names(Topic::Pattern)
+        .take_while(|_| !is_sharded)
+        .filter(|pattern| matches(draft, pattern, channel));
     let by_pattern: u64 = patterns.map(|pattern| audience.count(Topic::Pattern, pattern)).sum();
     let receivers =
         by_pattern + audience.count(if is_sharded { Topic::Shard } else { Topic::Channel }, channel);

@@ -5,11 +5,13 @@ use bytes::Bytes;
 use super::expiry::Deadline;
 use super::spec::*;
 use super::{
-    AsWords, Draft, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, delete, expire_at, flag,
-    long_string, note_new, number, optional, put_as, string, wrong_arguments,
+    AsWords, Draft, Failure, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, delete, expire_at,
+    flag, long_string, note_new, number, optional, put_as, string, wrong_arguments, wrong_type,
 };
 use crate::command::CommandError;
 use crate::command::effect::Effect;
+use crate::keyspace::contents::Item;
+use crate::value::Value;
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -313,8 +315,18 @@ fn decrby(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     add(draft, words, delta)
 }
 
+/// The text of a number, with its deadline. A string in pieces is too long for one.
+fn counter(draft: &Draft<'_>, key: &Bytes, no_number: Failure) -> Result<(Bytes, u64)> {
+    match draft.get(key) {
+        None => Ok((Bytes::from_static(b"0"), 0)),
+        Some(Item { value: Value::String(text), deadline }) => Ok((text, deadline)),
+        Some(Item { value, .. }) if value.string_len().is_some() => Err(no_number),
+        Some(_) => Err(wrong_type()),
+    }
+}
+
 fn add(draft: &mut Draft<'_>, words: Words<'_>, delta: i64) -> Result {
-    let (value, deadline) = string(draft, words.get(1))?.unwrap_or((Bytes::from_static(b"0"), 0));
+    let (value, deadline) = counter(draft, words.get(1), NOT_AN_INTEGER)?;
     let current = number::parse_integer(&value).ok_or(NOT_AN_INTEGER)?;
     let sum = current.checked_add(delta).ok_or(CommandError::Overflow)?;
     put_as(draft, "incrby", words.get(1), &sum.to_string().into(), deadline)?;
@@ -322,7 +334,7 @@ fn add(draft: &mut Draft<'_>, words: Words<'_>, delta: i64) -> Result {
 }
 
 fn incrbyfloat(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (value, deadline) = string(draft, words.get(1))?.unwrap_or((Bytes::from_static(b"0"), 0));
+    let (value, deadline) = counter(draft, words.get(1), number::NOT_A_FLOAT.into())?;
     let sum = Bytes::from(number::add(&value, words.get(2))?);
     put_as(draft, "incrbyfloat", words.get(1), &sum, deadline)?;
     Ok(Reply::Bulk(sum))

@@ -197,12 +197,20 @@ impl<'a> Stream<'a> {
         self.0.get(&field(b'g', &[], name)).map(group)
     }
 
+    pub(crate) fn group_count(self) -> usize {
+        self.section(vec![b'g']).len()
+    }
+
     pub(crate) fn groups(self) -> impl Iterator<Item = (&'a [u8], Group)> {
         self.0.range(self.section(vec![b'g'])).map(|(field, value)| (&field[1..], group(value)))
     }
 
     pub(crate) fn consumer(self, group: &[u8], name: &[u8]) -> Option<Consumer> {
         self.0.get(&field(b'c', &[group], name)).map(consumer)
+    }
+
+    pub(crate) fn consumer_count(self, group: &[u8]) -> usize {
+        self.section(prefix(b'c', &[group])).len()
     }
 
     pub(crate) fn consumers(self, group: &[u8]) -> impl Iterator<Item = (&'a [u8], Consumer)> + use<'a> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::record::{self, Records};
 use super::tree::Tree;
-use super::{Collection, Editor, Kind, Value};
+use super::{Builder, Collection, Editor, Kind, Outline, Pace, Value};
 use crate::command::edit::Edit;
 use crate::machine::tests::Random;
 
@@ -177,4 +177,93 @@ fn scores_keep_their_order_and_their_value() {
     assert!(scores.map(record::ordinal).is_sorted());
     assert_eq!(scores.map(|score| record::score(&record::from_score(score))), scores);
     assert_eq!(record::ordinal(-0.0), record::ordinal(0.0));
+}
+
+/// The rules of 0.3.0 for the order of a packed set, which is part of the state hash.
+fn add_as_released(set: &mut Vec<String>, member: String) {
+    let integer = |text: &String| text.parse::<i64>().ok().filter(|number| number.to_string() == *text);
+    if set.contains(&member) {
+        return;
+    }
+    let are_integers = set.iter().chain([&member]).all(|own| integer(own).is_some());
+    let next = set.iter().position(|own| are_integers && integer(own) > integer(&member));
+    set.insert(next.unwrap_or(set.len()), member);
+}
+
+#[test]
+fn a_packed_set_has_the_order_of_the_last_release() {
+    const ODD: [&str; 7] = ["", "x", "-0", "07", "-", "9223372036854775808", "-9223372036854775808"];
+    let mut random = Random(9);
+    for _ in 0..50 {
+        let mut set = Editor::new(Collection::new(Kind::Set));
+        let mut model: Vec<String> = Vec::new();
+        for _ in 0..100 {
+            let member = match random.below(40) {
+                0 => ODD[below(&mut random, ODD.len())].to_owned(),
+                _ => (random.next() as i64 >> random.below(64)).to_string(),
+            };
+            assert_eq!(
+                set.get(member.as_bytes()).is_some(),
+                model.contains(&member),
+                "{member} in {model:?}"
+            );
+            set.put(member.as_bytes(), &[]);
+            add_as_released(&mut model, member);
+            if random.below(3) > 0 {
+                let member = model.remove(below(&mut random, model.len()));
+                assert!(set.delete(member.as_bytes()));
+            }
+            assert!(set.iter().map(|(member, _)| member).eq(model.iter().map(String::as_bytes)), "{model:?}");
+            assert_eq!(set.outline(), Some(Outline::of(Kind::Set, set.packed().unwrap())));
+        }
+    }
+}
+
+#[test]
+fn a_packed_hash_knows_its_count_and_its_first_deadline() {
+    let mut random = Random(4);
+    let mut hash = Editor::new(Collection::new(Kind::Hash));
+    for _ in 0..2000 {
+        // The longest field needs two bytes for its length.
+        let field = vec![b'a' + random.below(2) as u8; [0, 1, 63, 64][below(&mut random, 4)]];
+        match random.below(8) {
+            0 => hash.collection.expire(random.below(5)),
+            1 | 2 => hash.apply(&Edit::Delete { field: &field }),
+            _ => hash.put(&field, &record::with_deadline(random.below(9), b"v")),
+        }
+        let deadlines = hash.iter().map(|(_, value)| record::split_deadline(value).0);
+        assert_eq!(hash.next_expiry(), deadlines.filter(|it| *it > 0).min().unwrap_or(0));
+        assert_eq!(hash.len(), BTreeMap::from_iter(hash.iter()).len());
+        assert!(hash.iter().all(|(field, value)| hash.get(field) == Some(value)));
+    }
+}
+
+#[test]
+fn bulk_loading_equals_one_edit_at_a_time() {
+    for kind in [Kind::Hash, Kind::List, Kind::Set, Kind::SortedSet, Kind::Stream] {
+        for (different, records) in [(50, 128), (400, 200), (3000, 4500)] {
+            let mut random = Random(2);
+            let mut builder = Builder::new(kind);
+            let mut expected = Collection::new(kind);
+            for _ in 0..records {
+                let field = word(&mut random, different);
+                let value = [random.below(5) as u8, 0];
+                builder.add((&field, &value));
+                expected.extend([(&field[..], &value[..])]);
+            }
+            let mut built = builder.finish(&Pace::new(&|| true)).unwrap().collection;
+            for rank in [20, 0] {
+                assert_eq!(built, expected);
+                assert_eq!((built.sum(), built.bytes()), (expected.sum(), expected.bytes()), "{kind:?}");
+                assert_eq!(built.packed(), expected.packed());
+                assert!(built.expired(3).eq(expected.expired(3)));
+                assert!(
+                    kind == Kind::List
+                        || expected.iter().all(|(field, value)| built.get(field) == Some(value))
+                );
+                built.apply(&Edit::Remove { ranks: rank..records / 8 + rank });
+                expected.apply(&Edit::Remove { ranks: rank..records / 8 + rank });
+            }
+        }
+    }
 }

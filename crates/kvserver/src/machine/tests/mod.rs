@@ -14,6 +14,7 @@ mod effects;
 
 mod upkeep;
 mod watch;
+mod work;
 
 mod history;
 

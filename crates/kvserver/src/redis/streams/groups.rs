@@ -97,7 +97,8 @@ pub(super) fn delete_consumer(draft: &mut Draft<'_>, words: Words<'_>) -> Result
     let (mut opened, group, consumer) = (existing(draft, words, true)?, words.get(3), words.get(4));
     let before = opened.collection.clone();
     let ids = Stream(&before).ids(Stream(&before).pending_ranks(group, Some(consumer), Id::ZERO, Id::MAX));
-    let released = ids.filter(|id| change(draft) && edit(&mut opened).release(group, *id)).count();
+    let released =
+        ids.take_while(|_| change(draft)).filter(|id| edit(&mut opened).release(group, *id)).count();
     edit(&mut opened).delete_consumer(group, consumer);
     opened.save(draft, &["xgroup-delconsumer"]).map(|()| count(released))
 }
@@ -145,7 +146,7 @@ fn summary(draft: &Draft<'_>, words: Words<'_>) -> Result {
     if all.is_empty() {
         return Ok(Reply::Array(vec![count(0), Reply::Null, Reply::Null, Reply::NullArray]));
     }
-    let consumers = stream.consumers(name).filter_map(|(consumer, _)| {
+    let consumers = stream.consumers(name).take_while(|_| change(draft)).filter_map(|(consumer, _)| {
         let own = stream.pending_ranks(name, Some(consumer), Id::ZERO, Id::MAX).len();
         (own > 0).then(|| Reply::Array(vec![Reply::text(consumer), Reply::text(own.to_string())]))
     });

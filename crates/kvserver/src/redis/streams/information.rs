@@ -58,7 +58,7 @@ pub(super) fn stream(draft: &Draft<'_>, words: Words<'_>) -> Result {
         fields.push(("entries", Reply::Array(replies(draft, entries(false).take(most)))));
         fields.push(("groups", Reply::Array(replies(draft, groups))));
     } else {
-        fields.push(("groups", count(stream.groups().count())));
+        fields.push(("groups", count(stream.group_count())));
         fields.extend(
             [("first-entry", false), ("last-entry", true)]
                 .map(|(name, end)| (name, entries(end).next().unwrap_or(Reply::Null))),
@@ -100,7 +100,7 @@ pub(super) fn groups(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let described = stream.groups().map(|(name, group)| {
         let own = [
             ("name", Reply::text(name)),
-            ("consumers", count(stream.consumers(name).count())),
+            ("consumers", count(stream.consumer_count(name))),
             ("pending", pending(stream, name, None)),
         ];
         Reply::fields(own.into_iter().chain(progress(stream, group)))

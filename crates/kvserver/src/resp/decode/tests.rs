@@ -227,6 +227,15 @@ fn requests_too_large_to_keep_are_skipped_whatever_the_split() {
 }
 
 #[test]
+fn the_payload_of_restore_is_limited_only_by_its_request() {
+    let mut decoder = Decoder::keeping(Limits { bulk_bytes: 10, request_bytes: 100, ..Limits::default() });
+    let bytes = encode(&[&[b"RESTORE", b"k", b"0", &[7; 50]], &[b"RESTORE", b"k", b"0", &[7; 100]]]);
+    let mut batch = Batch::default();
+    decoder.decode(&mut BytesMut::from(&bytes[..]), &mut batch).unwrap();
+    assert_eq!([batch.refusal(0), batch.refusal(1)], [None, Some(CommandError::CommandTooLarge)]);
+}
+
+#[test]
 fn the_rest_of_an_argument_is_announced() {
     let input = b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$100000\r\nxyz";
     let (mut decoder, mut buffer, mut batch) =
