@@ -35,7 +35,7 @@ pub(super) fn group_config(settings: &Settings, id: NodeId, options: Options) ->
         },
         prefers_lease: settings.read_mode == LeaseUse::Always,
         election_timeout: settings.election_ms,
-        // Applying a write takes about as long again, so a slower one would not be answered in time.
+        // Applying a write takes about as long again, so a slower one would time out.
         write_time: (settings.request_timeout_ms / 2).max(Duration::from_secs(1)),
     }
 }

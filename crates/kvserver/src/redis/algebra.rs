@@ -18,6 +18,9 @@ use crate::value::record::Record;
 /// The work of looking for a member in a hash table.
 const MEMBER_WORK: usize = CHANGE_WORK;
 
+/// The memory for a member in a vector or a hash table, with their spare places.
+const MEMBER_BYTES: usize = 40;
+
 /// A lookup in a collection takes about as long as so many steps of a walk.
 const LOOKUP_STEPS: usize = 8;
 
@@ -58,7 +61,9 @@ impl Operation {
     ) -> Vec<(&'a [u8], S::Score)> {
         match self {
             Operation::Union => union(draft, sets, scoring),
-            Operation::Intersection => intersection(draft, sets, scoring).collect(),
+            Operation::Intersection => {
+                intersection(draft, sets, scoring).take_while(|_| draft.hold(MEMBER_BYTES)).collect()
+            }
             Operation::Difference => {
                 difference(draft, sets).map(|(member, value)| (member, scoring.score(0, value))).collect()
             }
@@ -82,7 +87,8 @@ fn union<'a, S: Scoring>(
             let rank = *ranks.entry(member).or_insert(members.len());
             match members.get_mut(rank) {
                 Some((_, sum)) => *sum = scoring.aggregate(*sum, score),
-                None => members.push((member, score)),
+                None if draft.hold(2 * MEMBER_BYTES) => members.push((member, score)),
+                None => return members,
             }
         }
     }
@@ -109,7 +115,7 @@ pub(super) fn intersection<'a, S: Scoring>(
 fn difference<'a>(draft: &Draft<'_>, sets: &'a [Collection]) -> impl Iterator<Item = Record<'a>> {
     let first = &sets[0];
     let mut left = HashSet::default();
-    if affords(draft, 2 * first.len()) {
+    if affords(draft, 2 * first.len()) && draft.hold(2 * MEMBER_BYTES * first.len()) {
         left.extend(walk(draft, first).map(|(member, _)| member));
     }
     for set in &sets[1..] {

@@ -158,7 +158,7 @@ fn bitop(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     if length > draft.bounds().value_bytes {
         return Err(CommandError::ValueTooLarge.into());
     }
-    if !draft.affords(length.saturating_mul(sources.len())) {
+    if !draft.affords(length.saturating_mul(sources.len())) || !draft.hold(2 * length) {
         return Ok(Reply::Null);
     }
     draft.count_work(length);

@@ -108,6 +108,9 @@ pub(super) fn store<F: AsRef<[u8]>, V: AsRef<[u8]>>(
             return Ok(0);
         }
     }
+    if !draft.hold(builder.memory_bytes()) {
+        return Ok(0);
+    }
     let Some(editor) = builder.finish(&Pace::new(&|| change(draft))) else { return Ok(0) };
     let (length, mut opened) = (editor.len(), Opened { key, editor, deadline: 0, is_new: false });
     opened.check(draft)?;

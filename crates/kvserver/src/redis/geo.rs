@@ -366,6 +366,7 @@ impl<'a> Search<'a> {
             let point = Point::of(score);
             shape.contains(centre, point).then(|| (member, score, centre.distance(point) / shape.unit))
         });
+        let within = within.take_while(|found| draft.hold(2 * size_of_val(found)));
         let mut found = within.take(if self.takes_any { most } else { usize::MAX }).collect();
         if let Some(descends) = self.descends.or((self.most.is_some() && !self.takes_any).then_some(false)) {
             found = sorted(draft, found, |one, other| {

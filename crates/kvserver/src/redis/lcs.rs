@@ -58,6 +58,9 @@ fn lcs(draft: &Draft<'_>, words: Words<'_>) -> Result {
     if cells > MAX_CELLS {
         return Err("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len".into());
     }
+    if !draft.hold(cells * size_of::<u32>()) {
+        return Ok(Reply::Null);
+    }
     let table = Table::fill(draft, &first, &second);
     let length = table.length(first.len(), second.len());
     if only_length {

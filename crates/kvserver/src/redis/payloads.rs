@@ -11,7 +11,7 @@ use crate::command::since::TYPES_SINCE;
 use crate::command::stop::Stop;
 use crate::command::write::MAX_VALUE_BYTES;
 use crate::rdb;
-use crate::value::record::Records;
+use crate::value::record::{RECORD_BYTES, Records};
 use crate::value::{Kind, Value};
 
 #[rustfmt::skip]
@@ -29,7 +29,7 @@ pub(super) fn rows() -> Vec<Spec> {
 fn dump(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let Some(item) = draft.get(words.get(1)) else { return Ok(Reply::Null) };
     draft.count_work(item.value.len());
-    let payload = (item.value.len() <= 2 * MAX_VALUE_BYTES)
+    let payload = (item.value.len() <= 2 * MAX_VALUE_BYTES && draft.hold(item.value.len()))
         .then(|| rdb::payload::write(&item.value, &|| draft.take_turn(256)));
     let payload = payload.filter(|payload| payload.len() <= MAX_VALUE_BYTES);
     if payload.is_none() {
@@ -65,7 +65,7 @@ fn restore(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let total = Cell::new(0);
     let pass = |bytes| {
         total.set(total.get() + bytes);
-        within(draft, total.get(), 0)
+        draft.hold(2 * bytes + RECORD_BYTES) && within(draft, total.get(), 0)
     };
     match rdb::payload::read(words.get(3), draft.bounds().effect_bytes, &pass)? {
         _ if (1..=draft.time()).contains(&deadline) => {

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::collections::{change, metered, replies, sorted, store, within};
+use super::collections::{change, metered, replies, sorted, store};
 use super::number::parse_bound;
 use super::spec::*;
 use super::{AsWords, Draft, Options, Reply, Result, SYNTAX, Words, count, optional, wrong_type};
@@ -78,21 +78,21 @@ type Weighed<'a> = (u64, Option<Bytes>, &'a [u8]);
 
 fn weigh<'a>(draft: &Draft<'_>, all: &'a Collection, by: &[u8], is_text: bool) -> Result<Vec<Weighed<'a>>> {
     let mut weighed = Vec::new();
-    if !draft.affords(all.len() * 5 * CHANGE_WORK) {
+    if !draft.affords(all.len() * 5 * CHANGE_WORK) || !draft.hold(all.len() * 2 * size_of::<Weighed<'_>>()) {
         return Ok(weighed);
     }
-    let mut bytes = 0;
+    weighed.reserve_exact(all.len());
     for (element, _) in metered(draft, all.iter()) {
         let text = look_up(draft, by, element);
         if is_text {
-            bytes += text.as_ref().map_or(0, Bytes::len);
+            draft.hold(text.as_ref().map_or(0, Bytes::len));
             weighed.push((0, text, element));
         } else {
             let number = text.map_or(Some(0.0), |text| parse_bound(&text));
             let number = number.ok_or("ERR One or more scores can't be converted into double")?;
             weighed.push((ordinal(number), None, element));
         }
-        if !within(draft, 0, bytes) {
+        if !change(draft) {
             break;
         }
     }
@@ -154,6 +154,7 @@ fn result<'a>(
     } else {
         let descends = descends && collection.kind() != Kind::Set;
         let ranks = if descends { length - chosen.end..length - first } else { chosen };
+        draft.hold(ranks.len() * size_of::<&[u8]>());
         metered(draft, collection.walk(ranks, descends)).map(|(element, _)| element).collect()
     };
     shown.extend(shown.is_empty().then_some(&b"#"[..]));

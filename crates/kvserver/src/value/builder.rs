@@ -29,6 +29,13 @@ impl Builder {
         self.edits.len()
     }
 
+    /// About the memory of the edits, of the collection, and for sorting its records.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let trees = if self.kind == Kind::SortedSet { 2 } else { 1 };
+        let sorting = if self.kind == Kind::List { 0 } else { 24 * self.records };
+        self.edits.len() + trees * (self.edits.len() + sorting)
+    }
+
     /// Adds a record. It replaces an earlier one with its field, except in a list.
     pub(crate) fn add(&mut self, (field, value): Record<'_>) {
         Edit::addition(self.kind, self.records, field, value).put(&mut self.edits);
