@@ -30,7 +30,8 @@ impl<'a> Additions<'a> {
 
     /// `None` if it is stopped.
     pub(in crate::value) fn load(self, pace: &Pace<'_>) -> Option<Large> {
-        if self.kind == Kind::List { self.load_list(pace) } else { self.load_fields(pace) }
+        let large = if self.kind == Kind::List { self.load_list(pace)? } else { self.load_fields(pace)? };
+        Some(Large { allocated: large.memory_bytes(), ..large })
     }
 
     fn load_list(self, pace: &Pace<'_>) -> Option<Large> {
