@@ -59,6 +59,7 @@ jobs! {
     Expiry: "expiry", PATIENCE, "expired keys cannot be removed";
     Clock: "clock", PATIENCE, "the clock of the cluster cannot be set";
     Members: "members", PATIENCE, "the list of members cannot be updated";
+    ShardRepair: "shard_repair", PATIENCE, "the shards cannot be repaired";
     StateCheck: "state_check", LONG_PATIENCE, "state hashes cannot be compared";
     Reload: "reload", AT_ONCE, "the last reload has failed";
     Certificates: "certificates", PATIENCE, "the certificates cannot be reloaded";

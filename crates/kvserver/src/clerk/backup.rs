@@ -5,9 +5,10 @@ use fiber_runtime::time;
 
 use super::{Clerk, ClerkError};
 use crate::command::backend::Capacity;
+use crate::keyspace::dump::Extent;
 use crate::wire::proto::{DumpRequest, KvBackupClient, KvClient, StatusRequest};
 use crate::wire::shards::{self, Listed};
-use crate::wire::{DUMP_TIME, is_refusal};
+use crate::wire::{DUMP_TIME, Tagged, is_refusal};
 
 /// Why a dump is not complete.
 #[derive(Debug, thiserror::Error)]
@@ -27,10 +28,20 @@ impl Clerk {
     ///
     /// # Errors
     /// See [`DumpError`]. Parts may have been given before.
-    pub fn dump(&self, mut take: impl FnMut(&[u8]) -> std::io::Result<()>) -> Result<(), DumpError> {
+    pub fn dump(&self, take: impl FnMut(&[u8]) -> std::io::Result<()>) -> Result<(), DumpError> {
+        self.dump_of(Extent::Whole, take)
+    }
+
+    pub(crate) fn dump_of(
+        &self,
+        extent: Extent,
+        mut take: impl FnMut(&[u8]) -> std::io::Result<()>,
+    ) -> Result<(), DumpError> {
         let mut attempts = self.attempts();
         let mut parts = loop {
             let request = |channel| {
+                let channel =
+                    Tagged::on(channel, shards::PARTIAL, (extent == Extent::Partial).then_some(true));
                 let mut parts =
                     KvBackupClient::new(channel).dump(&DumpRequest {}, time::now() + DUMP_TIME)?;
                 let first = parts.recv()?;

@@ -230,6 +230,9 @@ pub(super) enum Command {
         /// The file, or - for standard output. It contains Redis commands,
         /// which `redis-cli --pipe` takes as well
         file: PathBuf,
+        /// With shards: leave out the slots that no shard serves, and name them
+        #[arg(long)]
+        partial: bool,
     },
     /// Restore a backup into an empty cluster
     Restore {
@@ -238,6 +241,10 @@ pub(super) enum Command {
         /// Also into a cluster that has keys. Those of the same name are replaced
         #[arg(long)]
         force: bool,
+        /// Restore only the keys of these slots, such as 0-100,200. Only these must be empty.
+        /// Functions and scripts stay as they are
+        #[arg(long, value_parser = super::shards::slots, conflicts_with = "users")]
+        slots: Option<crate::slots::Slots>,
         /// Restore the ACL users as well, in place of those of the cluster
         #[arg(long)]
         users: bool,
@@ -271,6 +278,9 @@ pub(super) enum Command {
     Export {
         /// The file, or - for standard output. It has the functions as well, and no users
         file: PathBuf,
+        /// With shards: leave out the slots that no shard serves, and name them
+        #[arg(long)]
+        partial: bool,
     },
     /// Reset the ACL user `default`: all permissions, and the password of the conf file
     Unlock {

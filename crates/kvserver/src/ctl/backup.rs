@@ -11,9 +11,11 @@ use super::load::{Expiry, Loaded, Preflight, Size};
 use super::progress::Progress;
 use crate::clerk::{BlockingClerk, Clerk, ClerkError, DumpError};
 use crate::command::Limits;
+use crate::keyspace::dump::{Extent, lacked_slots};
 use crate::keyspace::reserved::{self, FUNCTION, LIBRARY};
 use crate::keyspace::{Totals, USERS, is_hidden};
 use crate::resp::decode::{self, Arguments, Batch, Decoder};
+use crate::slots::{Slots, slot};
 use crate::value::{self, Collection, Kind, Value};
 
 /// Bytes that are read from the file at a time.
@@ -32,9 +34,11 @@ const LIMITS: decode::Limits = decode::Limits {
 ///
 /// # Errors
 /// Why there is no file.
-pub(super) fn backup(clerk: &BlockingClerk, path: &Path) -> Result<u64, String> {
+pub(super) fn backup(clerk: &BlockingClerk, path: &Path, extent: Extent) -> Result<u64, String> {
     let write = |mut file: File| {
-        clerk.run(move |clerk| receive(clerk, |part| file.write_all(part))).map_err(|error| error.to_string())
+        clerk
+            .run(move |clerk| receive(clerk, extent, |part| file.write_all(part)))
+            .map_err(|error| error.to_string())
     };
     files::create(path, write, |file| Totals::verify(file).map(drop))
 }
@@ -45,11 +49,20 @@ pub(super) fn backup(clerk: &BlockingClerk, path: &Path) -> Result<u64, String> 
 /// The parts are not a complete backup, or `take` has failed.
 pub(super) fn receive(
     clerk: &Clerk,
+    extent: Extent,
     mut take: impl FnMut(&[u8]) -> io::Result<()>,
 ) -> Result<u64, DumpError> {
     let (mut found, mut keys) = (Totals::default(), None);
     let (mut bytes, mut progress) = (0, Progress::new());
-    clerk.dump(|part| {
+    clerk.dump_of(extent, |part| {
+        if bytes == 0 && extent == Extent::Partial {
+            Records::new().add(part, |record| {
+                if let Record::Lacked(slots) = record {
+                    say!("kvctl: warning: the file lacks slots {slots}, which no shard serves");
+                }
+                Ok(())
+            })?;
+        }
         keys = found.confirmed_by(part);
         found.add(part);
         bytes += part.len() as u64;
@@ -60,7 +73,8 @@ pub(super) fn receive(
 }
 
 /// Writes the keys, functions and scripts of a backup into the cluster. Returns the record of the
-/// users, if there is one, and does not write it.
+/// users, if there is one, and does not write it. With `chosen`, it writes only the keys of these
+/// slots. Unless it `replaces` keys, they must fit beside those that the shards have.
 ///
 /// # Errors
 /// Why it stopped. Nothing is written if the file is damaged, or has keys that are not to be left
@@ -70,6 +84,8 @@ pub(super) fn restore(
     path: &Path,
     assumed: Limits,
     skips_others: bool,
+    chosen: Option<Slots>,
+    replaces: bool,
 ) -> Result<(Loaded, Option<Bytes>), String> {
     let name = path.display();
     let unreadable = |error: io::Error| format!("cannot read {name}: {error}");
@@ -80,8 +96,19 @@ pub(super) fn restore(
     }
     clerk.run(move |clerk| {
         let (mut preflight, mut users) = (Preflight::begin(clerk, assumed)?, None);
+        if chosen.is_some() && !replaces {
+            preflight.count_present_keys();
+        }
+        let chosen = chosen.as_ref();
         read(&file, |record| {
             match record {
+                Record::Lacked(lacked) => {
+                    let lacked = lacked.within(chosen.unwrap_or(&lacked));
+                    if !lacked.is_empty() {
+                        preflight.warn(format!("the backup is partial, and lacks slots {lacked}"));
+                    }
+                }
+                _ if !record.is_among(chosen) => {}
                 Record::Key { database, key, value, deadline } => {
                     preflight.key(
                         database.into(),
@@ -99,6 +126,7 @@ pub(super) fn restore(
         })?;
         let mut loader = preflight.admit(clerk, skips_others)?;
         read(&file, |record| match record {
+            _ if !record.is_among(chosen) => Ok(()),
             Record::Key { database, key, value, deadline } => {
                 loader.key(database.into(), key, Ok(value), deadline.map_or(Expiry::Never, Expiry::At))
             }
@@ -131,17 +159,21 @@ fn read(mut file: &File, mut take: impl FnMut(Record) -> Result<(), String>) -> 
     read_all().map_err(|error| error.to_string())
 }
 
-/// Whether the cluster has no keys. Functions, scripts and users do not count.
+/// Whether the cluster has no keys, or none in the `chosen` slots. Functions, scripts and users do
+/// not count.
 ///
 /// # Errors
 /// It does not answer.
-pub(super) fn is_empty(clerk: &BlockingClerk) -> Result<bool, ClerkError> {
-    clerk.run(|clerk| {
+pub(super) fn is_empty(clerk: &BlockingClerk, chosen: Option<Slots>) -> Result<bool, ClerkError> {
+    let extent = if chosen.is_some() { Extent::Partial } else { Extent::Whole };
+    clerk.run(move |clerk| {
         let mut records = Records::new();
-        let result = clerk.dump(|part| {
+        let result = clerk.dump_of(extent, |part| {
             records.add(part, |record| match record {
                 // One is enough.
-                Record::Key { .. } => Err(io::ErrorKind::Interrupted.into()),
+                Record::Key { .. } if record.is_among(chosen.as_ref()) => {
+                    Err(io::ErrorKind::Interrupted.into())
+                }
                 _ => Ok(()),
             })
         });
@@ -164,6 +196,15 @@ pub(super) enum Record {
     Users(Bytes),
     /// Another key that clients do not see.
     Hidden { key: Bytes, value: Bytes },
+    /// The slots that a partial backup lacks.
+    Lacked(Slots),
+}
+
+impl Record {
+    /// Whether it is a key of the `chosen` slots. `None` chooses all records.
+    fn is_among(&self, chosen: Option<&Slots>) -> bool {
+        chosen.is_none_or(|slots| matches!(self, Record::Key { key, .. } if slots.contains(slot(key))))
+    }
 }
 
 /// Decodes a backup that comes in parts of any length.
@@ -226,7 +267,10 @@ impl Records {
                     (b"SET", 5) if words.get(3) == b"PXAT" => {
                         take(record(self.database, words, Some(number(words.get(4))?)))?;
                     }
-                    (b"ECHO", 2) | (b"PEXPIREAT", 3) => {}
+                    (b"ECHO", 2) => {
+                        lacked_slots(words.get(1)).map_or(Ok(()), |it| take(Record::Lacked(it)))?
+                    }
+                    (b"PEXPIREAT", 3) => {}
                     _ => {
                         return Err(io::Error::other(
                             "the backup has a command that this release does not know",

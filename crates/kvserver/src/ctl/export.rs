@@ -7,6 +7,7 @@ use std::path::Path;
 use super::backup::{Record, Records, receive};
 use super::files;
 use crate::clerk::{BlockingClerk, Clerk, DumpError};
+use crate::keyspace::dump::Extent;
 use crate::rdb::Writer;
 
 /// Writes all keys and functions to a new file, and returns how many keys there are. Users are no
@@ -14,18 +15,18 @@ use crate::rdb::Writer;
 ///
 /// # Errors
 /// Why there is no file.
-pub(super) fn export(clerk: &BlockingClerk, path: &Path) -> Result<u64, String> {
-    let write = |file| clerk.run(move |clerk| write(clerk, file)).map_err(|error| error.to_string());
+pub(super) fn export(clerk: &BlockingClerk, path: &Path, extent: Extent) -> Result<u64, String> {
+    let write = |file| clerk.run(move |clerk| write(clerk, file, extent)).map_err(|error| error.to_string());
     files::create(path, write, |_| Ok(()))
 }
 
-fn write(clerk: &Clerk, file: File) -> Result<u64, DumpError> {
+fn write(clerk: &Clerk, file: File, extent: Extent) -> Result<u64, DumpError> {
     let (mut writer, mut records) = (Writer::new(BufWriter::new(file))?, Records::new());
-    let keys = receive(clerk, |part| {
+    let keys = receive(clerk, extent, |part| {
         records.add(part, |record| match record {
             Record::Key { database, key, value, deadline } => writer.key(database, &key, &value, deadline),
             Record::Library(code) => writer.library(&code),
-            Record::Users(_) | Record::Hidden { .. } => Ok(()),
+            Record::Users(_) | Record::Hidden { .. } | Record::Lacked(_) => Ok(()),
         })
     })?;
     writer.finish()?.flush()?;

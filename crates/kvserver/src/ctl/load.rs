@@ -113,6 +113,13 @@ impl Preflight {
         })
     }
 
+    /// Counts the keys that the shards have now, so that the new ones evict none of them.
+    pub(super) fn count_present_keys(&mut self) {
+        for (shard, counts) in &mut self.shards {
+            counts.bytes += shard.used_memory.unwrap_or(0);
+        }
+    }
+
     /// Counts a key. `value` is its size, or the name of a type that the store does not have.
     pub(super) fn key(&mut self, database: u64, key: &[u8], value: Result<Size, &str>, expiry: Expiry) {
         match (objection(&self.capacity, database, key, value), value) {

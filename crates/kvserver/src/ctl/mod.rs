@@ -43,6 +43,8 @@ use std::time::Duration;
 use crate::acl::record;
 use crate::clerk::{BlockingClerk, Clerk, ClerkConfig, ClerkError, Lifetime, Watch};
 use crate::command::{KvError, Limits, Program, Reply};
+use crate::keyspace::dump::Extent;
+use crate::slots::Slots;
 use bytes::Bytes;
 use clap::CommandFactory as _;
 
@@ -280,19 +282,25 @@ impl Session {
             Command::Status => {
                 let surveys = Surveys::take(clerk, endpoints, None);
                 output.nodes(&surveys);
-                Ok(if surveys.each().all(|(_, survey)| survey.is_healthy()) { OK } else { FAILED })
+                let is_sound = surveys.report.iter().all(|report| report.breaches.is_empty());
+                Ok(if is_sound && surveys.each().all(|(_, survey)| survey.is_healthy()) {
+                    OK
+                } else {
+                    FAILED
+                })
             }
             Command::Member { action } => members::run(self, action),
             Command::Shard { action } => shards::run(self, action),
             Command::Transfer { node, .. } => members::transfer(self, *node),
-            Command::Backup { file } => {
-                output.saved(file, backup::backup(clerk, file).map_err(Failure::Start)?);
+            Command::Backup { file, partial } => {
+                output.saved(file, backup::backup(clerk, file, extent(*partial)).map_err(Failure::Start)?);
                 Ok(OK)
             }
-            Command::Restore { file, force, users, skip_others } => {
-                may_fill(clerk, *force)?;
+            Command::Restore { file, force, slots, users, skip_others } => {
+                may_fill(clerk, slots.as_ref(), *force)?;
                 let (loaded, record) =
-                    backup::restore(clerk, file, self.limits, *skip_others).map_err(Failure::Start)?;
+                    backup::restore(clerk, file, self.limits, *skip_others, slots.clone(), *force)
+                        .map_err(Failure::Start)?;
                 if let Some(record) = record.filter(|_| *users) {
                     let replace =
                         move |clerk: &Clerk| record::replace(|program| run_one(clerk, program), &record);
@@ -305,7 +313,7 @@ impl Session {
                 let url = source.to_str().filter(|text| redis::Place::is_url(text));
                 let place = url.map(|url| redis::Place::read(url, redis_tls)).transpose();
                 let place = place.map_err(Failure::Usage)?;
-                may_fill(clerk, *force)?;
+                may_fill(clerk, None, *force)?;
                 let imported = match place {
                     Some(place) => import::import_server(clerk, place, *one_node, self.limits, *skip_others),
                     None => import::import_file(clerk, source, self.limits, *skip_others),
@@ -313,8 +321,8 @@ impl Session {
                 output.loaded(&imported.map_err(Failure::Start)?);
                 Ok(OK)
             }
-            Command::Export { file } => {
-                output.saved(file, export::export(clerk, file).map_err(Failure::Start)?);
+            Command::Export { file, partial } => {
+                output.saved(file, export::export(clerk, file, extent(*partial)).map_err(Failure::Start)?);
                 Ok(OK)
             }
             Command::Unlock { delete_unreadable } => {
@@ -334,12 +342,18 @@ impl Session {
 }
 
 /// Refuses to write many keys into a cluster that has some, unless that is wanted.
-fn may_fill(clerk: &BlockingClerk, force: bool) -> Result<(), Failure> {
-    if force || backup::is_empty(clerk)? {
+fn may_fill(clerk: &BlockingClerk, slots: Option<&Slots>, force: bool) -> Result<(), Failure> {
+    if force || backup::is_empty(clerk, slots.cloned())? {
         return Ok(());
     }
-    let message = "the cluster has keys; --force adds the others to them, and replaces keys of the same name";
-    Err(Failure::Start(message.to_owned()))
+    let place = if slots.is_some() { " in these slots" } else { "" };
+    Err(Failure::Start(format!(
+        "the cluster has keys{place}; --force adds the others to them, and replaces keys of the same name"
+    )))
+}
+
+fn extent(is_partial: bool) -> Extent {
+    if is_partial { Extent::Partial } else { Extent::Whole }
 }
 
 /// Executes a program that reads or changes the users.

@@ -17,12 +17,15 @@ use crate::wire::shards::{Listed, Report};
 /// Pause between two looks at the progress.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// A wait ends when a breach needs the operator, and nothing has changed for so long.
+const STUCK_TIME: Duration = Duration::from_secs(15);
+
 /// A table shows at most so many ranges of slots in a row.
 const SHOWN_RANGES: usize = 4;
 
 #[derive(Subcommand)]
 pub(super) enum ShardCommand {
-    /// Show each shard with its slots, keys, memory and leader, and the move in progress
+    /// Show each shard with its slots, keys, memory and leader, the move in progress, and problems
     List,
     /// Make the cluster shard 0, which owns all slots. This cannot be undone
     ///
@@ -33,6 +36,8 @@ pub(super) enum ShardCommand {
         flags: Flags,
     },
     /// Add an empty cluster as a shard. It has no slots until `rebalance` or `move`
+    ///
+    /// Given the nodes of a listed shard, it records their addresses and cancels its removal.
     Add {
         /// Peer ports of the new cluster, which has the same cluster secret, password and CA
         /// certificate
@@ -45,6 +50,30 @@ pub(super) enum ShardCommand {
     Remove {
         /// The id of the shard
         shard: ShardId,
+        /// Give up a lost shard WITH ITS KEYS: the others get its slots empty. Refused while one of
+        /// its nodes answers
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        flags: Flags,
+    },
+    /// Give an empty cluster the id and the slots of a lost shard, also of shard 0
+    ///
+    /// The keys of that shard are given up. It is refused while one of its nodes answers.
+    Replace {
+        /// The id of the lost shard
+        shard: ShardId,
+        /// Peer ports of the new cluster, as for `add`
+        #[arg(value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = address, required = true)]
+        nodes: Vec<String>,
+        #[command(flatten)]
+        flags: Flags,
+    },
+    /// Let slots whose keys are lost serve again, empty. Other slots stay as they are
+    Reopen {
+        /// The slots that `shard list` reports as closed
+        #[arg(value_parser = slots)]
+        slots: Slots,
         #[command(flatten)]
         flags: Flags,
     },
@@ -76,7 +105,7 @@ pub(super) struct Flags {
     no_wait: bool,
 }
 
-fn slots(text: &str) -> Result<Slots, String> {
+pub(super) fn slots(text: &str) -> Result<Slots, String> {
     Some(text.parse::<Slots>()?)
         .filter(|slots| !slots.is_empty())
         .ok_or_else(|| "it names no slot".to_owned())
@@ -92,14 +121,25 @@ pub(super) fn run(session: &Session, action: &ShardCommand) -> Result<u8, Failur
         }
         ShardCommand::Enable { flags } => (Wish::Enable, flags),
         ShardCommand::Add { nodes, flags } => (Wish::Add(nodes.clone()), flags),
-        ShardCommand::Remove { shard, flags } => (Wish::Remove(*shard), flags),
+        ShardCommand::Remove { shard, force: false, flags } => (Wish::Remove(*shard), flags),
+        ShardCommand::Remove { shard, force: true, flags } => (Wish::GiveUp(*shard), flags),
+        ShardCommand::Replace { shard, nodes, flags } => (Wish::Replace(*shard, nodes.clone()), flags),
+        ShardCommand::Reopen { slots, flags } => (Wish::Reopen(slots.clone()), flags),
         ShardCommand::Rebalance { flags } => (Wish::Rebalance, flags),
         ShardCommand::Move { slots, to, flags } => (Wish::Move(slots.clone(), *to), flags),
     };
     // A new shard may be the remedy for a move that is stuck, so `add` does not wait for that.
     let waits = !dry_run && !no_wait && !matches!(wish, Wish::Enable | Wish::Add(_));
-    let report = clerk.run(move |clerk| clerk.change_shards(&wish, dry_run))?;
-    show(output, &if waits { settle(clerk, report, session.timeout, &|| false)? } else { report });
+    let sent = wish.clone();
+    let mut report = clerk.run(move |clerk| clerk.change_shards(&sent, dry_run))?;
+    report.warnings.iter().for_each(|warning| say!("kvctl: warning: {warning}"));
+    if waits {
+        report = settle(clerk, &wish, report, session.timeout, &|| false)?;
+    }
+    show(output, &report);
+    if let Some(slots) = emptied_by(&wish, &report).filter(|slots| !slots.is_empty()) {
+        say!("kvctl: slots {slots} lose their keys: refill them with `kvctl restore FILE --slots {slots}`");
+    }
     if dry_run {
         say!("kvctl: dry run: nothing was changed");
     }
@@ -135,15 +175,36 @@ pub fn join_shards(
         change(Wish::Add(nodes.clone()))?;
     }
     if !new.is_empty() {
-        settle(clerk, change(Wish::Rebalance)?, patience, is_stopping)?;
+        settle(clerk, &Wish::Rebalance, change(Wish::Rebalance)?, patience, is_stopping)?;
     }
     Ok(())
+}
+
+/// Whether the wait for a wish is over. A repair does not wait for moves.
+fn is_granted(wish: &Wish, report: &Report) -> bool {
+    let is_repaired = !report.breaches.iter().any(|breach| breach.kind.passes());
+    match wish {
+        Wish::GiveUp(_) | Wish::Reopen(_) => is_repaired,
+        Wish::Replace(id, _) => {
+            is_repaired && report.shards.iter().any(|it| it.id == *id && it.leader.is_some())
+        }
+        _ => report.is_settled,
+    }
+}
+
+/// The slots of the shard that a wish gives up.
+fn emptied_by(wish: &Wish, report: &Report) -> Option<Slots> {
+    let (Wish::GiveUp(id) | Wish::Replace(id, _)) = wish else { return None };
+    let waiting = report.shards.iter().find(|it| it.id == *id && !is_granted(wish, report));
+    let loss = report.losses.iter().rfind(|it| it.shard == *id);
+    waiting.map(|it| &it.slots).or(loss.map(|it| &it.slots)).cloned()
 }
 
 /// Waits until the goal is reached. Asks the nodes of all shards in turn when one does not answer,
 /// and gives up when none has answered for `patience`.
 fn settle(
     clerk: &BlockingClerk,
+    wish: &Wish,
     mut report: Report,
     patience: Duration,
     is_stopping: &dyn Fn() -> bool,
@@ -151,14 +212,23 @@ fn settle(
     let (mut progress, mut total) = (Progress::new(), 0);
     let (mut unasked, mut answered) = (VecDeque::new(), Instant::now());
     let mut shown_problems = Vec::new();
-    while !report.is_settled {
+    let mut changed = Instant::now();
+    while !is_granted(wish, &report) {
         total = report.slots_to_move.max(total);
         let keys = report.moving.as_ref().map_or(0, |moving| moving.keys);
         progress.slots(total - report.slots_to_move, total, keys);
         if !report.problem.is_empty() && !shown_problems.contains(&report.problem) {
             progress.end_line();
-            say!("kvctl: warning: {}. The cluster retries", report.problem.trim_end_matches('.'));
+            let outlook = if report.breaches.is_empty() { ". The cluster retries" } else { "" };
+            say!("kvctl: warning: {}{outlook}", report.problem.trim_end_matches('.'));
             shown_problems.push(report.problem.clone());
+        }
+        let obstacle =
+            report.breaches.first().filter(|it| !it.kind.passes() && it.kind != BreachKind::Fenced);
+        if let Some(obstacle) = obstacle.filter(|_| changed.elapsed() > STUCK_TIME) {
+            return Err(ClerkError::Invalid {
+                message: format!("the goal is set, but {}", obstacle.message),
+            });
         }
         std::thread::sleep(PAUSE);
         if unasked.is_empty() {
@@ -171,6 +241,11 @@ fn settle(
             Ok(newer) if newer.version >= report.version => {
                 if newer.shards.first().is_none_or(|first| first.leader.is_none()) {
                     unasked.pop_front();
+                }
+                if newer.slots_to_move != report.slots_to_move
+                    || newer.moving.as_ref().is_some_and(|it| it.keys != keys)
+                {
+                    changed = Instant::now();
                 }
                 (report, answered) = (newer, Instant::now());
             }

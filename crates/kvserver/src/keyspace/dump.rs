@@ -1,6 +1,7 @@
 //! The contents at one moment, as commands of Redis that make them again.
 //!
 //! ```text
+//!   ECHO "kvserver backup lacks slots 0-100"      only in a partial backup of shards
 //!   SELECT database        before the first key of a database, but for database 0
 //!   SET key value [PXAT deadline]
 //!   RECORDS key type rank records, ..., [PEXPIREAT key deadline]      a collection, since version 2
@@ -34,6 +35,22 @@ const LAST_COMMAND: u64 = 256;
 /// How the last command begins, and how its text does.
 const LAST_BEGINS: &[u8] = b"*2\r\n$4\r\nECHO\r\n";
 const TITLE: &str = "kvserver backup ";
+
+/// How the text of the first command of a partial backup begins.
+const LACKS: &str = "kvserver backup lacks slots ";
+
+/// Which slots a backup of shards must have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Extent {
+    Whole,
+    /// Those that are served.
+    Partial,
+}
+
+/// Returns the slots that a backup lacks, if that is what the text of an `ECHO` says.
+pub(crate) fn lacked_slots(text: &[u8]) -> Option<Slots> {
+    str::from_utf8(text).ok()?.strip_prefix(LACKS)?.parse().ok()
+}
 
 /// A backup in parts. Its last command is a part of its own.
 pub(crate) type Parts = Box<dyn Iterator<Item = io::Result<Bytes>> + Send>;
@@ -147,6 +164,11 @@ impl Dump {
         Dump { slots: Some(own.served()), has_shared: own.shard == FIRST_SHARD, ..Dump::new(pin) }
     }
 
+    /// The same with the shard's copy of the users and functions, in place of those of shard 0.
+    pub(crate) fn with_shared(self) -> Dump {
+        Dump { has_shared: true, ..self }
+    }
+
     pub(crate) fn into_parts(self) -> Parts {
         Box::new(self.map(|commands| Ok(commands.into())))
     }
@@ -204,6 +226,8 @@ impl Iterator for Dump {
 
 /// The backups of several shards as one. Each is checked against its own last command.
 pub(crate) struct Joined {
+    /// The slots that are missing, until the first part has named them.
+    lacked: Option<Slots>,
     /// Those that have not ended.
     backups: VecDeque<Parts>,
     /// What the first of them has given so far.
@@ -212,8 +236,9 @@ pub(crate) struct Joined {
 }
 
 impl Joined {
-    pub(crate) fn new(backups: impl Iterator<Item = Parts>) -> Joined {
-        Joined { backups: backups.collect(), first: Totals::default(), all: Totals::default() }
+    pub(crate) fn new(backups: impl Iterator<Item = Parts>, lacked: Slots) -> Joined {
+        let lacked = Some(lacked).filter(|slots| !slots.is_empty());
+        Joined { lacked, backups: backups.collect(), first: Totals::default(), all: Totals::default() }
     }
 }
 
@@ -221,6 +246,12 @@ impl Iterator for Joined {
     type Item = io::Result<Bytes>;
 
     fn next(&mut self) -> Option<io::Result<Bytes>> {
+        if let Some(slots) = self.lacked.take() {
+            let mut first = Vec::new();
+            put(&mut first, &[b"ECHO", format!("{LACKS}{slots}").as_bytes()]);
+            self.all.add(&first);
+            return Some(Ok(first.into()));
+        }
         let incomplete = || Err(io::Error::other("the backup of a shard is incomplete or damaged"));
         let mut part = match self.backups.front_mut()?.next().unwrap_or_else(incomplete) {
             Ok(part) => part,

@@ -34,7 +34,7 @@ use crate::command::{BackupStatus, NodeStatus, Role};
 use crate::date::unix_time;
 use crate::durable::{self, NewFile};
 use crate::keyspace::Totals;
-use crate::keyspace::dump::Parts;
+use crate::keyspace::dump::{Extent, Parts};
 use crate::slots::FIRST_SHARD;
 
 /// Pauses between two looks at the members.
@@ -143,7 +143,7 @@ fn next_step(own: u64, members: &[NodeStatus], now_ms: u64, interval: Duration) 
 /// Makes a backup, notes how that went, and returns whether there is one.
 fn write_one(node: &Arc<Node>, archive: &Archive) -> bool {
     let began = time::now();
-    let result = node.dump_all(began + PATIENCE).and_then(|parts| {
+    let result = node.dump_all(Extent::Whole, PATIENCE).and_then(|parts| {
         let (node, archive) = (Arc::clone(node), archive.clone());
         offload(move || write(&node, &archive, parts)).map_err(|error| error.to_string())
     });

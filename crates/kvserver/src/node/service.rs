@@ -1,7 +1,7 @@
 //! The node behind the services of its peer port.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use fiber_rpc::Status;
 use fiber_runtime::time;
@@ -17,7 +17,7 @@ use crate::command::{KeyPage, KvError, Program, Refusal, Request};
 use crate::config::ClusterSecret;
 use crate::group::{Answer, Group, Operation};
 use crate::keyspace::Pin;
-use crate::keyspace::dump::Parts;
+use crate::keyspace::dump::{Extent, Parts};
 use crate::metrics::{Counter, Histogram, Registry};
 use crate::redis::{CROSS_SLOT, Route};
 use crate::service::{ExecuteOptions, Forwarding, Host, KvService};
@@ -209,8 +209,8 @@ impl Host for Node {
         self.state_now(deadline)
     }
 
-    fn dump(&self, deadline: Instant) -> Result<Parts, String> {
-        self.dump_all(deadline)
+    fn dump(&self, extent: Extent, patience: Duration) -> Result<Parts, String> {
+        self.dump_all(extent, patience)
     }
 
     fn await_visible(&self, index: u64) -> Result<(), KvError> {

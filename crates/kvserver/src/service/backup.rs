@@ -8,7 +8,8 @@ use super::gate;
 use super::proto::{self, DumpPart, DumpRequest};
 use super::server::{DEFAULT_DEADLINE, KvService};
 use crate::keyspace::Dump;
-use crate::wire::shards::SHARD;
+use crate::keyspace::dump::Extent;
+use crate::wire::shards::{PARTIAL, SHARD};
 use crate::wire::tag;
 
 fn unavailable(reason: impl ToString) -> Status {
@@ -23,8 +24,9 @@ impl proto::KvBackup for KvService {
         parts: TypedOutgoing<DumpPart>,
     ) -> Result<(), Status> {
         let deadline = time::now() + DEFAULT_DEADLINE;
+        let extent = if tag(cx, PARTIAL) == Some(true) { Extent::Partial } else { Extent::Whole };
         let dump = match tag(cx, SHARD) {
-            None => self.node.dump(deadline).map_err(unavailable)?,
+            None => self.node.dump(extent, DEFAULT_DEADLINE).map_err(unavailable)?,
             Some(identity) => {
                 let state = self.node.current_state(deadline).map_err(unavailable)?;
                 let routes = state.routes().filter(|_| self.node.is_shard(identity));

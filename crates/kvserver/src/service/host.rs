@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use fiber_rpc::Status;
 
@@ -12,7 +12,7 @@ use crate::command::{Backend, KeyPage, KvError, Origin, Program, ReadMode, Reque
 use crate::config::ClusterSecret;
 use crate::group::{Answer, Group, Terms};
 use crate::keyspace::Pin;
-use crate::keyspace::dump::Parts;
+use crate::keyspace::dump::{Extent, Parts};
 use crate::slots::ShardId;
 use crate::traces::Traces;
 use crate::wire::ticks::TickClock;
@@ -66,7 +66,7 @@ pub(crate) trait Host: Backend + fmt::Debug {
     fn current_state(&self, deadline: Instant) -> Result<Pin, KvError>;
 
     /// Returns a backup of all shards with the same writes, or why it cannot begin.
-    fn dump(&self, deadline: Instant) -> Result<Parts, String>;
+    fn dump(&self, extent: Extent, patience: Duration) -> Result<Parts, String>;
 
     /// Waits until no read can see the state before entry `index`.
     fn await_visible(&self, index: u64) -> Result<(), KvError>;

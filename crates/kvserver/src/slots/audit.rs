@@ -8,6 +8,9 @@
 //! Both shards of a move copy the map before they begin. So the newest copy lacks at most the end
 //! of one move, and a shard 0 whose own log has gone back continues from that copy.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::BreachKind::{self, Differs, Empty, Fenced, Outdated, Recovered, Silent, Twins};

@@ -28,6 +28,13 @@ pub(crate) enum BreachKind {
     Fenced,
 }
 
+impl BreachKind {
+    /// Whether it ends without an operator.
+    pub(crate) fn passes(self) -> bool {
+        matches!(self, BreachKind::Recovered | BreachKind::Differs | BreachKind::Repairing)
+    }
+}
+
 impl Breach {
     pub(crate) fn new(kind: BreachKind, shard: ShardId, slots: Slots) -> Breach {
         let named = if slots.is_empty() { String::new() } else { format!(" (slots {slots})") };

@@ -18,6 +18,9 @@ use crate::slots::{self, Breach, Loss, Map, Ownership, ShardId, Slots, Wish};
 /// - `Dump`: the identity of the node's shard. It gets the text of the slots, and then their keys.
 pub(crate) const SHARD: &str = "shard";
 
+/// Name of the metadata with which a `Dump` may lack the slots that no shard serves.
+pub(crate) const PARTIAL: &str = "partial";
+
 /// Name of the metadata with the number of a move. The watch begins with the entry with which the
 /// shard has gained slots first after it.
 pub(crate) const AFTER_MOVE: &str = "after-move";

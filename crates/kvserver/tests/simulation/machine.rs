@@ -176,6 +176,11 @@ impl Machine {
         self.repair_disk();
     }
 
+    /// Gives a stopped machine a disk that it has had before.
+    pub(crate) fn insert_disk(&self, former: SimDisk) {
+        self.disk.lock(|disk| *disk = former);
+    }
+
     /// Ends all faults of the disk.
     pub(crate) fn repair_disk(&self) {
         let disk = self.disk();

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
 
+use crate::background::Job;
 use crate::command::{KvError, Origin, Program, ReadMode, Reply, random};
 use crate::node::Node;
 use crate::shards::{Chore, at_once, command, copy_between, record, word};
@@ -73,9 +74,7 @@ pub(in crate::node) fn audit_shards(node: &Arc<Node>) {
                 Ok(PERIOD)
             }
         };
-        if let Err(problem) = &result {
-            tracing::warn!(problem, "a repair of the shards has failed; it is retried");
-        }
+        node.group.failures.note(Job::ShardRepair, &result);
         node.pause(result.unwrap_or(PERIOD));
     }
 }

@@ -1,6 +1,6 @@
 //! One backup of all shards. Each shard pins a state, and the dumps of these states are joined if
 //! they have each slot exactly once. So slots may move meanwhile. It is not one moment across
-//! shards.
+//! shards. A partial backup leaves out the slots that no shard serves, and names them.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,12 +11,13 @@ use fiber_runtime::sync::channel;
 use fiber_runtime::{FiberBuilder, time, with_timeout};
 
 use super::identity;
-use crate::keyspace::dump::{Dump, Joined, Parts};
+use crate::keyspace::Pin;
+use crate::keyspace::dump::{Dump, Extent, Joined, Parts};
 use crate::node::Node;
 use crate::node::names::target_at;
 use crate::node::startup::channel_config;
 use crate::shards::at_once;
-use crate::slots::{FIRST_SHARD, ShardId, Slots};
+use crate::slots::{FIRST_SHARD, Routes, ShardId, Slots};
 use crate::wire::login::Credentials;
 use crate::wire::proto::{DumpRequest, KvBackupClient};
 use crate::wire::shards::SHARD;
@@ -25,38 +26,72 @@ use crate::wire::{DUMP_TIME, Tagged};
 /// Pause before the states are pinned again.
 const PAUSE: Duration = Duration::from_millis(10);
 
+/// A partial backup leaves slots out when they have been missing for so long. A move is faster.
+const GAP_TIME: Duration = Duration::from_secs(1);
+
+/// The slots that a shard serves and their keys, or why it does not send them.
+type Begun = Result<(Slots, Parts), String>;
+
 impl Node {
-    /// Returns a backup with every write that was acknowledged before the call.
+    /// Returns a backup with every write that was acknowledged before the call. Each attempt may
+    /// take `patience`, and none begins after that time.
     ///
     /// # Errors
-    /// Why it cannot begin until `deadline`.
-    pub(in crate::node) fn dump_all(&self, deadline: Instant) -> Result<Parts, String> {
+    /// Why it cannot begin.
+    pub(in crate::node) fn dump_all(&self, extent: Extent, patience: Duration) -> Result<Parts, String> {
+        let end = time::now() + patience;
+        let mut gap: Option<(Slots, Instant)> = None;
         loop {
-            let pin = self.state_now(deadline).map_err(|error| error.to_string())?;
+            let began = time::now();
+            let pin = self.state_now(began + patience).map_err(|error| error.to_string())?;
             let Some(routes) = pin.routes() else { return Ok(Dump::new(pin).into_parts()) };
-            let mut ids = BTreeSet::from_iter(self.with_shards(|shards| shards.ids(true)));
-            // It has the users and the functions, also if it has no slot.
-            ids.insert(FIRST_SHARD);
-            let open = |shard| match shard == routes.own.shard {
-                true => Ok((routes.own.served(), Dump::of_shard(pin.again(), &routes.own).into_parts())),
-                false => self.dump_remote(routes.own.cluster, shard, deadline),
-            };
-            let dumps = at_once(ids, open);
-            if dumps[0].is_ok()
-                && Slots::all().is_divided_among(dumps.iter().flatten().map(|(slots, _)| slots))
-            {
-                return Ok(Box::new(Joined::new(dumps.into_iter().flatten().map(|(_, parts)| parts))));
+            let dumps = self.begin_dumps(pin, &routes, began + patience);
+            let served = || dumps.iter().flatten().map(|(slots, _)| slots);
+            let missing = served().fold(Slots::all(), |left, slots| left.without(slots));
+            gap.take_if(|(earlier, _)| *earlier != missing);
+            let (_, since) = gap.get_or_insert_with(|| (missing.clone(), began));
+            let is_enough =
+                missing.is_empty() || (extent == Extent::Partial && time::now() >= *since + GAP_TIME);
+            if is_enough && Slots::all().without(&missing).is_divided_among(served()) {
+                return Ok(Box::new(Joined::new(
+                    dumps.into_iter().flatten().map(|(_, parts)| parts),
+                    missing,
+                )));
             }
             let problem = dumps.into_iter().find_map(Result::err);
-            if time::now() + PAUSE >= deadline || self.is_stopping() {
-                return Err(problem.unwrap_or_else(|| "a move of slots does not end".to_owned()));
+            if time::now() + PAUSE >= end || self.is_stopping() {
+                let breach = || self.breaches(&routes.map).into_iter().next().map(|breach| breach.message);
+                let problem =
+                    problem.or_else(breach).unwrap_or_else(|| "a move of slots does not end".to_owned());
+                return Err(match extent {
+                    Extent::Whole => {
+                        format!("{problem}. `kvctl backup --partial` saves the slots that are served")
+                    }
+                    Extent::Partial => problem,
+                });
             }
             time::sleep(PAUSE);
         }
     }
 
+    /// Has all shards with slots begin their dumps. The first that succeeds has the users and the
+    /// functions: that of shard 0, or else the own one.
+    fn begin_dumps(&self, pin: Pin, Routes { own, .. }: &Routes, deadline: Instant) -> Vec<Begun> {
+        let mut ids = BTreeSet::from_iter(self.with_shards(|shards| shards.ids(true)));
+        ids.insert(FIRST_SHARD);
+        ids.remove(&own.shard);
+        let mut dumps = at_once(ids, |shard| self.dump_remote(own.cluster, shard, deadline));
+        let dump = Dump::of_shard(pin, own);
+        if own.shard != FIRST_SHARD && dumps[0].is_ok() {
+            dumps.push(Ok((own.served(), dump.into_parts())));
+        } else {
+            dumps.insert(0, Ok((own.served(), dump.with_shared().into_parts())));
+        }
+        dumps
+    }
+
     /// Has a member of another shard begin its dump, a follower if possible.
-    fn dump_remote(&self, cluster: u64, shard: ShardId, deadline: Instant) -> Result<(Slots, Parts), String> {
+    fn dump_remote(&self, cluster: u64, shard: ShardId, deadline: Instant) -> Begun {
         let mut result = Err("no node answers".to_owned());
         if let Some(description) = self.describe_shard(shard, PAUSE) {
             let mut members: Vec<_> =
@@ -71,13 +106,7 @@ impl Node {
         result.map_err(|problem| format!("shard {shard}: {problem}"))
     }
 
-    fn dump_at(
-        &self,
-        place: &str,
-        identity: u64,
-        shard: ShardId,
-        deadline: Instant,
-    ) -> Result<(Slots, Parts), String> {
+    fn dump_at(&self, place: &str, identity: u64, shard: ShardId, deadline: Instant) -> Begun {
         // A dump that waits for its turn fills its connection, so it shares that with nothing.
         let channel = channel_config(&self.config.settings, self.tls.get());
         let pool = Pool::new(PoolConfig { channel, ..PoolConfig::default() })

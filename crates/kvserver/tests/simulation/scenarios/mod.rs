@@ -5,6 +5,7 @@ mod deadlines;
 mod differences;
 mod greedy;
 mod memory;
+mod owners;
 mod scripts;
 mod subscribers;
 
