@@ -139,3 +139,17 @@ tests:
             exp_annotations:
               summary: The job snapshot_save of node a keeps failing
               description: "`kvctl status` says why. If the job is about snapshots or the log, take a backup before the node stops."
+
+  - interval: 1m
+    input_series:
+      - {series: 'kv_shard_breaches{job="kvserver", instance="a"}', values: "0 1 0 1 1 1"}
+      - {series: 'kv_shard_breaches{job="kvserver", instance="b"}', values: "0x5"}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: KvShardBreach, exp_alerts: []}
+      - eval_time: 5m
+        alertname: KvShardBreach
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kvserver}
+            exp_annotations:
+              summary: Some slots have no owner, or two shards claim them
+              description: "`kvctl shard list` names the shard and the next step."

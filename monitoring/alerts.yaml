@@ -146,6 +146,14 @@ groups:
           summary: "The job {{ $labels.job_name }} of node {{ $labels.instance }} keeps failing"
           description: "`kvctl status` says why. If the job is about snapshots or the log, take a backup before the node stops."
 
+      - alert: KvShardBreach
+        expr: max by (job) (kv_shard_breaches) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Some slots have no owner, or two shards claim them"
+          description: "`kvctl shard list` names the shard and the next step."
+
       - alert: KvBackupFailed
         expr: kv_backup_failed == 1
         for: 15m
