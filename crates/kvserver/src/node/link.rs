@@ -14,7 +14,7 @@ use crate::keyspace::notices::{Notice, Notices};
 use crate::resp::{Link, LocalReads, Sender};
 use crate::service::{ExecuteOptions, Forwarding};
 use crate::shards::{Host as _, Port, Shards, terms_until};
-use crate::slots::{Routes, ShardId};
+use crate::slots::{Lineup, Routes, ShardId, Slots};
 use crate::stream::Stream;
 use crate::wire::programs::ProgramAnswer;
 use crate::wire::proto::NoticesRequest;
@@ -137,8 +137,16 @@ impl Link for Node {
         self.config.settings.later().cluster_port_offset
     }
 
-    fn describe(&self, shard: ShardId, age: Duration) -> Option<Arc<Description>> {
-        self.describe_shard(shard, age)
+    fn describe(&self, shard: ShardId) -> Option<Arc<Description>> {
+        self.describe_for_client(shard)
+    }
+
+    fn lineup(&self, routes: &Routes, shard: ShardId) -> Lineup {
+        self.lineup_of(routes, shard)
+    }
+
+    fn unreached_slots(&self) -> Slots {
+        self.slots_of_silent_shards()
     }
 
     fn run_in(&self, shard: Option<ShardId>, program: Program, deadline: Instant) -> ProgramAnswer {

@@ -27,7 +27,7 @@ use super::outside::follow_members;
 use super::peers::{LateRaftService, PeerService};
 use super::process::{NodeError, Options};
 use super::running::Running;
-use super::shards::{ShardsService, audit_shards, record_members, renew_permit};
+use super::shards::{ShardsService, audit_shards, probe_shards, record_members, renew_permit};
 use super::storage::check_storage;
 use super::surroundings::ClockService;
 use super::vanished::leave_vanished_leaders;
@@ -202,6 +202,7 @@ pub(super) fn start_on(
         ("watch-jobs", |node| watch_jobs(node)),
         ("check-storage", |node| check_storage(node)),
         ("write-backups", write_backups),
+        ("probe-shards", probe_shards),
         ("move-slots", |node| node.with_shards(|shards| shards.drive())),
         ("keep-copies", |node| node.with_shards(|shards| shards.keep_copies())),
         ("audit-shards", audit_shards),

@@ -1,10 +1,10 @@
 //! `Route`: where a sharded cluster executes a program. It follows from the rows of its commands.
 
-use super::spec::{ALL_SHARDS, CUT, SHARED};
+use super::spec::{ALL_SHARDS, CUT, LUA, SHARED};
 use super::{AsWords, Spec, find};
 use crate::command::{Program, Read, Request, Write};
 use crate::keyspace::is_hidden;
-use crate::slots::slot;
+use crate::slots::{Slots, slot};
 
 /// The error for [`Route::Refused`]. Client libraries know it, because Redis sends the same.
 pub(crate) const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
@@ -94,6 +94,21 @@ impl Route {
 
     fn cut(self) -> Route {
         if self == Route::Refused { Route::Cut } else { self }
+    }
+}
+
+impl Program {
+    /// The slots of the keys that it names or watches. A command about all keys has all slots.
+    pub(crate) fn slots(&self) -> Slots {
+        let mut slots: Vec<u16> = self.watched().iter().map(|it| slot(&it.key)).collect();
+        for words in self.calls().iter().map(|call| &call.words[..]) {
+            let Some(spec) = find(&words) else { continue };
+            if spec.has(ALL_SHARDS) && !spec.has(LUA) {
+                return Slots::all();
+            }
+            slots.extend(spec.all_keys_of(&words).map(|(place, _)| slot(&words[place])));
+        }
+        slots.into_iter().collect()
     }
 }
 

@@ -12,7 +12,7 @@ use crate::command::inline::split_line;
 use crate::command::stop::{OUT_OF_MEMORY, Stop};
 use crate::keyspace::reserved::{self, EVALUATED, SCRIPT};
 use crate::script::{self, Code, Commands, Invocation};
-use crate::slots::{SLOTS, slot};
+use crate::slots::{FIRST_SHARD, SLOTS, slot};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -94,7 +94,12 @@ fn load(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     header(text)?;
     script::check(&digest, text)?;
     let key = reserved::key(SCRIPT, digest.as_bytes());
-    if session.keeps && kept(draft, &key).is_none() {
+    if draft.ownership().is_some_and(|own| own.shard != FIRST_SHARD) {
+        // The next copy from shard 0 would remove the key, so the text is kept as by `EVAL`.
+        if known(draft, &session, &digest).is_none() {
+            session.note(&digest, text);
+        }
+    } else if session.keeps && kept(draft, &key).is_none() {
         keep(draft, &session, key, Some(text.clone()))?;
     }
     Ok(Reply::Bulk(digest.into()))

@@ -81,6 +81,7 @@ pub(super) fn serve(door: &Arc<Door>, stream: &Stream, connection: &Connection<C
         backlog: None,
         feeding: None,
         barrier: None,
+        outage: None,
         is_monitoring: false,
         memory: memory::Memory::new(door.budget.client()),
     };
@@ -118,6 +119,8 @@ struct Serving<'a> {
     feeding: Option<Feeding>,
     /// There within a series of requests that subscribe and unsubscribe.
     barrier: Option<subscribe::Barrier>,
+    /// There while the pipeline has failed for some slots only.
+    outage: Option<failure::Outage>,
     /// Whether its feed gets the commands of others.
     is_monitoring: bool,
     memory: memory::Memory,

@@ -10,7 +10,7 @@ use crate::command::{KvError, Program, ReadMode};
 use crate::group::Sockets;
 use crate::keyspace::notices::{Notice, Notices};
 use crate::shards::Port;
-use crate::slots::{Routes, ShardId};
+use crate::slots::{Lineup, Routes, ShardId, Slots};
 use crate::stream::Stream;
 use crate::wire::proto::NoticesRequest;
 use crate::wire::shards::Description;
@@ -91,8 +91,15 @@ pub(crate) trait Link: Send + Sync {
 
     fn cluster_port_offset(&self) -> u16;
 
-    /// What a shard has said about itself less than `age` ago. It may wait for that.
-    fn describe(&self, shard: ShardId, age: Duration) -> Option<Arc<Description>>;
+    /// What a shard has just said about itself. It may wait for that, unless the shard is down.
+    fn describe(&self, shard: ShardId) -> Option<Arc<Description>>;
+
+    /// The nodes of a shard, from the map. Only if the map names no leader, or cannot be current,
+    /// it asks as [`Link::describe`] does.
+    fn lineup(&self, routes: &Routes, shard: ShardId) -> Lineup;
+
+    /// The slots of the other shards whose leaders do not answer.
+    fn unreached_slots(&self) -> Slots;
 
     /// Has one shard execute a program, whatever its keys are. `None` is the node's own.
     /// It forwards also with `forward=off`: a client that waits here needs the next leader.

@@ -412,6 +412,9 @@ impl Ticket {
                     }
                     self.state = State::Free;
                     self.turn_to(self.slot.and_then(|slot| routes.owner(slot)));
+                } else if self.purpose == Purpose::Wait && !self.is_accepted && lacks_leader(error) {
+                    // That shard has been silent for a whole timeout.
+                    return Err(error.clone());
                 }
             }
             _ => return Err(error.clone()),
@@ -439,6 +442,10 @@ impl Drop for Ticket {
         self.door.blocked.unregister(self.number);
         self.door.metrics.tickets.add(-1);
     }
+}
+
+fn lacks_leader(error: &KvError) -> bool {
+    matches!(error, KvError::NotAppended { reason: Refusal::NoLeader | Refusal::LeaderUnreachable, .. })
 }
 
 fn unknown(reason: &str) -> KvError {

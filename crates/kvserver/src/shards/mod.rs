@@ -43,6 +43,9 @@ const CALL_TIME: Duration = Duration::from_secs(5);
 /// Pause before such a retry.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
 
+/// How long a request waits for a shard that it can do without.
+const OPTIONAL_TIME: Duration = Duration::from_millis(500);
+
 /// Most bytes of effects in one word.
 const WORD_BYTES: usize = 1 << 20;
 
@@ -57,6 +60,14 @@ pub(crate) trait Host: Sync {
 
     /// The same for another shard.
     fn run_there(&self, shard: ShardId, batch: &[Program], terms: Terms) -> Vec<Answer<Program>>;
+
+    /// Waits until the leader of another shard answers.
+    ///
+    /// # Errors
+    /// None has answered until `deadline`, or the shard has already been silent for that long.
+    fn await_leader(&self, _shard: ShardId, _deadline: Instant) -> Result<(), KvError> {
+        Ok(())
+    }
 
     /// Whether a client of this node has closed its connection during a wait that began at `since`.
     fn has_client_left(&self, _client: u64, _since: Instant) -> bool {
@@ -92,6 +103,16 @@ impl Shards<'_> {
     /// Has a shard execute the first programs of a batch, at least one.
     pub(crate) fn run_in(self, shard: ShardId, batch: &[Program], terms: Terms) -> Vec<Answer<Program>> {
         if self.is_own(shard) { self.0.run_here(batch, terms) } else { self.0.run_there(shard, batch, terms) }
+    }
+
+    /// The same for one program that can do without that shard: it does not wait for an election.
+    fn try_in(self, shard: ShardId, program: &Program, terms: Terms) -> Answer<Program> {
+        self.await_leader(shard, terms.deadline.min(self.0.group().call_deadline(OPTIONAL_TIME)))?;
+        self.run_in(shard, std::slice::from_ref(program), terms).remove(0)
+    }
+
+    fn await_leader(self, shard: ShardId, deadline: Instant) -> Result<(), KvError> {
+        if self.is_own(shard) { Ok(()) } else { self.0.await_leader(shard, deadline) }
     }
 
     /// Has a shard execute [commands that may be repeated](crate::redis::is_between_shards), until

@@ -9,7 +9,7 @@ use fiber_runtime::sync::Spin;
 
 use super::spread::in_part;
 use super::{Port, Shards, at_once, command, unexpected, word, words};
-use crate::command::{Call, Program, Reply};
+use crate::command::{Call, KvError, Program, Reply};
 use crate::group::{Answer, Operation, Terms};
 use crate::slots::{FIRST_SHARD, ShardId};
 use crate::{redis, script};
@@ -43,8 +43,17 @@ impl Shards<'_> {
     /// Executes a program in shard 0, and answers when all shards have what it has changed.
     pub(super) fn change_shared(self, program: &Program, terms: Terms, port: Port) -> Answer<Program> {
         let batch = std::slice::from_ref(program);
-        let mut reply = self.run_in(FIRST_SHARD, batch, terms).remove(0)?;
         let name = |call: &Call| redis::find(&&call.words[..]).map_or("", |spec| spec.name);
+        // A shard that lacks a script gets it when it is needed, from any other one.
+        if !program.calls().is_empty() && program.calls().iter().all(|it| name(it) == "script|load") {
+            return match self.try_in(FIRST_SHARD, program, terms) {
+                Err(KvError::NotAppended { .. }) if !self.is_own(FIRST_SHARD) => {
+                    self.0.run_here(batch, terms).remove(0)
+                }
+                answer => answer,
+            };
+        }
+        let mut reply = self.run_in(FIRST_SHARD, batch, terms).remove(0)?;
         let first = program.calls().first().map_or("", name);
         // Cluster clients send it to each shard, and the first one has deleted it for all.
         if port == Port::Cluster
@@ -54,12 +63,12 @@ impl Shards<'_> {
             reply = Reply::OK;
         }
         let has_failed = matches!(reply, Reply::Error(_));
-        // A shard that lacks a script gets it when it is needed.
-        if has_failed || !program.needs().writes || (first == "script|load" && program.calls().len() == 1) {
+        if has_failed || !program.needs().writes {
             return Ok(reply);
         }
         let flushes = program.calls().iter().find(|call| name(call) == "script|flush");
         let copy = |shard| {
+            self.await_leader(shard, terms.deadline).map_err(|error| format!("shard {shard}: {error}"))?;
             // Each shard has its own texts of `EVAL`.
             flushes.map_or(Ok(Reply::OK), |call| {
                 self.call(shard, Program::Single(call.clone()), terms.deadline)
@@ -104,18 +113,20 @@ impl Shards<'_> {
     /// Returns whether the shard has the text now. If not, the client gets `NOSCRIPT`.
     fn bring_script(self, shard: ShardId, digest: &[u8], batch: &[Program], terms: Terms) -> bool {
         let name = Bytes::copy_from_slice(digest);
-        let ask = |shard| match self.run_in(shard, &[command("shardscript", [name.clone()])], terms).remove(0)
-        {
+        let question = [command("shardscript", [name.clone()])];
+        match self.run_in(shard, &question, terms).remove(0) {
+            Ok(Reply::Null) => {}
+            answer => return matches!(answer, Ok(Reply::Bulk(_))),
+        }
+        let ask = |other| match self.try_in(other, &question[0], terms) {
             Ok(Reply::Bulk(text)) => Some(text),
             _ => None,
         };
-        if ask(shard).is_some() {
-            return true;
-        }
+        let others = self.ids(false).into_iter().filter(|other| *other != shard);
         let mut texts =
             batch.iter().flat_map(Program::calls).filter_map(|call| argument(call, ["eval", "eval_ro"]));
         let text = texts.find(|text| script::digest(text).as_bytes() == digest).cloned();
-        let text = text.or_else(|| self.ids(false).into_iter().filter(|other| *other != shard).find_map(ask));
+        let text = text.or_else(|| at_once(others, ask).into_iter().flatten().next());
         text.is_some_and(|text| {
             self.call(shard, command("shardscript", [name.clone(), text]), terms.deadline).is_ok()
         })

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::router::Backoff;
 use super::{Port, Shards, at_once, command};
 use crate::command::position::position;
-use crate::command::{Call, KvError, Program, Reply, cursor, random};
+use crate::command::{Call, KvError, Program, Refusal, Reply, cursor, random};
 use crate::group::{Answer, Terms};
 use crate::redis::spec::LUA;
 use crate::redis::{self, Spec};
@@ -71,8 +71,14 @@ impl Shards<'_> {
     pub(super) fn everywhere(self, program: &Program, terms: Terms) -> Answer<Program> {
         let (call, spec) = row(program);
         let replies = if spec.has(LUA) {
-            let run = |shard| self.run_in(shard, std::slice::from_ref(program), terms).remove(0);
-            at_once(self.ids(false), run).into_iter().collect::<Result<_, _>>()?
+            // A shard that is down runs no script, and `EVALSHA` does not find its texts.
+            let run = |shard| match self.try_in(shard, program, terms) {
+                Err(KvError::NotAppended { .. }) if !self.is_own(shard) => None,
+                answer => Some(answer),
+            };
+            let replies =
+                at_once(self.ids(false), run).into_iter().flatten().collect::<Result<Vec<_>, _>>()?;
+            Some(replies).filter(|all| !all.is_empty()).ok_or(KvError::refused(Refusal::NoLeader))?
         } else {
             self.for_all_slots(call, spec.writes(), terms)?
         };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Decision, FIRST_SHARD, Loss, Move, Repair, SLOTS, ShardId, Slots, is_default};
+use super::{Decision, FIRST_SHARD, Lineup, Loss, Move, Repair, SLOTS, ShardId, Slots, is_default};
 
 /// Most slots of one move. Each move passes over all keys of its source, and an aborted one is lost
 /// work.
@@ -45,6 +45,8 @@ pub(crate) struct Shard {
     pub(crate) name: String,
     /// The peer ports of its members, as `host:port`.
     pub(crate) nodes: Vec<String>,
+    #[serde(default)]
+    pub(crate) lineup: Lineup,
     pub(crate) slots: Slots,
     pub(crate) goal: Slots,
     /// It leaves the map when it has no slot.

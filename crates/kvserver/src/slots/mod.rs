@@ -7,6 +7,7 @@
 //! - `holding`: the slots of a shard at a place of its log, for watches.
 //! - `map`: all shards, and the goal of their slots. Shard 0 has the original. It is only a hint
 //!   until a log goes back or a shard is lost.
+//! - `lineup`: the nodes of a shard in the map, for cluster clients.
 //! - `audit`: compares these records, and repairs them. `breach`: what it reports. `standing` and
 //!   `repair`: what it changes in them. `permit`: what stops a shard that has missed a repair.
 //!
@@ -16,6 +17,7 @@
 mod audit;
 mod breach;
 mod holding;
+mod lineup;
 mod map;
 mod ownership;
 mod permit;
@@ -35,6 +37,7 @@ pub(crate) use crate::command::elsewhere::{Elsewhere, ShardId};
 pub(crate) use audit::{Action, Facts, Witness};
 pub(crate) use breach::{Breach, BreachKind, silence};
 pub(crate) use holding::Holding;
+pub(crate) use lineup::Lineup;
 pub(crate) use map::{Map, Shard, Task, Wish};
 pub(crate) use ownership::{Decision, Move, Ownership, Phase, Step};
 pub(crate) use permit::{PERMIT_TIME, Permit};

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::proto::{KvShardsClient, ShardsRequest, ShardsResponse};
 use crate::command::{Health, Member, NodeStatus};
-use crate::slots::{self, Breach, Loss, Map, Ownership, ShardId, Slots, Wish};
+use crate::slots::{self, Breach, Lineup, Loss, Map, Ownership, ShardId, Slots, Wish};
 
 /// Name of the metadata with which a caller names a shard.
 ///
@@ -65,6 +65,11 @@ impl Description {
             keys: status.keys,
             ..Description::default()
         }
+    }
+
+    pub(crate) fn lineup(&self) -> Lineup {
+        let Description { leader, term, port_offset, .. } = *self;
+        Lineup { members: self.members.clone(), leader, term, down: self.down.clone(), port_offset }
     }
 
     /// The peer port of the leader.

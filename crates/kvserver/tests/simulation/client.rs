@@ -46,7 +46,12 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn connect(machine: &Arc<Machine>) -> Option<Client> {
-        let stream = TcpStream::connect_timeout(&machine.resp_address(), Duration::from_millis(100)).ok()?;
+        Client::connect_to(machine, machine.resp_address().port())
+    }
+
+    pub(crate) fn connect_to(machine: &Arc<Machine>, port: u16) -> Option<Client> {
+        let stream =
+            TcpStream::connect_timeout(&(machine.host.ip(), port).into(), Duration::from_millis(100)).ok()?;
         stream.set_write_timeout(Some(CALL_TIME)).ok()?;
         let name = format!("{machine}:{}", stream.local_addr().ok()?.port());
         Some(Client { machine: Arc::clone(machine), life: machine.life(), name, stream, input: Vec::new() })

@@ -1,6 +1,7 @@
 //! The node as a member of a shard.
 //!
-//! - `remote`: the way to the leaders of the other shards.
+//! - `leaders`: finds the leaders of the other shards. `remote`: the calls to them.
+//! - `lineups`: the members and leaders in the map.
 //! - `requests`: the requests of clerks. `backup`: one backup of all shards.
 //! - `wishes`: what operators ask for and see. `joining`: the checks of a new shard.
 //! - `auditor`: checks that each slot has one owner. `inquiries`: how nodes learn the result.
@@ -10,29 +11,28 @@ mod auditor;
 mod backup;
 mod inquiries;
 mod joining;
+mod leaders;
+mod lineups;
 mod remote;
 mod requests;
 mod service;
 mod wishes;
 
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::Node;
-use crate::command::{Backend as _, Origin, Program};
+use crate::command::{Backend as _, KvError, Origin, Program};
 use crate::group::{Answer, Group, Terms};
 use crate::metrics::Text;
 use crate::service::{ExecuteOptions, Forwarding};
 use crate::shards::{Chore, Host, KnownScripts, Port, Shards};
-use crate::slots::{FIRST_SHARD, Ownership, ShardId};
+use crate::slots::{Ownership, ShardId};
 use crate::wire::shards::Description;
 pub(super) use auditor::audit_shards;
 pub(super) use inquiries::{Hearsay, renew_permit};
-pub(super) use remote::Remotes;
+pub(super) use leaders::{Remotes, probe_shards};
+pub(super) use lineups::record_members;
 pub(super) use service::ShardsService;
-
-/// Pause between two looks whether the map has the members of all shards.
-const MEMBERS_PERIOD: Duration = Duration::from_secs(1);
 
 /// A node, and how far the requests of one caller may go in its own shard.
 pub(super) struct Member<'a>(pub(super) &'a Node, pub(super) Forwarding);
@@ -58,6 +58,10 @@ impl Host for Member<'_> {
 
     fn run_there(&self, shard: ShardId, batch: &[Program], terms: Terms) -> Vec<Answer<Program>> {
         self.0.run_remote(shard, batch, terms)
+    }
+
+    fn await_leader(&self, shard: ShardId, deadline: Instant) -> Result<(), KvError> {
+        self.0.await_remote_leader(shard, deadline)
     }
 
     fn has_client_left(&self, client: u64, since: Instant) -> bool {
@@ -130,31 +134,5 @@ impl Node {
             u64::from(slot),
         );
         text.gauge("kv_shard_busiest_slot_share", "Its share of them, from 0 to 1.", share);
-    }
-}
-
-/// As the leader of shard 0, records the members of all shards in the map, until the node stops.
-pub(super) fn record_members(node: &Arc<Node>) {
-    while !node.is_stopping() {
-        node.pause(MEMBERS_PERIOD);
-        let routes = node
-            .group
-            .store
-            .routes()
-            .filter(|it| it.own.shard == FIRST_SHARD && it.own.is_active() && node.group.leads());
-        let Some(routes) = routes else { continue };
-        for (id, description) in node.describe_all(&routes.map, MEMBERS_PERIOD) {
-            let places = description.filter(|it| it.leader == Some(it.node)).map(|it| it.places());
-            let Some(places) = places.filter(|it| !it.is_empty() && *it != routes.map.shards[&id].nodes)
-            else {
-                continue;
-            };
-            let record = |map: &mut crate::slots::Map| {
-                map.shards.entry(id).and_modify(|shard| shard.nodes.clone_from(&places));
-                Ok(())
-            };
-            // The next look tries again.
-            let _ = node.with_shards(|shards| shards.change_map(record));
-        }
     }
 }

@@ -9,6 +9,7 @@
 
 use bytes::Bytes;
 use fiber_rpc::{Code, Status};
+use fiber_runtime::time;
 
 use super::identity;
 use crate::command::read::{MAX_SCAN_BYTES, MAX_SCAN_KEYS};
@@ -135,6 +136,7 @@ impl Node {
         let origin = Origin { shard: identity(routes.own.cluster, shard), ..Origin::default() };
         self.at_remote_leader(shard, deadline, |channel, term| {
             self.forwarded.increment();
+            let sent = time::now();
             match Request::send(&self.commands_over(channel), batch, options, origin, None) {
                 Ok((mut answers, _)) => match common_refusal(&answers) {
                     Some(trouble) => Err(trouble.reason),
@@ -146,6 +148,7 @@ impl Node {
                 }
                 Err(Failure::Unknown(reason)) => {
                     self.forget_leader(shard, term);
+                    self.suspect(shard, sent);
                     Ok(Err(KvError::OutcomeUnknown { reason }))
                 }
                 Err(Failure::Unreachable(_) | Failure::Unsupported(_)) => Err(Refusal::LeaderUnreachable),

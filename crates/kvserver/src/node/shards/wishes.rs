@@ -38,7 +38,9 @@ impl Node {
 
     fn first_map(&self) -> Map {
         let own = self.description();
-        Map::first(own.name.clone(), own.places())
+        let mut map = Map::first(own.name.clone(), own.places());
+        map.shards.entry(FIRST_SHARD).and_modify(|first| first.lineup = own.lineup());
+        map
     }
 
     fn report_on(&self, map: &Map, enabled: bool) -> Report {

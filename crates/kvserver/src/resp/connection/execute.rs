@@ -258,8 +258,9 @@ impl Serving<'_> {
         while !left.is_empty() {
             self.wait_for_turn()?;
             let start = time::now();
-            let mut answers = match self.session.pipeline.deadline(self.door) {
-                Ok(deadline) => self.run_some(left, deadline, mode),
+            let mut answers = match self.admit(left) {
+                Ok((count, deadline)) => self.run_some(&left[..count], deadline, mode),
+                Err(error) if self.outage.is_some() => vec![Err(error)],
                 Err(error) => vec![Err(error); left.len()],
             };
             let took = time::now().saturating_duration_since(start);
@@ -272,7 +273,7 @@ impl Serving<'_> {
             );
             for (program, answer) in left.iter().zip(&mut answers) {
                 answer.iter_mut().for_each(|reply| legacy::restore_types(program, reply));
-                self.session.pipeline.note(answer.as_ref().err());
+                self.note_answer(program, answer.as_ref().err());
             }
             let has_stalled = took >= STALL && !left[..answers.len()].iter().any(redis::runs_scripts);
             if has_stalled && self.has_left_since(start) {
@@ -287,13 +288,14 @@ impl Serving<'_> {
     /// Has the node execute one program.
     fn run_one(&mut self, program: Program) -> Result<Reply, KvError> {
         let start = time::now();
-        let answer = self.session.pipeline.deadline(self.door).and_then(|deadline| {
-            self.run_programs(&[program], deadline, self.session.read_mode)
+        let programs = [program];
+        let answer = self.admit(&programs).and_then(|(_, deadline)| {
+            self.run_programs(&programs, deadline, self.session.read_mode)
                 .pop()
                 .expect("each program has an answer")
         });
         self.door.metrics.duration.observe_many(time::now().saturating_duration_since(start), 1);
-        self.session.pipeline.note(answer.as_ref().err());
+        self.note_answer(&programs[0], answer.as_ref().err());
         answer
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use fiber_runtime::{FiberBuilder, JoinHandle, time};
 
 use super::{BATCH_BYTES, Gone, MIN_READ, Serving};
-use crate::command::Reply;
+use crate::command::{Program, Reply};
 use crate::redis::{self, CROSS_SLOT, Route, Run, Spec};
 use crate::resp::blocked::{End, Mailbox, Wait};
 use crate::resp::decode::Arguments;
@@ -85,6 +85,14 @@ impl Serving<'_> {
             }
             _ => None,
         };
+        let program = Program::Single(call.clone());
+        if self.outage.is_some()
+            && let Err(error) = self.admit(std::slice::from_ref(&program))
+        {
+            self.note_answer(&program, Some(&error));
+            self.output.error(&self.error_line(words, &error));
+            return Ok(());
+        }
         self.connection.data.note_blocked(Some(call.words.clone()));
         let socket = Arc::new(self.stream.share());
         let mut wait = Wait::new(self.door, (self.connection.id, self.port()), &socket, slot, call);
@@ -107,7 +115,7 @@ impl Serving<'_> {
             Err(End::Error) => Ok(Reply::Error("UNBLOCKED client unblocked via CLIENT UNBLOCK".into())),
             Err(End::Stopping | End::Gone) => return Err(Gone),
         };
-        self.session.pipeline.note(answer.as_ref().err());
+        self.note_answer(&program, answer.as_ref().err());
         if reply::is_refusal(&answer) {
             self.door.latencies.count_rejected(spec);
         } else {

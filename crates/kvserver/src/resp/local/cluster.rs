@@ -15,7 +15,7 @@ use crate::resp::decode::Arguments;
 use crate::resp::reply::error_text;
 use crate::resp::server::Door;
 use crate::resp::ticket::FROZEN_PAUSE;
-use crate::shards::{Port, word};
+use crate::shards::{Port, at_once, word};
 use crate::slots::{Elsewhere, FIRST_SHARD, SLOTS, slot};
 
 /// `WAIT replicas timeout`
@@ -82,14 +82,13 @@ pub(super) fn cluster(context: &mut Context<'_>, subcommand: Cluster, words: Arg
 /// The state is that of the node's own shard: its slots are served whatever happens to the others.
 fn info(context: &mut Context<'_>) {
     let (status, all) = (context.door.backend.status(), Layout::all(context.door, context.connection));
-    let served: usize =
-        all.iter().filter(|it| it.description.leader.is_some()).map(|it| it.slots.len()).sum();
+    let served: usize = all.iter().filter(|it| it.lineup.leader.is_some()).map(|it| it.slots.len()).sum();
     let mut text = format!("cluster_state:{}\r\n", if status.leader_id.is_some() { "ok" } else { "fail" });
     for (key, value) in [
         ("cluster_slots_assigned", usize::from(SLOTS)),
         ("cluster_slots_ok", served),
         ("cluster_slots_fail", usize::from(SLOTS) - served),
-        ("cluster_known_nodes", all.iter().map(|it| it.description.members.len()).sum()),
+        ("cluster_known_nodes", all.iter().map(|it| it.lineup.members.len()).sum()),
         ("cluster_size", all.iter().filter(|it| !it.slots.is_empty()).count()),
         ("cluster_current_epoch", status.term as usize),
     ] {
@@ -107,7 +106,7 @@ fn lines(shard: &Layout) -> impl Iterator<Item = String> {
             _ => ("slave", shard.name(&shard.nodes[0]), String::new()),
         };
         let (fail, link) = if shard.is_down(node) { (",fail", "disconnected") } else { ("", "connected") };
-        let (name, term) = (shard.name(node), shard.description.term);
+        let (name, term) = (shard.name(node), shard.lineup.term);
         format!("{name} {host}:{port}@{port} {myself}{role}{fail} {of} 0 0 {term} {link} {slots}")
             .trim_end()
             .to_owned()
@@ -166,8 +165,9 @@ fn slots(context: &mut Context<'_>) {
 fn shards(context: &mut Context<'_>) {
     let (all, version, out) =
         (Layout::all(context.door, context.connection), context.session.version, &mut *context.out);
+    let offsets = at_once(&all, |shard| shard.offsets(context.door));
     out.array(all.len());
-    for shard in &all {
+    for (shard, offsets) in all.iter().zip(offsets) {
         let ranges = shard.slots.ranges();
         out.map(2, version);
         out.bulk(b"slots");
@@ -188,7 +188,7 @@ fn shards(context: &mut Context<'_>) {
             out.bulk(b"role");
             out.bulk(if place == 0 { b"master" } else { b"replica" });
             out.bulk(b"replication-offset");
-            out.count(shard.description.offsets.iter().find(|it| it.0 == *id).map_or(0, |it| it.1));
+            out.count(offsets.iter().find(|it| it.0 == *id).map_or(0, |it| it.1));
             out.bulk(b"health");
             out.bulk(if shard.is_down(node) { b"fail" } else { b"online" });
         }

@@ -2,19 +2,14 @@
 //! shards is one shard with all slots.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
-use std::time::Duration;
 
 use super::Client;
 use crate::command::{Member, NodeStatus};
 use crate::front::Connection;
 use crate::resp::server::Door;
 use crate::shards::at_once;
-use crate::slots::{FIRST_SHARD, Move, Ownership, Phase, ShardId, Slots};
+use crate::slots::{FIRST_SHARD, Lineup, Move, Ownership, Phase, Routes, ShardId, Slots};
 use crate::wire::shards::Description;
-
-/// What another shard has said about its leader is used for so long.
-const AGE: Duration = Duration::from_millis(200);
 
 /// One shard, as cluster clients see it.
 pub(super) struct Layout {
@@ -24,28 +19,24 @@ pub(super) struct Layout {
     pub(super) nodes: Vec<Endpoint>,
     /// The id of this node, if it is a member.
     pub(super) own: Option<u64>,
-    pub(super) description: Arc<Description>,
+    pub(super) lineup: Lineup,
 }
 
 impl Layout {
-    /// All shards of which a node is known. Each slot is in one of them at most, also during a
+    /// All shards that serve Redis clients. Each slot is in one of them at most, also during a
     /// move.
     pub(super) fn all(door: &Door, connection: &Connection<Client>) -> Vec<Layout> {
         let Some(routes) = door.routes() else {
-            let own = Arc::new(Description::of(door.backend.status(), &door.backend.health()));
-            return vec![Layout::new(connection, FIRST_SHARD, Slots::all(), own, true)];
+            let own = Description::of(door.backend.status(), &door.backend.health());
+            let layout = Layout::new(connection, FIRST_SHARD, own.lineup(), Some(own.node));
+            return vec![Layout { slots: Slots::all(), ..layout }];
         };
         let all = at_once(&routes.map.shards, |(id, shard)| {
             Some(Layout { slots: shard.slots.clone(), ..Layout::of(door, connection, *id)? })
         });
         let mut all: Vec<Layout> =
             all.into_iter().flatten().filter(|shard| !shard.nodes.is_empty()).collect();
-        // The map shows a move a moment after its decision.
-        let decided = |own: &Ownership| -> Option<Move> {
-            let last = own.moving(Phase::Owned).or(own.moving(Phase::Released));
-            last.filter(|last| last.number == routes.map.finished + 1).cloned()
-        };
-        if let Some(last) = all.iter().find_map(|shard| decided(shard.description.ownership.as_ref()?)) {
+        if let Some(last) = decided_move(door, &routes) {
             for Layout { id, slots, .. } in &mut all {
                 *slots = if *id == last.to { slots.with(&last.slots) } else { slots.without(&last.slots) };
             }
@@ -55,41 +46,47 @@ impl Layout {
 
     /// One shard of a cluster with shards, without its slots.
     pub(super) fn of(door: &Door, connection: &Connection<Client>, id: ShardId) -> Option<Layout> {
-        let description = door.link.as_ref()?.describe(id, AGE)?;
-        let offset = description.port_offset;
-        let mut layout =
-            Layout::new(connection, id, Slots::default(), description, door.routes()?.own.shard == id);
-        layout
-            .nodes
-            .iter_mut()
-            .for_each(|node| node.port = node.port.checked_add(offset).unwrap_or(node.port));
-        Some(layout)
+        let (link, routes) = door.link.as_ref().zip(door.routes())?;
+        let own = (routes.own.shard == id).then(|| link.node());
+        Some(Layout::new(connection, id, link.lineup(&routes, id), own))
     }
 
-    fn new(
-        connection: &Connection<Client>,
-        id: ShardId,
-        slots: Slots,
-        description: Arc<Description>,
-        is_own: bool,
-    ) -> Layout {
-        let own = is_own.then_some(description.node);
-        let nodes = Endpoint::of(
-            connection,
-            &description.members,
-            own,
-            description.leader.or(Some(description.node)),
-        );
-        Layout { id, slots, nodes, own, description }
+    fn new(connection: &Connection<Client>, id: ShardId, lineup: Lineup, own: Option<u64>) -> Layout {
+        let first_up = lineup.members.iter().map(|member| member.id).find(|id| !lineup.down.contains(id));
+        let mut nodes = Endpoint::of(connection, &lineup.members, own, lineup.leader.or(own).or(first_up));
+        for node in &mut nodes {
+            node.port = node.port.checked_add(lineup.port_offset).unwrap_or(node.port);
+        }
+        Layout { id, slots: Slots::default(), nodes, own, lineup }
+    }
+
+    /// The index that the log of each member has reached. The map lacks it, so the shard is asked.
+    pub(super) fn offsets(&self, door: &Door) -> Vec<(u64, u64)> {
+        match door.link.as_ref().filter(|_| self.own.is_none()) {
+            Some(link) => link.describe(self.id).map(|it| it.offsets.clone()).unwrap_or_default(),
+            None => door.backend.health().members.iter().map(|it| (it.id, it.match_index)).collect(),
+        }
     }
 
     pub(super) fn is_down(&self, node: &Endpoint) -> bool {
-        self.description.down.contains(&node.id)
+        self.lineup.down.contains(&node.id)
     }
 
     pub(super) fn name(&self, node: &Endpoint) -> String {
         name_in(self.id, node.id)
     }
+}
+
+/// The move whose target owns the slots, and which the map shows only a moment later.
+fn decided_move(door: &Door, routes: &Routes) -> Option<Move> {
+    let decided = |own: &Ownership| {
+        let last = own.moving(Phase::Owned).or(own.moving(Phase::Released));
+        last.filter(|last| last.number == routes.map.finished + 1).cloned()
+    };
+    decided(&routes.own).or_else(|| {
+        let target = door.link.as_ref()?.describe(routes.map.moving.as_ref()?.to)?;
+        decided(target.ownership.as_ref()?)
+    })
 }
 
 /// The id of a node in the 40 digits of Redis Cluster.
