@@ -15,8 +15,6 @@ pub(crate) struct Origin {
     /// The shard that is meant: its addresses may be those of other nodes by now. 0 from a node
     /// that knows of no shards.
     pub(crate) shard: u64,
-    /// The client takes this node for the whole cluster: it uses the plain port.
-    pub(crate) means_all_shards: bool,
     /// The connection of this node that has sent the batch. Other nodes do not get it.
     pub(crate) client: u64,
     /// The deadline of the node that has forwarded the batch. It has metadata of its own.
@@ -33,7 +31,6 @@ impl Origin {
             term: next()?,
             author: next()?,
             shard: next().unwrap_or(0),
-            means_all_shards: next() == Some(1),
             ..Origin::default()
         })
     }
@@ -46,14 +43,6 @@ impl Origin {
 
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{:x} {:x} {:x} {:x} {:x}",
-            self.ticket,
-            self.term,
-            self.author,
-            self.shard,
-            u8::from(self.means_all_shards)
-        )
+        write!(f, "{:x} {:x} {:x} {:x}", self.ticket, self.term, self.author, self.shard,)
     }
 }

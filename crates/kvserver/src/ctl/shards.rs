@@ -29,8 +29,8 @@ pub(super) enum ShardCommand {
     List,
     /// Make the cluster shard 0, which owns all slots. This cannot be undone
     ///
-    /// From then on, an atomic command whose keys have different slots may fail with CROSSSLOT. The
-    /// metric kv_cross_slot_commands_total counts such commands beforehand.
+    /// From then on, an atomic command whose keys have different slots fails with CROSSSLOT. With
+    /// --dry-run it lists the requests so far that shards would refuse or execute differently.
     Enable {
         #[command(flatten)]
         flags: Flags,

@@ -444,7 +444,6 @@ impl Round<'_> {
             arrived: head.arrived,
             deadline: head.deadline,
             version: self.version,
-            means_all_shards: head.origin.means_all_shards,
             has_lua: head.needs_lua,
             texts: Vec::new(),
             has_missed: false,

@@ -126,8 +126,6 @@ pub(crate) struct Context<'a> {
     pub(super) deadline: Instant,
     /// The version of the application that all members understand.
     pub(super) version: u16,
-    /// See [`Origin`](crate::command::Origin).
-    pub(super) means_all_shards: bool,
     /// Whether this thread may run scripts.
     pub(super) has_lua: bool,
     /// See [`Notes`](crate::redis::session::Notes).

@@ -64,7 +64,6 @@ impl Group {
             arrived: time::now(),
             deadline: terms.deadline,
             version: if has_lua { self.version() } else { 0 },
-            means_all_shards: terms.origin.means_all_shards,
             has_lua,
             texts: Vec::new(),
             has_missed: false,

@@ -17,9 +17,9 @@ use crate::command::stop::Stop;
 use crate::command::{KvError, Program, Refusal, Reply};
 use crate::config::Password;
 use crate::keyspace::{Draft, RESERVED_DATABASE, USERS};
-use crate::redis;
 use crate::redis::monitor::Monitors;
 use crate::redis::session::{FindPermit, Listener, Session, Surroundings};
+use crate::redis::{self, Hazards, Reach, Route};
 use crate::script::{self, Patience};
 
 /// Batches whose scripts only read, at a time. Others wait.
@@ -31,6 +31,7 @@ const SLOW: Duration = Duration::from_millis(20);
 /// What the scripts of a node share.
 pub(crate) struct Scripts {
     surroundings: Arc<Surroundings>,
+    hazards: Arc<Hazards>,
     users: Arc<Cache>,
     pub(super) readers: Semaphore,
     /// For each program that runs: since when, what stops it, and whether it calls a function.
@@ -53,9 +54,10 @@ impl Group {
 
 impl Scripts {
     /// `monitors` are shown what scripts do.
-    pub(crate) fn new(monitors: Arc<Monitors>) -> Scripts {
+    pub(crate) fn new(monitors: Arc<Monitors>, hazards: Arc<Hazards>) -> Scripts {
         Scripts {
             surroundings: Arc::new(Surroundings { monitors, listener: OnceLock::new() }),
+            hazards,
             users: Arc::default(),
             readers: Semaphore::new(MAX_READERS),
             running: Spin::default(),
@@ -79,7 +81,7 @@ impl Scripts {
                 killed: Arc::clone(&killed),
                 budget: draft.budget().cloned().unwrap_or_default(),
             },
-            means_all_shards: context.means_all_shards,
+            reach: Reach::Within(Route::of(program, false)).into(),
             keeps: context.version >= RESERVED_SINCE,
             surroundings: Arc::clone(&self.surroundings),
             rights: if let Program::Limited { user, .. } = program { Some(self.rights(user)) } else { None },
@@ -92,6 +94,9 @@ impl Scripts {
         self.running.lock(|running| running.retain(|(_, other, _)| !Arc::ptr_eq(other, &killed)));
         if context.version >= RESERVED_SINCE {
             context.texts.extend(notes.texts);
+        }
+        if let Some(hazard) = notes.hazard {
+            self.hazards.note_scripts(program, hazard, draft.ownership().is_some());
         }
         context.has_missed |= notes.has_missed;
         // It has waited for most of its time, so it may be retried.

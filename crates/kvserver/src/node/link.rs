@@ -11,9 +11,10 @@ use crate::command::since::TYPES_SINCE;
 use crate::command::{KvError, Origin, Program, ReadMode, Refusal};
 use crate::group::Sockets;
 use crate::keyspace::notices::{Notice, Notices};
+use crate::redis::Hazards;
 use crate::resp::{Link, LocalReads, Sender};
 use crate::service::{ExecuteOptions, Forwarding};
-use crate::shards::{Host as _, Port, Shards, terms_until};
+use crate::shards::{Host as _, Shards, terms_until};
 use crate::slots::{Lineup, Routes, ShardId, Slots};
 use crate::stream::Stream;
 use crate::wire::programs::ProgramAnswer;
@@ -124,13 +125,17 @@ impl Link for Node {
         mode: ReadMode,
     ) -> Vec<ProgramAnswer> {
         let author = if is_named { self.group.store.receipts.author(client) } else { 0 };
-        let origin = Origin { author, client, means_all_shards: port == Port::Plain, ..Origin::default() };
+        let origin = Origin { author, client, ..Origin::default() };
         let options = ExecuteOptions::new(deadline, reply_bytes, mode, self.forwarding());
         self.route_programs(programs, ExecuteOptions { origin, ..options }, port)
     }
 
     fn routes(&self) -> Option<Arc<Routes>> {
         self.group.store.routes()
+    }
+
+    fn hazards(&self) -> &Hazards {
+        &self.hazards
     }
 
     fn cluster_port_offset(&self) -> u16 {

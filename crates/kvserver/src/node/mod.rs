@@ -138,9 +138,10 @@ use crate::keyspace::RESERVED_DATABASE;
 use crate::machine::KvMachine;
 use crate::members::Roster;
 use crate::metrics::{Counter, Registry};
+use crate::redis::Hazards;
 use crate::redis::monitor::Monitors;
 use crate::service::{ExecuteOptions, Forwarding};
-use crate::shards::{KnownScripts, Port, cross_slot_counter};
+use crate::shards::{KnownScripts, Port};
 use crate::slots::FIRST_SHARD;
 use crate::traces::Traces;
 use crate::wire::programs::ProgramAnswer;
@@ -199,7 +200,7 @@ pub struct Node {
     metrics: Registry,
     clerk_metrics: service::ClerkMetrics,
     forwarded: Arc<Counter>,
-    cross_slot: Arc<Counter>,
+    hazards: Arc<Hazards>,
     follower_reads: Arc<Counter>,
     local_reads: Arc<Counter>,
     /// Calls to the other nodes, by method.
@@ -238,6 +239,7 @@ impl Node {
         let diagnostics = Diagnostics::new().pool("forward", &pool).calls(&calls);
         let path = directory::path(&config.settings.data, id);
         let roster = Arc::new(Roster::new(host::conf(&config, id, options), path, Arc::new(volume.clone())));
+        let hazards = Arc::new(Hazards::new(&metrics));
         let monitors = Arc::<Monitors>::default();
         let space = Arc::new(space::Space::new(volume));
         let host = Surroundings {
@@ -249,7 +251,11 @@ impl Node {
         let group_config = surroundings::group_config(&config.settings, id, options);
         Node {
             id,
-            group: Group::start(group_config, host, Scripts::new(Arc::clone(&monitors))),
+            group: Group::start(
+                group_config,
+                host,
+                Scripts::new(Arc::clone(&monitors), Arc::clone(&hazards)),
+            ),
             config,
             findings: comparison::Findings::default(),
             monitors,
@@ -279,7 +285,7 @@ impl Node {
             known_scripts: KnownScripts::default(),
             started: time::now(),
             clerk_metrics: service::ClerkMetrics::new(&metrics),
-            cross_slot: cross_slot_counter(&metrics),
+            hazards,
             metrics,
             forwarded,
             follower_reads,

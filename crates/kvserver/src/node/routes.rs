@@ -20,7 +20,7 @@ use crate::command::{
 use crate::group::{Answer, Operation};
 use crate::keyspace::receipts::Ticket;
 use crate::redis::blocking::{GIVE_BACK, PRESENCE};
-use crate::redis::{self, Needs};
+use crate::redis::{self, Hazard, Hazards, Needs};
 use crate::service::ExecuteOptions;
 use crate::wire::Tagged;
 use crate::wire::programs::{self, Failure, Writing};
@@ -69,6 +69,9 @@ pub(crate) trait Routed: Operation {
     /// The first version of the application that understands it.
     fn since(&self) -> u16;
 
+    /// Counts it if shards refuse it or execute it differently.
+    fn note_hazard(&self, hazards: &Hazards);
+
     /// The first operations of a batch that go into one call.
     fn one_call(batch: &[Self]) -> &[Self] {
         batch
@@ -101,6 +104,12 @@ impl Routed for Request {
 
     fn since(&self) -> u16 {
         Request::since(self)
+    }
+
+    fn note_hazard(&self, hazards: &Hazards) {
+        if let Some(hazard) = Hazard::of_route(self.route()) {
+            hazards.count("rust_client", hazard);
+        }
     }
 
     fn one_call(batch: &[Request]) -> &[Request] {
@@ -144,6 +153,10 @@ impl Routed for Program {
 
     fn since(&self) -> u16 {
         Program::since(self)
+    }
+
+    fn note_hazard(&self, hazards: &Hazards) {
+        hazards.note_program(self, true);
     }
 
     fn send<C: Caller + Clone>(

@@ -15,7 +15,7 @@ use crate::acl::Directory;
 use crate::command::backend::Capacity;
 use crate::command::{KeyPage, KvError, Program, Refusal, Request};
 use crate::config::ClusterSecret;
-use crate::group::{Answer, Group, Operation};
+use crate::group::{Answer, Group};
 use crate::keyspace::Pin;
 use crate::keyspace::dump::{Extent, Parts};
 use crate::metrics::{Counter, Histogram, Registry};
@@ -86,7 +86,7 @@ impl ClerkMetrics {
 
 impl Node {
     /// Executes requests from the peer port, and counts them unless the node of their client has.
-    fn counted<T: Operation>(
+    fn counted<T: Routed>(
         &self,
         batch: &[T],
         forwarding: Forwarding,
@@ -105,8 +105,7 @@ impl Node {
         };
         let failures = answers.iter().filter_map(|it| it.as_ref().err()).filter(|error| !is_detour(error));
         errors.add(failures.count() as u64);
-        let refused = batch.iter().take(answers.len()).filter(|it| it.route() == Route::Refused);
-        refused.for_each(|_| self.cross_slot.increment());
+        batch.iter().take(answers.len()).for_each(|operation| operation.note_hazard(&self.hazards));
         answers
     }
 

@@ -85,13 +85,13 @@ impl Spec {
         self.keys_of(words).chain(inner.unwrap_or_default())
     }
 
-    /// Whether no request of this row names several keys.
-    pub(crate) fn has_one_key_at_most(&self) -> bool {
+    /// Whether each request of this row has exactly one key.
+    pub(crate) fn has_one_key(&self) -> bool {
         match self.key_specs[..] {
             [KeySpec { places: Places::Range { first, last, .. }, .. }] => {
                 first as isize == last && self.inner.is_none()
             }
-            _ => self.key_specs.is_empty(),
+            _ => false,
         }
     }
 

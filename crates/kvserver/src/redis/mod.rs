@@ -17,6 +17,7 @@ pub(crate) mod blocking;
 mod catalog;
 mod collections;
 pub(crate) mod give_back;
+mod hazards;
 mod key_specs;
 #[cfg(test)]
 mod manual;
@@ -73,6 +74,7 @@ pub(crate) use catalog::{MAX_ROWS, command, commands, find, rows};
 pub(crate) use connection::{Client, Local};
 pub(crate) use evaluated::keep_scripts;
 pub(crate) use functions::NOT_FOUND as NO_LIBRARY;
+pub(crate) use hazards::{Hazard, Hazards, Reach};
 pub(crate) use number::parse_integer;
 pub(crate) use programs::{Needs, choose, name_of, name_of_program, needs, only_reads, run, runs_scripts};
 pub(crate) use routes::{CROSS_SLOT, Route};

@@ -84,7 +84,7 @@ impl Route {
     }
 
     /// That of two things which are executed as one.
-    fn with(self, other: Route) -> Route {
+    pub(super) fn with(self, other: Route) -> Route {
         match (self, other) {
             (Route::Any, route) | (route, Route::Any) => route,
             _ if self == other => self,
@@ -122,7 +122,13 @@ impl Spec {
             return Route::Refused;
         }
         let keys = self.all_keys_of(words).map(|(place, _)| Route::of_key(database, words.word(place)));
-        let route = keys.fold(Route::Any, Route::with);
+        let mut route = Route::Any;
+        for key in keys {
+            route = route.with(key);
+            if route == Route::Refused {
+                break;
+            }
+        }
         if self.has(CUT) && self.fits(words.count()) { route.cut() } else { route }
     }
 }

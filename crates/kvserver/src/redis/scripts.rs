@@ -12,7 +12,7 @@ use crate::command::inline::split_line;
 use crate::command::stop::{OUT_OF_MEMORY, Stop};
 use crate::keyspace::reserved::{self, EVALUATED, SCRIPT};
 use crate::script::{self, Code, Commands, Invocation};
-use crate::slots::{FIRST_SHARD, SLOTS, slot};
+use crate::slots::FIRST_SHARD;
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -301,11 +301,7 @@ impl Calls<'_, '_> {
         if self.only_reads && spec.writes() {
             return Err("ERR Write commands are not allowed from read-only scripts.".into());
         }
-        if spec.has(ALL_SHARDS) && self.session.means_all_shards && !self.sees_all_keys(words) {
-            return Err(
-                format!("CROSSSLOT '{}' in a script would miss the keys of other shards", spec.name).into()
-            );
-        }
+        self.session.reach.update(|reach| reach.with(spec, self.database, words));
         let now = self.draft.now();
         match spec.run {
             Run::Local(Local::Time) => Ok(Reply::Array(
@@ -334,20 +330,6 @@ impl Calls<'_, '_> {
                 Ok(reply)
             }
         }
-    }
-
-    /// Whether this shard has all keys that a command such as `KEYS` means: it has all slots, or
-    /// that of the hash tag in the command's pattern.
-    fn sees_all_keys(&self, words: &[Bytes]) -> bool {
-        let Some(own) = self.draft.ownership() else { return true };
-        let has_own_tag = |pattern: &Bytes| {
-            let after = pattern.splitn(2, |byte| *byte == b'{').nth(1).unwrap_or_default();
-            let tag = &after[..after.iter().position(|byte| *byte == b'}').unwrap_or(0)];
-            !tag.is_empty()
-                && !tag.iter().any(|byte| b"*?[\\".contains(byte))
-                && own.slots.contains(slot(pattern))
-        };
-        own.slots.len() == usize::from(SLOTS) || words.iter().any(has_own_tag)
     }
 
     /// As in Redis, a script whose first change needs no memory may go on beyond `max_memory`. So a

@@ -3,7 +3,7 @@
 //! The function of a command gets only the draft and its words. So the group puts the session into
 //! the thread that executes the program, where `EVAL` and its relatives find it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::monitor::Monitors;
-use super::{Draft, Result, Spec};
+use super::{Draft, Hazard, Reach, Result, Spec};
 use crate::command::stop::Stop;
 use crate::script::{self, Patience};
 
@@ -45,8 +45,7 @@ pub(crate) struct Session {
     pub(crate) patience: Patience,
     /// Whether all nodes understand the keys of functions.
     pub(crate) keeps: bool,
-    /// See [`Origin`](crate::command::Origin).
-    pub(crate) means_all_shards: bool,
+    pub(crate) reach: Cell<Reach>,
     pub(crate) surroundings: Arc<Surroundings>,
     /// The rights of the client's user; `None` if it may do everything.
     pub(crate) rights: Option<FindPermit>,
@@ -62,6 +61,8 @@ pub(crate) struct Notes {
     pub(crate) has_missed: bool,
     /// Why a script was stopped. The program then counts as not executed.
     pub(crate) stop: Option<Stop>,
+    /// What shards would do to the scripts.
+    pub(crate) hazard: Option<Hazard>,
 }
 
 thread_local! {
@@ -81,7 +82,10 @@ impl Session {
         SESSION.set(Some(Rc::clone(&session)));
         script::begin_program();
         let result = body();
-        (result, Notes { stop: script::stopped(), ..session.notes.take() })
+        (
+            result,
+            Notes { stop: script::stopped(), hazard: session.reach.get().hazard(), ..session.notes.take() },
+        )
     }
 
     /// Adds a text to [`Notes::texts`].

@@ -52,6 +52,15 @@ pub(crate) fn first_pattern(words: &dyn AsWords) -> Option<usize> {
     values(words, &["by", "get"]).find(|place| words.word(*place).contains(&b'*'))
 }
 
+/// Whether a pattern may name a key of another slot. A hash tag before its star rules that out.
+pub(super) fn has_foreign_pattern(words: &dyn AsWords) -> bool {
+    let mut patterns = values(words, &["get"]).chain(values(words, &["by"]).last()).map(|it| words.word(it));
+    patterns.any(|pattern| {
+        let Some(star) = pattern.iter().position(|byte| *byte == b'*') else { return false };
+        [b"0", b"1"].iter().any(|it| slot(&[&pattern[..star], *it].concat()) != slot(words.word(1)))
+    })
+}
+
 /// What a pattern such as `weight_*` or `user_*->name` stands for.
 fn look_up(draft: &Draft<'_>, pattern: &[u8], element: &[u8]) -> Option<Bytes> {
     if pattern == b"#" {
@@ -120,14 +129,7 @@ fn result<'a>(
             _ => return Err(SYNTAX),
         }
     }
-    // A hash tag before the star decides the slot of all keys that a pattern names.
-    let is_local = |pattern: &[u8]| match pattern.iter().position(|byte| *byte == b'*') {
-        Some(star) => {
-            [b"0", b"1"].iter().all(|it| slot(&[&pattern[..star], *it].concat()) == slot(words.get(1)))
-        }
-        None => true,
-    };
-    if draft.ownership().is_some() && !shown.iter().copied().chain(by).all(is_local) {
+    if draft.ownership().is_some() && has_foreign_pattern(&words.0) {
         return Err("ERR with shards, a pattern of SORT needs the hash tag of the key before its *".into());
     }
     let collection = match draft.get(words.get(1)).map(|item| item.value) {

@@ -9,6 +9,7 @@ use crate::budget::Budget;
 use crate::command::{KvError, Program, ReadMode};
 use crate::group::Sockets;
 use crate::keyspace::notices::{Notice, Notices};
+use crate::redis::Hazards;
 use crate::shards::Port;
 use crate::slots::{Lineup, Routes, ShardId, Slots};
 use crate::stream::Stream;
@@ -88,6 +89,8 @@ pub(crate) trait Link: Send + Sync {
 
     /// `None` in a cluster without shards.
     fn routes(&self) -> Option<Arc<Routes>>;
+
+    fn hazards(&self) -> &Hazards;
 
     fn cluster_port_offset(&self) -> u16;
 

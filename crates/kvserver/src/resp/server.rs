@@ -236,7 +236,6 @@ pub(super) struct Metrics {
     /// Nanoseconds that the node took for them, by the `id` of the command.
     pub(super) times: Vec<Arc<Counter>>,
     pub(super) unknown: Arc<Counter>,
-    pub(super) cross_slot: Arc<Counter>,
     pub(super) protocol_errors: Arc<Counter>,
     pub(super) duration: Arc<Histogram>,
     /// Reads that have found a key, and those that have found none.
@@ -293,7 +292,6 @@ impl Metrics {
             requests: redis::commands().map(|spec| requests(spec.name)).collect(),
             times: redis::commands().map(|spec| times(spec.name)).collect(),
             unknown: requests("unknown"),
-            cross_slot: crate::shards::cross_slot_counter(registry),
             protocol_errors: registry.counter(
                 "kv_protocol_errors_total",
                 "Connections of Redis clients that were closed because they broke the protocol.",

@@ -34,7 +34,7 @@ use crate::group::{Answer, Group, Terms};
 use crate::keyspace::RESERVED_DATABASE;
 use crate::slots::{Move, Routes, ShardId};
 pub(crate) use driver::record;
-pub(crate) use router::{Backoff, Port, cross_slot_counter};
+pub(crate) use router::{Backoff, Port};
 pub(crate) use shared::{KnownScripts, copy_between};
 
 /// Time for one command between shards, with its retries. It covers an election.

@@ -4,7 +4,6 @@
 //! Different shards work at the same time. A program is sent again only after [`Elsewhere`].
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
@@ -13,7 +12,6 @@ use super::{Shards, at_once};
 use crate::command::program::MAX_PROGRAMS;
 use crate::command::{KvError, Program, Refusal, Reply};
 use crate::group::{Answer, Operation, Terms};
-use crate::metrics::{Counter, Registry};
 use crate::redis::{CROSS_SLOT, Route};
 use crate::slots::{Elsewhere, Routes, ShardId};
 
@@ -29,12 +27,6 @@ pub(crate) enum Port {
     Plain,
     /// The node answers for its own shard, and with [`Elsewhere`] for the slots of others.
     Cluster,
-}
-
-/// Counts what has [`Route::Refused`], on all ports and also in a cluster without shards.
-pub(crate) fn cross_slot_counter(registry: &Registry) -> Arc<Counter> {
-    let help = "Commands and transactions that get CROSSSLOT in a cluster with shards, or would get it.";
-    registry.counter("kv_cross_slot_commands_total", help, &[])
 }
 
 /// Pauses that grow, until a deadline.

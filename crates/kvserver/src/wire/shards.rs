@@ -48,6 +48,8 @@ pub(crate) struct Description {
     pub(crate) keys: u64,
     pub(crate) used_memory: u64,
     pub(crate) max_memory: u64,
+    /// Before it is a shard: what this node has [counted](crate::redis::Hazards::summary).
+    pub(crate) hazards: Option<Vec<(String, u64)>>,
     /// `None` if it is no shard.
     pub(crate) ownership: Option<Ownership>,
 }

@@ -98,6 +98,7 @@ impl Node {
         Description {
             name: self.config.settings.cluster.clone(),
             port_offset: self.config.settings.later().cluster_port_offset,
+            hazards: self.group.store.routes().is_none().then(|| self.hazards.summary()),
             has_password: self.has_conf_password(),
             used_memory: self.group.store.view().memory_bytes(),
             max_memory: self.group.memory_limit(),

@@ -1,5 +1,6 @@
 //! What operators ask of the shards, and the report that they see. A wish only sets a goal.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fiber_rpc::{Code, Status};
@@ -8,7 +9,7 @@ use super::joining::Candidate;
 use crate::command::since::SHARDS_SINCE;
 use crate::command::{Program, Reply, random};
 use crate::node::Node;
-use crate::shards::{command, terms_until, word};
+use crate::shards::{at_once, command, terms_until, word};
 use crate::slots::{self, BreachKind, FIRST_SHARD, Map, Routes, ShardId, Standing, Wish};
 use crate::wire::shards::{Description, Listed, Progress, Report};
 
@@ -99,8 +100,12 @@ impl Node {
                 Wish::Enable if !self.group.understands(SHARDS_SINCE) => {
                     Err(Status::invalid_argument(self.group.refusal_for_version(SHARDS_SINCE).to_string()))
                 }
-                Wish::Enable if dry_run => Ok(self.report_on(&self.first_map(), true)),
-                Wish::Enable => self.enable(),
+                Wish::Enable => {
+                    let warnings = self.hazards_of_members();
+                    let report =
+                        if dry_run { self.report_on(&self.first_map(), true) } else { self.enable()? };
+                    Ok(Report { warnings, ..report })
+                }
                 _ => {
                     Err(Status::invalid_argument("the cluster has no shards: begin with kvctl shard enable"))
                 }
@@ -182,6 +187,25 @@ impl Node {
             .map_err(unavailable)?;
         }
         Ok(wanted.unwrap_or(map))
+    }
+
+    /// What the members have [counted](crate::redis::Hazards) since their starts, as warnings.
+    fn hazards_of_members(&self) -> Vec<String> {
+        let places = self.description().places();
+        let ask = |place| self.describe_nodes(std::slice::from_ref(place), |_| true).ok()?.hazards;
+        let mut totals = BTreeMap::<String, u64>::new();
+        let mut missing = Vec::new();
+        for (place, counts) in places.iter().zip(at_once(&places, ask)) {
+            match counts {
+                Some(counts) => {
+                    counts.into_iter().for_each(|(what, count)| *totals.entry(what).or_default() += count)
+                }
+                None => missing.push(format!(
+                    "the requests at {place} are not checked: it does not answer, or runs 0.3.0"
+                )),
+            }
+        }
+        totals.into_iter().map(|(what, count)| format!("{what} ({count} so far)")).chain(missing).collect()
     }
 
     fn enable(&self) -> Result<Report, Status> {

@@ -16,7 +16,7 @@ use crate::command::{KvError, Program, ReadMode, Reply};
 use crate::legacy;
 use crate::redis::monitor::Line;
 use crate::redis::spec::{BLOCKING, CUT, LOOKUP, NOT_QUEUED};
-use crate::redis::{self, Local, Route, Run, Spec, blocking};
+use crate::redis::{self, Local, Run, Spec, blocking};
 use crate::resp::Sender;
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::encode::{Output, Version};
@@ -308,7 +308,9 @@ impl Serving<'_> {
             self.session.watched.fail();
             return Ok(());
         }
-        match self.run_one(Program::Single(local::call(database, words))) {
+        let program = Program::Single(local::call(database, words));
+        self.note_hazard(&program);
+        match self.run_one(program) {
             Ok(Reply::Array(revisions)) => {
                 for (key, revision) in words.tail(1).zip(revisions) {
                     if let Reply::Integer(revision) = revision {
@@ -415,19 +417,17 @@ impl Serving<'_> {
         let error = match spec.run {
             Run::Read(_) | Run::Write(_) => {
                 self.session.note_reads(self.door, self.connection.id, spec, words);
-                let call = local::call(database, words);
-                if !spec.has_one_key_at_most()
-                    && !spec.has(CUT)
-                    && spec.route(database, &words) == Route::Refused
-                {
-                    self.door.metrics.cross_slot.increment();
+                let program = Program::Single(local::call(database, words));
+                let has_one_key = spec.has_one_key() || (spec.has(CUT) && words.len() == 2);
+                if !has_one_key {
+                    self.note_hazard(&program);
                 }
-                if let Some(patience) =
-                    spec.has(BLOCKING).then(|| blocking::patience(spec, &call.words)).flatten()
+                if spec.has(BLOCKING)
+                    && let Some(patience) = blocking::patience(spec, &program.calls()[0].words)
                 {
                     return Next::Block(spec, patience);
                 }
-                planned.programs.push(self.session.login.limit(Program::Single(call)));
+                planned.programs.push(self.session.login.limit(program));
                 planned.steps.push(step(None));
                 return Next::Request;
             }
@@ -449,9 +449,7 @@ impl Serving<'_> {
                     Ok(Taken { program, parts, mut shown, charge }) => {
                         planned.charges.push(charge);
                         let is_watched = !program.watched().is_empty();
-                        if Route::of(&program, self.port() == Port::Plain) == Route::Refused {
-                            self.door.metrics.cross_slot.increment();
-                        }
+                        self.note_hazard(&program);
                         planned.programs.push(program);
                         // If it is not executed, the connection returns to the database before. A
                         // monitoring client is shown its own commands behind the reply.
@@ -472,6 +470,12 @@ impl Serving<'_> {
         self.door.latencies.count_call(spec, Duration::ZERO, true);
         planned.reply(&mut self.output, |out| out.error(error));
         Next::Request
+    }
+
+    fn note_hazard(&self, program: &Program) {
+        if let Some(link) = &self.door.link {
+            link.hazards().note_program(program, self.port() == Port::Plain);
+        }
     }
 
     /// Shows a command to the monitoring clients. If this is one of them, its own reply comes

@@ -57,20 +57,3 @@ fn a_client_id_names_nobody_at_another_node() {
         assert_eq!(machines[0].connect().call(&format!("CLIENT KILL ID {id}")), Value::Integer(1));
     });
 }
-
-#[test]
-fn a_script_of_the_plain_port_never_takes_one_shard_for_all() {
-    scenario(Layout { shards: 2, ..Layout::default() }, |cluster| {
-        let mut client = cluster.followers(0)[0].connect();
-        client.call("MSET a 1 b 1 {a}x 1");
-        let mut run =
-            |command: &str| client.call(&format!("EVAL return(redis.call(unpack(ARGV))) 1 a {command}"));
-        assert_eq!(run("DBSIZE"), Value::Integer(3), "shard 0 has all slots");
-        cluster.move_slot("a", 1).unwrap();
-        cluster.await_moves();
-        for command in ["KEYS *", "KEYS {b}*", "SCAN 0", "DBSIZE", "FLUSHDB"] {
-            assert_eq!(run(command).error_code(), Some("CROSSSLOT"), "{command}");
-        }
-        assert_eq!(run("KEYS {a}*").texts(), ["{a}x"]);
-    });
-}

@@ -94,7 +94,7 @@ fn arguments_by_key_specs(row: &[Value]) -> String {
         if begin[1].text() == "index" {
             let place = begin[3].items()[1].number() + usize::from(find[1].text() == "keynum");
             let more = if let Value::Integer(last @ 1..) = find[3].items()[1] { last as usize } else { 0 };
-            words[place..=place + more].fill("KEY");
+            words.iter_mut().skip(place).take(1 + more).for_each(|word| *word = "KEY");
         }
     }
     words[row[0].text().split('|').count()..].join(" ")
@@ -117,24 +117,26 @@ fn every_command_is_answered_at_once_with_each_other_shard_down() {
             }
             assert!(is_unavailable(&nodes[own].connect().call(&format!("GET {}", KEYS[dead]))));
             time::sleep(Duration::from_secs(1));
+            let mut faults = Vec::new();
             for row in &rows {
                 let name = row[0].text();
-                let is_refused = |port, shard: usize| {
+                for (port, shard) in [(RESP_PORT, other), (CLUSTER_PORT, own), (RESP_PORT, dead)] {
+                    let request = request_for(row, KEYS[shard]);
+                    if shard == dead && (!request.contains(KEYS[dead]) || row[2].texts().contains(&"pubsub"))
+                    {
+                        continue;
+                    }
+                    let needs_dead = shard == dead || (port == RESP_PORT && NEED_ALL_KEYS.contains(&name));
                     let mut client = Client::connect_to(&nodes[own], port).unwrap();
-                    is_unavailable(&call_within(AT_ONCE, &mut client, &request_for(row, KEYS[shard])))
-                };
-                let refused = [is_refused(RESP_PORT, other), is_refused(CLUSTER_PORT, own)];
-                if !CHANGE_SHARED.contains(&name) {
-                    assert_eq!(
-                        refused,
-                        [NEED_ALL_KEYS.contains(&name), false],
-                        "{name} without shard {dead}"
-                    );
-                }
-                if request_for(row, KEYS[dead]).contains(KEYS[dead]) && !row[2].texts().contains(&"pubsub") {
-                    assert!(is_refused(RESP_PORT, dead), "{name} for shard {dead}");
+                    client.send(&request);
+                    match client.receive(AT_ONCE) {
+                        Ok(reply)
+                            if is_unavailable(&reply) == needs_dead || CHANGE_SHARED.contains(&name) => {}
+                        reply => faults.push(format!("without shard {dead}, {request} at {port}: {reply:?}")),
+                    }
                 }
             }
+            assert!(faults.is_empty(), "{faults:#?}");
             cluster.clerk(own).put(KEYS[other], "1").unwrap();
             cluster.boot(&nodes[dead]);
             cluster.await_health();

@@ -6,6 +6,7 @@ mod differences;
 mod greedy;
 mod memory;
 mod owners;
+mod hazards;
 mod isolation;
 mod scripts;
 mod subscribers;
