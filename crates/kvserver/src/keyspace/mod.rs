@@ -53,6 +53,7 @@ pub(crate) mod changes;
 
 pub(crate) mod sessions;
 
+pub(crate) mod interest;
 pub(crate) mod notices;
 
 pub(crate) mod receipts;

@@ -12,7 +12,7 @@ use fiber_runtime::sync::{Notify, Spin};
 
 use super::relay::Relay;
 use crate::budget::{Budget, Charge, Part};
-use crate::command::events::Message;
+use crate::command::events::{Events, Message};
 
 #[derive(Clone, Debug)]
 pub(crate) enum Notice {
@@ -40,6 +40,20 @@ pub(crate) enum Notice {
     Flushed,
     /// Notices are missing, because a snapshot has replaced their entries or they were too many.
     Gap,
+}
+
+impl Notice {
+    /// The keyspace notifications of [`Notice::Expired`], if these `events` are on.
+    pub(crate) fn expiry_messages(&self, events: Events) -> Vec<Message> {
+        let Notice::Expired { database, ref key, has_fields, is_gone } = *self else { return Vec::new() };
+        let all = [
+            (!has_fields, b'x', "expired"),
+            (has_fields, b'h', "hexpired"),
+            (has_fields && is_gone, b'g', "del"),
+        ];
+        let happened = all.into_iter().filter(|(has_happened, ..)| *has_happened);
+        happened.flat_map(|(_, class, event)| events.messages(class, event, database, key)).collect()
+    }
 }
 
 /// A queue with one writer and one reader. All atomics are SeqCst: a client announces its interest

@@ -1,17 +1,21 @@
 //! `Relay`: the latest [notices](super::notices) of a shard, for the clients of other shards'
 //! nodes. Each node of the shard keeps them, so a reader goes on at another one after a failover.
+//! A reader gets only the notices that its own clients [need](super::interest).
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fiber_runtime::sync::{Notify, Spin};
+use fiber_runtime::sync::{Mutex, Notify, Spin};
 use fiber_runtime::time;
 
+use super::interest::Filter;
 use super::notices::Notice;
+use super::receipts::Receipts;
 use crate::command::codec::{DecodeError, Reader, put_bytes, put_varint};
-use crate::command::events::Message;
+use crate::command::events::{Events, Message};
 use crate::tunable::Tunable;
 
 /// Most bytes that are kept. A reader that lags more gets [`Notice::Gap`].
@@ -23,8 +27,43 @@ const ANSWER_BYTES: Tunable = Tunable::new(1 << 20, &[1 << 20, 128]);
 /// Changed keys are noted for so long after a reader has asked for them.
 const CHANGES_TIME: Duration = Duration::from_secs(5);
 
+/// Other fibers of the worker get their turn after about so many notices.
+const TURN_NOTICES: usize = 64;
+
+/// A filter is dropped when its reader has not asked for so long.
+const FILTER_TIME: Duration = Duration::from_secs(10);
+
+/// Most filters. Further readers get all messages.
+const MAX_FILTERS: usize = 1024;
+
+/// What a reader asks for.
+pub(crate) struct Question {
+    /// The last entry that it has the notices of.
+    pub(crate) after: u64,
+    pub(crate) wants_changes: bool,
+    /// The first ticket of its blocked clients, which names it. 0 from a node of 0.3.0.
+    pub(crate) reader: u64,
+    /// The update for its [`Filter`].
+    pub(crate) interest: Bytes,
+}
+
+#[derive(Default)]
+pub(crate) struct Answer {
+    /// See [`decode`].
+    pub(crate) notices: Vec<u8>,
+    /// The last entry that they cover.
+    pub(crate) until: u64,
+    /// That of the filter which has chosen the messages. `None` if none is left out.
+    pub(crate) version: Option<u64>,
+}
+
+/// A filter, and when its reader has last asked.
+type Used = (Arc<Mutex<Filter>>, Instant);
+
 #[derive(Debug, Default)]
 pub(crate) struct Relay {
+    /// By reader.
+    filters: Spin<BTreeMap<u64, Used>>,
     kept: Spin<Kept>,
     news: Notify,
     /// Relaxed: the state machine changes it, between two entries.
@@ -34,7 +73,7 @@ pub(crate) struct Relay {
 #[derive(Debug, Default)]
 struct Kept {
     /// Encoded, each with the index of its entry.
-    notices: VecDeque<(u64, Box<[u8]>)>,
+    notices: VecDeque<(u64, Bytes)>,
     bytes: usize,
     /// It has all notices of the entries after the first one, up to the second one.
     lost: u64,
@@ -80,49 +119,113 @@ impl Relay {
         );
     }
 
-    /// Returns the encoded notices of the entries after `after`, and the last entry that they
-    /// cover. Waits until `deadline` if there are none.
-    pub(crate) fn read(&self, after: u64, wants_changes: bool, deadline: Instant) -> (Vec<u8>, u64) {
+    /// The last entry whose notices it has.
+    pub(crate) fn published(&self) -> u64 {
+        self.kept.lock(|kept| kept.published)
+    }
+
+    /// Returns the next notices for a reader. Waits until `deadline` if there are none.
+    pub(crate) fn read(&self, question: &Question, deadline: Instant) -> Answer {
+        let filter = self.filter_of(question.reader);
+        let version = filter.as_ref().and_then(|filter| filter.lock().apply(question.interest.clone()));
+        let filter = filter.filter(|_| version.is_some());
+        let mut answer = Answer { notices: Vec::new(), until: question.after, version };
+        // A busy shard must not hold back what the answer has.
+        let mut goal = self.published();
         loop {
             let news = self.news.notified();
-            let answer = self.kept.lock(|kept| kept.read(after, wants_changes));
-            if !answer.0.is_empty() || time::now() >= deadline {
+            let filter = filter.as_ref().map(|filter| filter.lock());
+            if filter.as_ref().map(|filter| filter.version()) != version {
+                // A later question of this reader has changed it.
                 return answer;
             }
-            news.wait_until(deadline);
+            if answer.notices.is_empty() && time::now() < deadline {
+                goal = self.published();
+            }
+            let (notices, until) = self.kept.lock(|kept| kept.read(answer.until, question.wants_changes));
+            for (index, notice) in notices.iter().filter(|(_, it)| question.needs(it, filter.as_deref())) {
+                put_varint(&mut answer.notices, *index);
+                answer.notices.extend_from_slice(notice);
+            }
+            answer.until = until;
+            drop(filter);
+            if until < goal && answer.notices.len() < ANSWER_BYTES.get() / 2 {
+                fiber_runtime::yield_now();
+            } else if answer.notices.is_empty() && time::now() < deadline {
+                if until >= self.published() {
+                    news.wait_until(deadline);
+                }
+            } else {
+                return answer;
+            }
+        }
+    }
+
+    /// Drops the filters that no reader uses.
+    pub(crate) fn forget_readers(&self) {
+        let now = time::now();
+        let is_unused = |_: &u64, (_, asked): &mut Used| now > *asked + FILTER_TIME;
+        drop(self.filters.lock(|all| all.extract_if(.., is_unused).collect::<Vec<_>>()));
+    }
+
+    fn filter_of(&self, reader: u64) -> Option<Arc<Mutex<Filter>>> {
+        let now = time::now();
+        self.filters.lock(|all| {
+            if all.len() >= MAX_FILTERS && !all.contains_key(&reader) {
+                return None;
+            }
+            let (filter, asked) = all.entry(reader).or_insert_with(|| (Arc::default(), now));
+            *asked = now;
+            Some(Arc::clone(filter))
+        })
+    }
+}
+
+impl Question {
+    fn needs(&self, encoded: &Bytes, filter: Option<&Filter>) -> bool {
+        let passes = |message: &Message| filter.is_none_or(|filter| filter.passes(message));
+        match take(&mut Reader::new(encoded.clone()), |author| author).ok().flatten() {
+            _ if self.reader == 0 => true,
+            Some(Notice::Message(message)) => passes(&message),
+            // The reader decides which events are on.
+            Some(expired @ Notice::Expired { .. }) => {
+                expired.expiry_messages(Events(u16::MAX)).iter().any(passes)
+            }
+            Some(Notice::Served { ticket, .. }) => Receipts::has_issued(self.reader, ticket),
+            Some(Notice::Changed { .. } | Notice::Flushed) => self.wants_changes,
+            Some(Notice::Gap) | None => true,
         }
     }
 }
 
 impl Kept {
-    fn read(&mut self, after: u64, wants_changes: bool) -> (Vec<u8>, u64) {
-        let (mut out, mut last) = (Vec::new(), after);
-        let add = |out: &mut Vec<u8>, index: u64, notice: &[u8]| {
-            put_varint(out, index);
-            out.extend_from_slice(notice);
-        };
+    /// Returns the notices of some entries after `after`, and the last entry that they cover.
+    fn read(&mut self, after: u64, wants_changes: bool) -> (Vec<(u64, Bytes)>, u64) {
         self.asked = wants_changes.then(time::now).or(self.asked);
         if after < self.lost {
-            add(&mut out, self.published, &encode(&Notice::Gap, |_| 0));
-            return (out, self.published);
+            return (vec![(self.published, encode(&Notice::Gap, |_| 0))], self.published);
         }
+        let mut found = Vec::new();
         if wants_changes && after < self.changes_after.unwrap_or(self.published) {
-            add(&mut out, after + 1, &encode(&Notice::Flushed, |_| 0));
+            found.push((after + 1, encode(&Notice::Flushed, |_| 0)));
         }
+        let mut last = after;
+        let mut bytes = 0;
         for (index, notice) in
             self.notices.range(self.notices.partition_point(|(index, _)| *index <= after)..)
         {
-            if out.len() >= ANSWER_BYTES.get() && *index > last {
-                return (out, last);
+            if (found.len() >= TURN_NOTICES || bytes >= ANSWER_BYTES.get() / 2) && *index > last {
+                return (found, last);
             }
-            add(&mut out, *index, notice);
+            found.push((*index, notice.clone()));
+            bytes += notice.len();
             last = *index;
         }
-        (out, self.published.max(after))
+        (found, self.published.max(after))
     }
 }
 
-fn encode(notice: &Notice, author: impl Fn(u64) -> u64) -> Box<[u8]> {
+fn encode(notice: &Notice, author: impl Fn(u64) -> u64) -> Bytes {
     let (tag, number, parts): (u8, u64, [&[u8]; 2]) = match notice {
         Notice::Message(it) => (1, u64::from(it.is_sharded), [&it.channel, &it.payload]),
         Notice::Served { ticket, reply } => (2, *ticket, [reply, &[]]),
@@ -136,7 +239,7 @@ fn encode(notice: &Notice, author: impl Fn(u64) -> u64) -> Box<[u8]> {
     let mut out = vec![tag];
     put_varint(&mut out, number);
     parts.into_iter().for_each(|part| put_bytes(&mut out, part));
-    out.into()
+    out.into_boxed_slice().into()
 }
 
 /// Reads an answer of [`Relay::read`]. `connection` is the reverse of `author`. Notices that only
@@ -147,23 +250,30 @@ pub(crate) fn decode(
 ) -> Result<Vec<(u64, Notice)>, DecodeError> {
     let (mut reader, mut notices) = (Reader::new(bytes), Vec::new());
     while reader.remaining() > 0 {
-        let (index, tag, number) = (reader.varint()?, reader.byte()?, reader.varint()?);
-        let (key, payload) = (reader.bytes("notice", usize::MAX)?, reader.bytes("notice", usize::MAX)?);
-        let notice = match tag {
-            1 => Notice::Message(Message { is_sharded: number == 1, channel: key, payload }),
-            2 => Notice::Served { ticket: number, reply: key },
-            3 => Notice::Expired {
-                database: (number >> 2) as u8,
-                key,
-                has_fields: number & 2 != 0,
-                is_gone: number & 1 != 0,
-            },
-            4 => Notice::Changed { key, author: connection(number) },
-            5 => Notice::Flushed,
-            6 => Notice::Gap,
-            _ => continue,
-        };
-        notices.push((index, notice));
+        let index = reader.varint()?;
+        notices.extend(take(&mut reader, &connection)?.map(|notice| (index, notice)));
     }
     Ok(notices)
+}
+
+/// Reads what [`encode`] has written.
+fn take(reader: &mut Reader, connection: impl Fn(u64) -> u64) -> Result<Option<Notice>, DecodeError> {
+    let tag = reader.byte()?;
+    let number = reader.varint()?;
+    let key = reader.bytes("notice", usize::MAX)?;
+    let payload = reader.bytes("notice", usize::MAX)?;
+    Ok(Some(match tag {
+        1 => Notice::Message(Message { is_sharded: number == 1, channel: key, payload }),
+        2 => Notice::Served { ticket: number, reply: key },
+        3 => Notice::Expired {
+            database: (number >> 2) as u8,
+            key,
+            has_fields: number & 2 != 0,
+            is_gone: number & 1 != 0,
+        },
+        4 => Notice::Changed { key, author: connection(number) },
+        5 => Notice::Flushed,
+        6 => Notice::Gap,
+        _ => return Ok(None),
+    }))
 }

@@ -18,7 +18,7 @@ use crate::shards::{Host as _, Shards, terms_until};
 use crate::slots::{Lineup, Routes, ShardId, Slots};
 use crate::stream::Stream;
 use crate::wire::programs::ProgramAnswer;
-use crate::wire::proto::NoticesRequest;
+use crate::wire::proto::{RelayRequest, RelayResponse};
 use crate::wire::shards::Description;
 
 impl Link for Node {
@@ -168,9 +168,9 @@ impl Link for Node {
     fn relayed(
         &self,
         shard: ShardId,
-        request: &NoticesRequest,
+        request: &RelayRequest,
         deadline: Instant,
-    ) -> Result<(Vec<(u64, Notice)>, u64), KvError> {
+    ) -> Result<(Vec<(u64, Notice)>, RelayResponse), KvError> {
         self.remote_notices(shard, request, deadline)
     }
 

@@ -44,7 +44,7 @@ use crate::service::login::LoginService;
 use crate::slots::Permit;
 use crate::traces::Traces;
 use crate::tunable::Tunable;
-use crate::wire::proto::{KvClockServer, KvOwnersServer, KvShardsServer};
+use crate::wire::proto::{KvClockServer, KvOwnersServer, KvRelayServer, KvShardsServer};
 use crate::{http, resp};
 
 /// What a frame with one entry takes beside it, at most.
@@ -154,6 +154,7 @@ pub(super) fn start_on(
         .service(KvService::health(Arc::clone(&node)))
         .service(KvService::backups(Arc::clone(&node)))
         .service(KvOwnersServer::new(ShardsService(Arc::clone(&node))))
+        .service(KvRelayServer::new(ShardsService(Arc::clone(&node))))
         .service(KvShardsServer::new(ShardsService(Arc::clone(&node))))
         .service(KvService::watches(Arc::clone(&node)))
         .workers(crate::runtime::client_workers())

@@ -37,6 +37,8 @@ pub(super) struct Blocked {
     pub(super) sockets: Arc<Sockets>,
     /// It begins at random, so the tickets of all nodes and all their starts differ.
     next: AtomicU64,
+    /// Other shards tell the tickets of this process by it. It is not 0.
+    pub(super) first_ticket: u64,
     /// Clients that the leader has confirmed as blocked, and those that `CLIENT PAUSE` holds.
     pub(super) count: AtomicUsize,
     /// Orphans that have no fiber yet. A connection whose fiber is cancelled starts none.
@@ -77,10 +79,12 @@ impl Mailbox {
 
 impl Default for Blocked {
     fn default() -> Blocked {
+        let first_ticket = (random::any() >> 2) + 1;
         Blocked {
             mailboxes: Spin::default(),
             sockets: Arc::default(),
-            next: AtomicU64::new(random::any() >> 2),
+            first_ticket,
+            next: AtomicU64::new(first_ticket),
             count: AtomicUsize::new(0),
             orphans: Spin::new(Some(Vec::new())),
             has_orphans: Notify::new(),

@@ -72,19 +72,11 @@ impl Door {
             match notice {
                 Notice::Message(message) => self.subscriptions.deliver((lease.shard, index), &message),
                 Notice::Served { ticket, reply } => self.blocked.deliver(ticket, index, reply),
-                Notice::Expired { database, key, has_fields, is_gone } => {
+                Notice::Expired { .. } => {
                     let events = *events.get_or_insert_with(|| {
                         Events(self.backend.setting(EVENTS_SETTING).unwrap_or(0) as u16)
                     });
-                    let all = [
-                        (!has_fields, b'x', "expired"),
-                        (has_fields, b'h', "hexpired"),
-                        (has_fields && is_gone, b'g', "del"),
-                    ];
-                    let messages = all
-                        .into_iter()
-                        .filter(|it| it.0)
-                        .flat_map(|(_, class, event)| events.messages(class, event, database, &key));
+                    let messages = notice.expiry_messages(events).into_iter();
                     messages.for_each(|message| self.subscriptions.deliver((lease.shard, index), &message));
                 }
                 Notice::Changed { key, author } => {

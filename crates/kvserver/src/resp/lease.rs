@@ -14,6 +14,7 @@ use fiber_runtime::{FiberBuilder, time};
 use raft_core::core::NodeId;
 
 use super::Link;
+use super::relay::Relayed;
 use super::server::Door;
 use crate::command::{Call, KvError, Program, Refusal, Reply};
 use crate::redis::blocking::presence;
@@ -61,6 +62,7 @@ pub(super) struct Lease {
     pub(super) waiters: AtomicUsize,
     /// In another shard: the last entry whose notices are delivered, from the first lease on.
     pub(super) delivered: Mutex<Option<u64>>,
+    pub(super) relayed: Spin<Relayed>,
     state: Spin<State>,
     /// Tickets whose replies this node has, and the shard still keeps.
     received: Spin<Vec<u64>>,
@@ -125,6 +127,7 @@ impl Lease {
             shard,
             waiters: AtomicUsize::new(0),
             delivered: Mutex::new(None),
+            relayed: Spin::default(),
             state: Spin::new(State::Closed),
             received: Spin::default(),
             turn: Semaphore::new(1),
@@ -393,6 +396,7 @@ impl Door {
                 return Ok(());
             }
             let mut doubt = Doubt(self, lease, Some(grant));
+            self.announce_interest(lease, deadline);
             let report = presence("renew", [grant.id, 0].map(number).into_iter().chain(changes));
             if let Reply::Integer(_) = self.tell(lease, report, deadline)? {
                 doubt.2 = None;

@@ -13,7 +13,7 @@ use crate::redis::Hazards;
 use crate::shards::Port;
 use crate::slots::{Lineup, Routes, ShardId, Slots};
 use crate::stream::Stream;
-use crate::wire::proto::NoticesRequest;
+use crate::wire::proto::{RelayRequest, RelayResponse};
 use crate::wire::shards::Description;
 
 /// No method waits unless it says so or has a deadline.
@@ -108,13 +108,13 @@ pub(crate) trait Link: Send + Sync {
     /// It forwards also with `forward=off`: a client that waits here needs the next leader.
     fn run_in(&self, shard: Option<ShardId>, program: Program, deadline: Instant) -> Answer;
 
-    /// Returns notices of another shard, and the last entry that they cover.
+    /// Returns notices of another shard, and the response that has brought them.
     fn relayed(
         &self,
         shard: ShardId,
-        request: &NoticesRequest,
+        request: &RelayRequest,
         deadline: Instant,
-    ) -> Result<(Vec<(u64, Notice)>, u64), KvError>;
+    ) -> Result<(Vec<(u64, Notice)>, RelayResponse), KvError>;
 
     /// Answers the first programs from this node's state, if they only read and it is recent
     /// enough.

@@ -1,5 +1,8 @@
 //! The notices of other shards. This node fetches them from their leaders, see
 //! [`Relay`](crate::keyspace::relay::Relay).
+//!
+//! A leader leaves out the messages without a subscriber here. So an answer that is in flight may
+//! lack those of a new subscription. Once that is confirmed or counted, such an answer is dropped.
 
 use std::time::{Duration, Instant};
 
@@ -9,10 +12,40 @@ use super::lease::{Lease, PERIOD};
 use super::server::Door;
 use crate::command::KvError;
 use crate::keyspace::notices::Notice;
-use crate::wire::proto::NoticesRequest;
+use crate::wire::proto::{RelayRequest, RelayResponse};
 
 /// How long a subscriber waits for another shard in the same data centre.
 const REMOTE_TIME: Duration = Duration::from_secs(1);
+
+/// What this node knows of the relay of another shard.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Relayed {
+    /// The ID of the log that it reads, or 0.
+    cluster: u64,
+    /// The version of this node's [interest](crate::keyspace::interest) that the leader has.
+    known: u64,
+    /// The subscriptions up to this version must miss no message.
+    promised: u64,
+}
+
+impl Relayed {
+    /// Notes a response, and returns whether it may be delivered. The interest has `version` now.
+    fn accept(&mut self, request: &RelayRequest, response: &RelayResponse, version: u64) -> bool {
+        let covered = response.interest_version.unwrap_or(version);
+        if covered < self.promised || request.cluster != self.cluster {
+            return false;
+        }
+        self.promised = covered;
+        if response.cluster == 0 {
+            // A leader of 0.3.0 has no use for the names.
+            self.known = version;
+        } else {
+            self.known = response.interest_version.unwrap_or(0);
+            self.cluster = response.cluster;
+        }
+        true
+    }
+}
 
 impl Door {
     pub(super) fn remote_timeout(&self) -> Duration {
@@ -33,14 +66,30 @@ impl Door {
     /// Delivers the next notices of another shard, and returns the last entry that is delivered.
     pub(super) fn fetch(&self, lease: &Lease, wait: Duration, deadline: Instant) -> Result<u64, KvError> {
         let Some((shard, after)) = lease.shard.zip(*lease.delivered.lock()) else { return Ok(0) };
-        let request = NoticesRequest {
+        let Relayed { cluster, known, .. } = lease.relayed.lock(|relayed| *relayed);
+        let request = RelayRequest {
             after,
             wants_changes: self.caches.clients() > 0,
             wait_ms: wait.as_millis() as u64,
+            reader: self.blocked.first_ticket,
+            interest: self.subscriptions.interest_since(known),
+            cluster,
         };
-        let (mut notices, until) = self.link()?.relayed(shard, &request, deadline)?;
-        // Another fiber may have fetched some of them meanwhile.
+        let (mut notices, response) = self.link()?.relayed(shard, &request, deadline)?;
+        let until = response.until;
         let mut delivered = lease.delivered.lock();
+        let version = self.subscriptions.interest_version();
+        let is_accepted = lease.relayed.lock(|relayed| relayed.accept(&request, &response, version));
+        if !is_accepted {
+            return Ok(delivered.unwrap_or(after));
+        }
+        if cluster != 0 && ![0, cluster].contains(&response.cluster) {
+            // The shard was recovered or replaced, so its log may have gone back.
+            *delivered = Some(until);
+            self.deliver(lease, vec![(until, Notice::Gap)]);
+            return Ok(until);
+        }
+        // Another fiber may have fetched some of them meanwhile.
         notices.retain(|(index, _)| Some(*index) > *delivered);
         if !request.wants_changes && until > after && self.caches.clients() > 0 {
             // A client has begun to cache meanwhile.
@@ -49,6 +98,16 @@ impl Door {
         self.deliver(lease, notices);
         *delivered = delivered.max(Some(until));
         Ok(delivered.unwrap_or(until))
+    }
+
+    /// Makes sure that the present subscriptions miss no later message of another shard.
+    pub(super) fn announce_interest(&self, lease: &Lease, deadline: Instant) {
+        let version = self.subscriptions.interest_version();
+        if lease.relayed.lock(|relayed| relayed.promised < version) {
+            // It takes the place of the answers that are dropped. If it fails, a later one does.
+            let _ = self.fetch(lease, Duration::ZERO, deadline);
+            lease.relayed.lock(|relayed| relayed.promised = relayed.promised.max(version));
+        }
     }
 
     /// Delivers the notices of another shard, from its first lease on.

@@ -12,6 +12,7 @@ use super::feed::Feed;
 use super::lease::number;
 use crate::command::events::{Message, Topic};
 use crate::command::glob;
+use crate::keyspace::interest::Interest;
 use crate::slots::ShardId;
 
 /// Most names, and about the most bytes of them, in one report to the leader.
@@ -30,6 +31,7 @@ struct Table {
     names: [BTreeMap<Bytes, BTreeMap<u64, Arc<Subscription>>>; Topic::ALL.len()],
     /// For each shard with a lease: those whose count its leader does not have.
     changed: BTreeMap<Option<ShardId>, BTreeSet<(Topic, Bytes)>>,
+    interest: Interest,
 }
 
 impl Table {
@@ -51,6 +53,9 @@ impl Subscriptions {
         let subscription =
             Arc::new(Subscription { feed: Arc::clone(feed), after, has_ended: AtomicBool::new(false) });
         self.0.lock(|table| {
+            if !table.names[topic as usize].contains_key(name) {
+                table.interest.note(topic, name, true);
+            }
             table.names[topic as usize]
                 .entry(name.clone())
                 .or_default()
@@ -65,6 +70,7 @@ impl Subscriptions {
             let removed = names.get_mut(name)?.remove(&connection);
             if names[name].is_empty() {
                 names.remove(name);
+                table.interest.note(topic, name, false);
             }
             table.note_change(topic, name);
             removed
@@ -84,8 +90,20 @@ impl Subscriptions {
 
     /// Whether the leader of a shard needs to know nothing.
     pub(super) fn is_idle(&self, shard: Option<ShardId>) -> bool {
-        self.0.lock(|Table { names, changed }| {
+        self.0.lock(|Table { names, changed, .. }| {
             changed.get(&shard).is_none_or(BTreeSet::is_empty) && names.iter().all(BTreeMap::is_empty)
+        })
+    }
+
+    pub(super) fn interest_version(&self) -> u64 {
+        self.0.lock(|table| table.interest.version())
+    }
+
+    /// See [`Interest::update`].
+    pub(super) fn interest_since(&self, known: u64) -> Bytes {
+        self.0.lock(|table| {
+            let names = |topic: Topic| table.names[topic as usize].keys().map(move |name| (topic, name));
+            table.interest.update(known, Topic::ALL.into_iter().flat_map(names))
         })
     }
 
@@ -96,7 +114,7 @@ impl Subscriptions {
 
     /// Makes the next reports tell all counts.
     pub(super) fn report_all(&self, shard: Option<ShardId>) {
-        self.0.lock(|Table { names, changed }| {
+        self.0.lock(|Table { names, changed, .. }| {
             changed.entry(shard).or_default().extend(
                 Topic::ALL
                     .into_iter()

@@ -6,7 +6,9 @@ use fiber_rpc::{CallError, Caller, Code, Status};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::proto::{KvShardsClient, ShardsRequest, ShardsResponse};
+use super::proto::{
+    KvRelayClient, KvShardsClient, NoticesRequest, RelayRequest, RelayResponse, ShardsRequest, ShardsResponse,
+};
 use crate::command::{Health, Member, NodeStatus};
 use crate::slots::{self, Breach, Lineup, Loss, Map, Ownership, ShardId, Slots, Wish};
 
@@ -166,4 +168,21 @@ pub(crate) fn change(
         KvShardsClient::new(caller)
             .change(&ShardsRequest { json: slots::encode(wish), dry_run }, deadline)?,
     )
+}
+
+/// A leader of 0.3.0 sends all its notices, and names no cluster.
+pub(crate) fn fetch_notices(
+    caller: impl Caller + Clone,
+    request: &RelayRequest,
+    deadline: Instant,
+) -> Result<RelayResponse, CallError> {
+    match KvRelayClient::new(caller.clone()).fetch(request, deadline) {
+        Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
+            let RelayRequest { after, wants_changes, wait_ms, .. } = *request;
+            let all = KvShardsClient::new(caller)
+                .notices(&NoticesRequest { after, wants_changes, wait_ms }, deadline)?;
+            Ok(RelayResponse { notices: all.notices, until: all.until, ..RelayResponse::default() })
+        }
+        answer => answer,
+    }
 }

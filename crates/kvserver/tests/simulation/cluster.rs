@@ -259,6 +259,14 @@ impl Cluster {
         response.map(drop).map_err(|error| format!("{change}: {error}"))
     }
 
+    pub(crate) fn map_bytes(&self) -> usize {
+        self.shards_client(0)
+            .known_map(&ShardsRequest::default(), time::now() + CALL_TIME)
+            .unwrap()
+            .json
+            .len()
+    }
+
     fn shards_client(&self, shard: usize) -> KvShardsClient<Channel> {
         KvShardsClient::new(Channel::new(pick(&self.peer_ports(shard)), ChannelConfig::lan()))
     }

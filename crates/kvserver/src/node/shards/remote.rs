@@ -19,8 +19,9 @@ use crate::node::routes::common_refusal;
 use crate::shards::Chore;
 use crate::slots::{self, ShardId};
 use crate::wire::programs::{self, Failure, Writing};
-use crate::wire::proto::{KvShardsClient, NoticesRequest, ReceiptsRequest, ShardsRequest};
+use crate::wire::proto::{KvShardsClient, ReceiptsRequest, RelayRequest, RelayResponse, ShardsRequest};
 use crate::wire::requests::Options;
+use crate::wire::shards::fetch_notices;
 
 /// Time for a chore. A node that dies meanwhile ends the call by itself.
 const CHORE_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -136,16 +137,16 @@ impl Node {
     pub(in crate::node) fn remote_notices(
         &self,
         shard: ShardId,
-        request: &NoticesRequest,
+        request: &RelayRequest,
         deadline: Instant,
-    ) -> Result<(Vec<(u64, Notice)>, u64), KvError> {
+    ) -> Result<(Vec<(u64, Notice)>, RelayResponse), KvError> {
         self.at_remote_leader(shard, deadline, |channel, _| {
-            let response = KvShardsClient::new(channel)
-                .notices(request, deadline)
-                .map_err(|_| Refusal::LeaderUnreachable)?;
-            let notices =
-                relay::decode(response.notices, |author| self.group.store.receipts.connection(author));
-            Ok((notices.map_err(|_| Refusal::LeaderUnreachable)?, response.until))
+            let response =
+                fetch_notices(channel, request, deadline).map_err(|_| Refusal::LeaderUnreachable)?;
+            let notices = relay::decode(response.notices.clone(), |author| {
+                self.group.store.receipts.connection(author)
+            });
+            Ok((notices.map_err(|_| Refusal::LeaderUnreachable)?, response))
         })
     }
 }

@@ -1,4 +1,4 @@
-//! The serving side of `KvShards`.
+//! The serving side of `KvShards` and `KvRelay`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,13 +10,14 @@ use serde::Serialize;
 use crate::command::program::encode_answers;
 use crate::command::reply::Types;
 use crate::command::{self, Backend as _, Program, ReadOutcome, Request, Response, decode_requests};
+use crate::keyspace::relay::{Answer, Question};
 use crate::node::Node;
 use crate::service::gate::audit;
 use crate::service::options;
 use crate::slots;
 use crate::wire::proto::{
-    ExecuteRequest, KvShards, NoticesRequest, NoticesResponse, ReceiptsRequest, ReceiptsResponse, ShardPage,
-    ShardsRequest, ShardsResponse,
+    ExecuteRequest, KvRelay, KvShards, NoticesRequest, NoticesResponse, ReceiptsRequest, ReceiptsResponse,
+    RelayRequest, RelayResponse, ShardPage, ShardsRequest, ShardsResponse,
 };
 
 /// The longest wait of a call.
@@ -90,12 +91,27 @@ impl KvShards for ShardsService {
     }
 
     fn notices(&self, cx: &CallContext, request: NoticesRequest) -> Result<NoticesResponse, Status> {
+        let NoticesRequest { after, wants_changes, wait_ms } = request;
+        let response =
+            self.fetch(cx, RelayRequest { after, wants_changes, wait_ms, ..RelayRequest::default() })?;
+        Ok(NoticesResponse { notices: response.notices, until: response.until })
+    }
+}
+
+impl KvRelay for ShardsService {
+    fn fetch(&self, cx: &CallContext, request: RelayRequest) -> Result<RelayResponse, Status> {
         if !self.0.group.leads() {
             return Err(Status::not_executed(Code::Unavailable, "not the leader"));
         }
         let end = deadline(cx).min(time::now() + Duration::from_millis(request.wait_ms).min(MAX_WAIT));
-        let (notices, until) =
-            self.0.group.store.notices.relay.read(request.after, request.wants_changes, end);
-        Ok(NoticesResponse { notices: notices.into(), until })
+        let relay = &self.0.group.store.notices.relay;
+        let cluster = self.0.group.replica.get().map_or(0, |replica| replica.cluster());
+        let RelayRequest { after, wants_changes, reader, interest, .. } = request;
+        let Answer { notices, until, version } = if [0, cluster].contains(&request.cluster) {
+            relay.read(&Question { after, wants_changes, reader, interest }, end)
+        } else {
+            Answer { until: relay.published(), ..Answer::default() }
+        };
+        Ok(RelayResponse { notices: notices.into(), until, interest_version: version, cluster })
     }
 }

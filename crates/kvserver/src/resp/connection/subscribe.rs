@@ -82,7 +82,10 @@ impl Serving<'_> {
         if barrier.is_ok() {
             // Messages arrive either way, and a later renewal reports it.
             let deadline = time::now() + door.request_timeout();
-            door.in_all_shards(deadline, |lease, deadline| door.report_subscribers(lease, deadline));
+            door.in_all_shards(deadline, |lease, deadline| {
+                door.announce_interest(lease, deadline);
+                door.report_subscribers(lease, deadline)
+            });
         }
         self.feeding.iter().for_each(|feeding| feeding.cork(false));
     }

@@ -239,3 +239,26 @@ fn requests_wait_for_the_election_of_another_shard() {
         }
     });
 }
+
+#[test]
+fn messages_come_again_after_the_log_of_their_shard_has_gone_back() {
+    scenario(Layout { shards: 2, ..Layout::default() }, |cluster| {
+        cluster.move_slot("a", 1).unwrap();
+        cluster.await_moves();
+        let exchange = |count| {
+            let mut subscriber = cluster.members(0)[0].connect();
+            subscriber.call("SUBSCRIBE news");
+            cluster.leader(1).connect().call(&"PUBLISH news 1\n".repeat(count));
+            (0..count).for_each(|_| assert_eq!(subscriber.reply().texts(), ["message", "news", "1"]));
+        };
+        let followers = cluster.followers(1);
+        followers[0].kill();
+        exchange(200);
+        cluster.leader(1).kill();
+        followers[1].kill();
+        cluster.recover(&followers[0]).unwrap();
+        await_service(&cluster.members(0)[0], "a", SETTLE_TIME);
+        time::sleep(Duration::from_secs(1));
+        exchange(1);
+    });
+}

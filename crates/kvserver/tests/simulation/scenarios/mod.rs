@@ -8,6 +8,7 @@ mod memory;
 mod owners;
 mod hazards;
 mod isolation;
+mod scale;
 mod scripts;
 mod subscribers;
 
