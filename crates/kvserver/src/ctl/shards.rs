@@ -11,6 +11,7 @@ use super::output::Output;
 use super::progress::Progress;
 use super::{Failure, OK, Session};
 use crate::clerk::{BlockingClerk, Clerk, ClerkError};
+use crate::slots::limits::mebibytes;
 use crate::slots::{BreachKind, ShardId, Slots, Wish, silence};
 use crate::wire::shards::{Listed, Report};
 
@@ -79,6 +80,9 @@ pub(super) enum ShardCommand {
     },
     /// Move slots until all shards have equally many
     Rebalance {
+        /// Give all shards about equally many bytes of keys and values, in place of slots
+        #[arg(long)]
+        by_size: bool,
         #[command(flatten)]
         flags: Flags,
     },
@@ -97,7 +101,7 @@ pub(super) enum ShardCommand {
 
 #[derive(Args)]
 pub(super) struct Flags {
-    /// Show what would change, and change nothing
+    /// Show what would change and whether it fits, and change nothing
     #[arg(long)]
     dry_run: bool,
     /// Return before the slots have moved; `kvctl shard list` shows the progress
@@ -116,7 +120,9 @@ pub(super) fn run(session: &Session, action: &ShardCommand) -> Result<u8, Failur
     let Session { clerk, output, .. } = session;
     let (wish, &Flags { dry_run, no_wait }) = match action {
         ShardCommand::List => {
-            show(output, &clerk.run(Clerk::shards)?);
+            let report = clerk.run(Clerk::shards)?;
+            warn(&report);
+            show(output, &report);
             return Ok(OK);
         }
         ShardCommand::Enable { flags } => (Wish::Enable, flags),
@@ -125,14 +131,15 @@ pub(super) fn run(session: &Session, action: &ShardCommand) -> Result<u8, Failur
         ShardCommand::Remove { shard, force: true, flags } => (Wish::GiveUp(*shard), flags),
         ShardCommand::Replace { shard, nodes, flags } => (Wish::Replace(*shard, nodes.clone()), flags),
         ShardCommand::Reopen { slots, flags } => (Wish::Reopen(slots.clone()), flags),
-        ShardCommand::Rebalance { flags } => (Wish::Rebalance, flags),
+        ShardCommand::Rebalance { by_size: true, flags } => (Wish::RebalanceBySize, flags),
+        ShardCommand::Rebalance { by_size: false, flags } => (Wish::Rebalance, flags),
         ShardCommand::Move { slots, to, flags } => (Wish::Move(slots.clone(), *to), flags),
     };
     // A new shard may be the remedy for a move that is stuck, so `add` does not wait for that.
     let waits = !dry_run && !no_wait && !matches!(wish, Wish::Enable | Wish::Add(_));
     let sent = wish.clone();
     let mut report = clerk.run(move |clerk| clerk.change_shards(&sent, dry_run))?;
-    report.warnings.iter().for_each(|warning| say!("kvctl: warning: {warning}"));
+    warn(&report);
     if waits {
         report = settle(clerk, &wish, report, session.timeout, &|| false)?;
     }
@@ -265,6 +272,12 @@ fn interrupted(why: &str) -> ClerkError {
     ClerkError::OutcomeUnknown { reason: format!("{why}. The slots go on moving when the nodes run") }
 }
 
+/// The table shows the present problem.
+fn warn(report: &Report) {
+    let warnings = report.warnings.iter().filter(|warning| **warning != report.problem);
+    warnings.for_each(|warning| say!("kvctl: warning: {warning}"));
+}
+
 fn show(output: &Output, report: &Report) {
     if output.is_json() {
         return output.line(&crate::slots::encode(report));
@@ -306,8 +319,10 @@ pub(super) fn notes(report: &Report) -> Vec<String> {
             if !slots.is_empty() {
                 let count =
                     if slots.len() == 1 { "1 slot".to_owned() } else { format!("{} slots", slots.len()) };
+                let planned = report.planned.iter().find(|it| (it.from, it.to) == (from.id, to.id));
+                let size = planned.map(|it| format!(" ({})", mebibytes(it.bytes))).unwrap_or_default();
                 notes.push(format!(
-                    "to move: {count} from shard {} to shard {}: {}",
+                    "to move: {count} from shard {} to shard {}: {}{size}",
                     from.id,
                     to.id,
                     abridged(&slots)

@@ -23,7 +23,10 @@ impl Group {
     /// leads. Returns the time until there may be more of them.
     fn remove_some_keys(&self) -> Result<Duration, KvError> {
         let summary = self.store.summary();
-        let is_behind = |summary: &Summary| summary.has_ended || self.store.view().can_sweep();
+        let is_behind = |summary: &Summary| {
+            let view = self.store.view();
+            summary.has_ended || view.can_sweep() || view.is_counting()
+        };
         let was_behind = is_behind(&summary);
         if !was_behind && summary.next_deadline == u64::MAX {
             return Ok(IDLE_PERIOD);

@@ -10,9 +10,15 @@ use crate::slots::{Ownership, Phase, Slots};
 /// Moves that are remembered. The oldest one stands for all before it.
 const MAX_ARRIVALS: usize = 64;
 
-/// Oldest first. It is no part of the state.
+/// It is no part of the state.
 #[derive(Debug, Default)]
-pub(crate) struct Arrivals(Spin<VecDeque<(Arrival, Slots)>>);
+pub(crate) struct Arrivals {
+    /// Oldest first.
+    moves: Spin<VecDeque<(Arrival, Slots)>>,
+    /// The last move during whose import the time of the log was set back. Some of its keys may
+    /// have expired too early.
+    pub(crate) set_back_in: Spin<Option<u64>>,
+}
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Arrival {
@@ -25,7 +31,7 @@ pub(super) struct Arrival {
 impl Arrivals {
     /// Notes the ownership after entry `index`.
     pub(crate) fn note(&self, index: u64, own: &Ownership) {
-        self.0.lock(|all| {
+        self.moves.lock(|all| {
             if all.back().is_some_and(|(last, _)| last.gained == own.gained) {
                 return;
             }
@@ -40,7 +46,7 @@ impl Arrivals {
     /// Returns the last move that may have brought `slot`, and the moves after it, newest first.
     /// `own` may be ahead of the applied entries.
     pub(super) fn since_slot(&self, slot: u16, own: &Ownership) -> Vec<Arrival> {
-        self.0.lock(|all| {
+        self.moves.lock(|all| {
             let is_pending = all.back().is_none_or(|(last, _)| last.gained < own.gained);
             let pending =
                 is_pending.then(|| (Arrival { gained: own.gained, index: u64::MAX }, gained_slots(own)));

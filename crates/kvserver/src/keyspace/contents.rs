@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicU64, Ordering, fence};
 use bytes::Bytes;
 
 use super::arrivals::Arrivals;
+use super::census::{Census, Keys, Tally};
 use super::changes::Changes;
 use super::database::Database;
 use super::departed::Departed;
@@ -160,6 +161,7 @@ pub(crate) struct Contents {
     pub(crate) removals: Removals,
     pub(crate) departed: Departed,
     pub(crate) arrivals: Arrivals,
+    pub(crate) census: Census,
     pub(crate) hashes: Hashes,
     /// Tests make the state differ: the next entry is not applied.
     #[cfg(test)]
@@ -194,6 +196,7 @@ impl Contents {
             removals: Removals::new(),
             departed: Departed::new(),
             arrivals: Arrivals::default(),
+            census: Census::default(),
             hashes: Hashes::default(),
             #[cfg(test)]
             skips_entry: Default::default(),
@@ -241,6 +244,11 @@ impl Contents {
         let memory_bytes = summary.databases.iter().map(DatabaseCounts::memory_bytes).sum();
         self.memory_bytes.store(memory_bytes, Ordering::Relaxed);
         self.published.store(summary.applied_index, Ordering::Release);
+    }
+
+    /// Comes before the publication of `revision`, in a shard.
+    pub(crate) fn publish_census(&self, tally: &mut Tally, revision: u64) {
+        self.census.publish(tally, revision, self.horizon.load(Ordering::SeqCst));
     }
 
     /// Tells readers what is swept next.
@@ -500,6 +508,16 @@ impl View {
     pub(crate) fn can_sweep(&self) -> bool {
         let next = self.contents.next_sweep.load(Ordering::Relaxed);
         next < u64::MAX && next <= self.contents.horizon().revision
+    }
+
+    /// Whether the next entry counts some of the keys that the cluster had before it was a shard.
+    pub(crate) fn is_counting(&self) -> bool {
+        self.contents.census.is_partial()
+    }
+
+    /// See [`Census::foreign_keys`].
+    pub(crate) fn foreign_keys(&self) -> Option<Keys> {
+        self.contents.census.foreign_keys(self.published())
     }
 
     /// Whether a key may end some time.

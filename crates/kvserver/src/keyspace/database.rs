@@ -313,6 +313,30 @@ impl Database {
         });
     }
 
+    /// Calls `visit` for the newest versions of about `limit` keys, from a hash on. Returns the
+    /// hash to go on from; `None` at the end.
+    pub(crate) fn visit_from(
+        &self,
+        from: u64,
+        limit: usize,
+        mut visit: impl FnMut(&[u8], u64, HeldValue<'_>),
+    ) -> Option<u64> {
+        let mut visited = 0;
+        let mut last = from;
+        let mut next = None;
+        self.newest.visit(from, |hash, key, newest| {
+            if visited >= limit && hash > last {
+                next = Some(hash);
+                return false;
+            }
+            visited += 1;
+            last = hash;
+            self.resolve(key, newest, u64::MAX, |revision, held| visit(key, revision, held));
+            true
+        });
+        next
+    }
+
     pub(crate) fn end_pass(&self) {
         self.passed.lock(|passed| *passed = (0, 0));
     }

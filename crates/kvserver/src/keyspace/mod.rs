@@ -49,6 +49,8 @@ pub(crate) mod departed;
 
 mod arrivals;
 
+pub(crate) mod census;
+
 pub(crate) mod changes;
 
 pub(crate) mod sessions;

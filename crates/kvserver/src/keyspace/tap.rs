@@ -18,8 +18,16 @@ use crate::slots::{Slots, slot};
 /// Most bytes of edits that wait. Beyond it, changed values are sent whole.
 const MAX_EDIT_BYTES: usize = 64 << 20;
 
-/// Changed keys with their databases. A key has its effects if all of them are edits or patches.
-pub(crate) type Changed = HashMap<(u8, Bytes), Option<Vec<Effect>>>;
+/// What has changed between two states.
+#[derive(Debug, Default)]
+pub(crate) struct Changed {
+    /// The edits, patches and copies of the values of the first state, in order. `Remove` stands
+    /// for all that gives a key another value.
+    pub(crate) effects: Vec<Effect>,
+    edit_bytes: usize,
+    /// The keys with their databases, and whether their last effect is such a `Remove`.
+    keys: HashMap<(u8, Bytes), bool>,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Tap {
@@ -34,7 +42,6 @@ pub(crate) struct Tap {
 struct Open {
     slots: Arc<Slots>,
     changed: Changed,
-    edit_bytes: usize,
     /// The last publication, from the first one on that the state machine has followed.
     pin: Option<Pin>,
     /// A change has no key: a database was emptied, or a snapshot has replaced the state.
@@ -61,7 +68,7 @@ impl Tap {
     /// `None` if another export listens.
     pub(crate) fn open(&self, slots: &Slots) -> Option<Listener<'_>> {
         let slots = Arc::new(slots.clone());
-        let new = Open { slots, changed: Changed::default(), edit_bytes: 0, pin: None, is_broken: false };
+        let new = Open { slots, changed: Changed::default(), pin: None, is_broken: false };
         self.open.lock(|open| open.is_none().then(|| *open = Some(new)))?;
         self.is_open.store(true, Ordering::SeqCst);
         Some(Listener(self))
@@ -79,7 +86,7 @@ impl Tap {
             match former.filter(|former| Arc::ptr_eq(&former.slots, &open.slots)) {
                 Some(Tapped { effects, is_broken, .. }) => {
                     open.is_broken |= is_broken;
-                    effects.into_iter().for_each(|effect| open.add(effect));
+                    effects.into_iter().for_each(|effect| open.changed.add(effect));
                 }
                 // Another state machine has taken the place of the one that followed it.
                 None => open.is_broken |= open.pin.is_some(),
@@ -96,24 +103,49 @@ impl Tap {
     }
 }
 
-impl Open {
+impl Changed {
+    /// In ascending order: the simulator needs the same one in each run.
+    pub(crate) fn into_keys(self) -> Vec<(u8, Bytes)> {
+        let mut keys: Vec<_> = self.keys.into_keys().collect();
+        keys.sort_unstable();
+        keys
+    }
+
     fn add(&mut self, effect: Effect) {
         let (database, key) = effect.key().expect("only effects with a key are noted");
-        let edits = self.changed.entry((database, key.clone())).or_insert_with(|| Some(Vec::new()));
-        match &effect {
-            Effect::Expire { .. } => {}
-            Effect::Edit { edits: bytes, .. } | Effect::Patch { bytes, .. }
-                if self.edit_bytes < MAX_EDIT_BYTES =>
-            {
-                self.edit_bytes += bytes.len() + size_of::<Effect>();
-                edits.iter_mut().for_each(|edits| edits.push(effect.clone()));
+        let key = key.clone();
+        let is_replaced = |database, key: &Bytes| self.keys.get(&(database, key.clone())) == Some(&true);
+        let was_replaced = is_replaced(database, &key);
+        let kept_bytes = match &effect {
+            Effect::Expire { .. } => {
+                self.keys.insert((database, key), was_replaced);
+                return;
             }
-            _ => *edits = None,
+            _ if self.edit_bytes >= MAX_EDIT_BYTES => None,
+            Effect::Edit { edits: bytes, .. } | Effect::Patch { bytes, .. } if !was_replaced => {
+                Some(bytes.len())
+            }
+            Effect::Copy { from_database, from, .. } if !is_replaced(*from_database, from) => {
+                Some(from.len())
+            }
+            _ => None,
+        };
+        if let Some(bytes) = kept_bytes {
+            self.edit_bytes += key.len() + bytes + size_of::<Effect>();
+            self.effects.push(effect);
+        } else if !was_replaced {
+            self.effects.push(Effect::Remove { database, key: key.clone() });
         }
+        self.keys.insert((database, key), kept_bytes.is_none());
     }
 }
 
 impl Tapped {
+    /// The time of the log was set back. Keys that have expired here would exist at the target.
+    pub(crate) fn note_set_back(&mut self) {
+        self.is_broken = true;
+    }
+
     pub(crate) fn note(&mut self, effects: &[Effect]) {
         for effect in effects {
             self.is_broken |= matches!(effect, Effect::Flush { .. } | Effect::Swap { .. });
@@ -129,6 +161,9 @@ impl Tapped {
                 }
                 Effect::Patch { offset, bytes, .. } => {
                     Effect::Patch { database, key, offset: *offset, bytes: copy(bytes) }
+                }
+                Effect::Copy { from_database, from, .. } => {
+                    Effect::Copy { database, key, from_database: *from_database, from: copy(from) }
                 }
                 Effect::Expire { .. } => Effect::Expire { database, key, deadline: 0 },
                 _ => Effect::Remove { database, key },
@@ -146,8 +181,8 @@ impl Listener<'_> {
     pub(crate) fn take(&self) -> Result<Option<(Pin, Changed)>, &'static str> {
         self.0.open.lock(|open| {
             let open = open.as_mut().filter(|open| !open.is_broken);
-            let open = open.ok_or("a database of the source was emptied, or its node has got a snapshot")?;
-            open.edit_bytes = 0;
+            let open =
+                open.ok_or("the source has emptied a database, set its clock back, or got a snapshot")?;
             Ok(open.pin.as_ref().map(|pin| (pin.again(), std::mem::take(&mut open.changed))))
         })
     }

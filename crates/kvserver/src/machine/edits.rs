@@ -43,7 +43,7 @@ impl KvMachine {
             && self.edits.binary_search(&revision).is_ok()
             && !self.contents.is_pinned_early(revision)
         {
-            self.discount(database, &share(database, key, revision, held));
+            self.discount(database, key, &share(database, key, revision, held));
             self.contents.database(database).withdraw(key);
         }
         let Datum { mut item, .. } = datum;

@@ -7,9 +7,11 @@
 //! entry. Only an entry of its own kind sets that clock back, and only when all of them are gone.
 
 mod ahead;
+mod counter;
 mod edits;
 
 mod garbage;
+mod handover;
 
 mod old_entries;
 mod restore;
@@ -184,6 +186,7 @@ impl KvMachine {
     /// Makes this state the one that its store shows, in place of another.
     fn take_over(&mut self) {
         self.load_routes();
+        self.complete_census();
         let store = &self.store;
         self.replaced = store.budget.charge(Part::Replaced);
         store.receipts.note_gap();
@@ -318,8 +321,8 @@ impl KvMachine {
     /// the entry has set and removed it, or it gets its first deadline. A key that has expired is
     /// removed only later.
     fn store_key(&mut self, index: u64, database: u8, key: &[u8], item: Option<Item>, notes_vanishing: bool) {
-        if let Some(ended) = self.expired(database, key).filter(|_| self.wants_expiry(key)) {
-            self.note_expiry(index, database, key, &ended);
+        if let Some(ended) = self.expired(database, key).filter(|_| self.wants_expiry()) {
+            self.note_expiry(database, key, &ended);
         }
         let may_vanish = match item {
             Some(item) => {
@@ -355,6 +358,9 @@ impl KvMachine {
         if let Some((revision, _)) = self.contents.clock.insert(0, index, Some(time)) {
             self.garbage.push(index, Version::Time(revision));
         }
+        if time < self.time {
+            self.note_set_back();
+        }
         self.time = time;
     }
 
@@ -367,7 +373,7 @@ impl KvMachine {
                 && let Some(key) = self.next_expired(database)
             {
                 let item = self.expired(database, &key).expect("a deadline has its key");
-                match self.note_expiry(index, database, &key, &item) {
+                match self.note_expiry(database, &key, &item) {
                     Some(rest) => drop(self.set(index, database, &key, rest)),
                     None => drop(self.remove(index, database, &key)),
                 }
@@ -387,12 +393,10 @@ impl KvMachine {
     }
 
     /// Tells the clients of this node about such a key. Returns what is left of it.
-    fn note_expiry(&mut self, index: u64, database: u8, key: &[u8], item: &Item) -> Option<Item> {
-        let (rest, has_fields) = (item.clone().at(self.time), !item.has_ended(self.time));
-        if self.wants_expiry(key) && !is_hidden(database, key) {
-            let key = Bytes::copy_from_slice(key);
-            self.notices
-                .push((index, Notice::Expired { database, key, has_fields, is_gone: rest.is_none() }));
+    fn note_expiry(&mut self, database: u8, key: &[u8], item: &Item) -> Option<Item> {
+        let rest = item.clone().at(self.time);
+        if self.wants_expiry() && !is_hidden(database, key) {
+            self.report_expiry(database, key, item, rest.is_none());
         }
         rest
     }
@@ -417,6 +421,7 @@ impl KvMachine {
             self.note_flush(index, database);
         }
         self.contents.empty(database, index);
+        self.shard.counter.iter_mut().for_each(|counter| counter.empty(database));
         self.sweeps.push(database, index, deadlines, counts.record_bytes);
         self.revision = index;
     }
@@ -446,6 +451,7 @@ impl KvMachine {
             // It makes `has_ended` exact.
             self.next_expired(database);
         }
+        self.shard.counter.iter_mut().for_each(|counter| counter.publish(&self.contents, self.index));
         self.contents.publish(self.summary());
         if std::mem::take(&mut self.has_changed_users) {
             self.store.notices.user_changes.fetch_add(1, Ordering::SeqCst);
@@ -536,7 +542,7 @@ impl KvMachine {
         }
         let datum = datum(database, key, item, index);
         let added = share(database, key, index, HeldValue::of(&datum));
-        self.count(database, &added);
+        self.count(database, key, &added);
         self.revision = index;
         self.put(database, key, (index, Some(datum)), added.due)
     }
@@ -579,7 +585,7 @@ impl KvMachine {
             replaced.share.as_ref().map_or((0, Due::default()), |old| (old.deadline, old.due));
         self.databases[usize::from(database)].deadlines.change(key, old_due, due);
         if let Some(old) = replaced.share {
-            self.discount(database, &old);
+            self.discount(database, key, &old);
         }
         if replaced.must_settle {
             self.settle(database, &self.contents.horizon());
@@ -595,7 +601,8 @@ impl KvMachine {
     }
 
     /// Adds a version to the counts and the hash.
-    fn count(&mut self, database: u8, share: &Share) {
+    fn count(&mut self, database: u8, key: &[u8], share: &Share) {
+        self.shard.counter.iter_mut().for_each(|counter| counter.count(database, key, share, 1));
         let Totals { counts, hash, .. } = &mut self.databases[usize::from(database)];
         counts.keys += 1;
         counts.bytes += share.bytes;
@@ -605,7 +612,8 @@ impl KvMachine {
     }
 
     /// Takes a version that is not live any more out of the counts and the hash.
-    fn discount(&mut self, database: u8, share: &Share) {
+    fn discount(&mut self, database: u8, key: &[u8], share: &Share) {
+        self.shard.counter.iter_mut().for_each(|counter| counter.count(database, key, share, -1));
         let Totals { counts, hash, .. } = &mut self.databases[usize::from(database)];
         counts.keys -= 1;
         counts.bytes -= share.bytes;

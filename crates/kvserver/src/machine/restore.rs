@@ -57,7 +57,7 @@ impl KvMachine {
         if share.due.time != 0 {
             expiring.push(share.due, key);
         }
-        self.count(database, &share);
+        self.count(database, key, &share);
         self.contents.database(database).load(
             load,
             key,

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::KvMachine;
+use super::counter::Counter;
+use super::handover::Handover;
 use crate::command::effect::{self, Effect};
 use crate::keyspace::Draft;
 use crate::keyspace::notices::Notice;
 use crate::keyspace::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, is_shared};
 use crate::keyspace::tap::Tapped;
-use crate::slots::{self, Holding, Routes, slot};
+use crate::slots::{self, Holding, Phase, Routes, slot};
 
 #[derive(Debug, Default)]
 pub(super) struct Shard {
@@ -22,6 +24,9 @@ pub(super) struct Shard {
     is_unpublished: bool,
     /// Set while this node exports slots.
     pub(super) tapped: Option<Tapped>,
+    /// `None` in a cluster without shards.
+    pub(super) counter: Option<Box<Counter>>,
+    pub(super) handover: Handover,
 }
 
 impl Shard {
@@ -55,6 +60,24 @@ impl KvMachine {
         self.shard.routes = draft.routes().map(Arc::new);
         if let Some(routes) = &self.shard.routes {
             self.contents.arrivals.note(self.index, &routes.own);
+            self.shard.counter.get_or_insert_default().follow(&routes.own);
+        }
+    }
+
+    /// Counts all keys of a state that no reader has yet.
+    pub(super) fn complete_census(&mut self) {
+        while let Some(counter) = self.shard.counter.as_mut().filter(|counter| !counter.is_complete()) {
+            counter.publish(&self.contents, self.index);
+            fiber_runtime::yield_now();
+        }
+    }
+
+    /// Makes a move fail during which the time of the log goes back: keys have expired in only one
+    /// of its shards.
+    pub(super) fn note_set_back(&mut self) {
+        self.shard.tapped.iter_mut().for_each(Tapped::note_set_back);
+        if let Some(open) = self.shard.routes.as_ref().and_then(|it| it.own.moving(Phase::Importing)) {
+            self.contents.arrivals.set_back_in.lock(|last| *last = Some(open.number));
         }
     }
 
@@ -73,7 +96,8 @@ impl KvMachine {
             self.fresh.note_holding(holding);
         }
         (self.shard.has_changed, self.shard.is_unpublished) = (false, true);
-        let Some((former, new)) = former.zip(self.shard.routes.as_ref()) else { return };
+        let Some((former, new)) = former.zip(self.shard.routes.clone()) else { return };
+        self.follow_handover(&former.own, &new.own);
         if new.own.slots.len() < former.own.slots.len() && self.store.notices.wants_changes() {
             // Further changes of these keys do not pass this log.
             self.notices.push((index, Notice::Flushed));
@@ -81,8 +105,8 @@ impl KvMachine {
     }
 
     /// Whether a client may want to know that a key has expired.
-    pub(super) fn wants_expiry(&self, key: &[u8]) -> bool {
-        (self.store.notices.is_wanted() || self.shard.routes.is_some()) && !self.shard.is_foreign(key)
+    pub(super) fn wants_expiry(&self) -> bool {
+        self.store.notices.is_wanted() || self.shard.routes.is_some()
     }
 
     /// Follows a publication.

@@ -110,7 +110,7 @@ pub(super) fn rows() -> Vec<Spec> {
     let cluster = family("cluster", "", 2, [
         container("cluster").doc("Describes the cluster.")
             .differs("The leader of a [shard](shards.md) is its master. See [health](monitoring.md#health-of-the-members)."),
-        subcommand("cluster|countkeysinslot slot", Cluster::CountKeys).doc("Counts the keys of a slot.").differs("This and `GETKEYSINSLOT` look at all keys of the shard."),
+        subcommand("cluster|countkeysinslot slot", Cluster::CountKeys).doc("Counts the keys of a slot.").differs("Without shards it looks at all keys. `GETKEYSINSLOT` always does."),
         subcommand("cluster|getkeysinslot slot count", Cluster::GetKeys).doc("Returns keys of a slot."),
         subcommand("cluster|myshardid", Cluster::MyShardId).doc("Returns the ID of this node's shard."),
         subcommand("cluster|replicas node-id", Cluster::Replicas).flags(ADMIN).doc("Lists the other members of a leader's shard."),

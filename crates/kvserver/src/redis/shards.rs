@@ -14,6 +14,7 @@ use crate::command::program::DATABASES;
 use crate::command::since::{REPAIRS_SINCE, SHARDS_SINCE};
 use crate::command::stop::Stop;
 use crate::keyspace::reserved::{self, MAP, RESERVED, RESERVED_DATABASE, SCRIPT, is_hidden, is_shared};
+use crate::slots::limits::{MAX_SKEW_MS, Vitals, check_clocks};
 use crate::slots::{self, FIRST_SHARD, Map, Ownership, Phase, SLOTS, Slots, Standing, Step, slot};
 
 #[rustfmt::skip]
@@ -25,6 +26,8 @@ pub(super) fn rows() -> Vec<Spec> {
         own(write("shardmap [map]", map)),
         own(read("shardslots", |draft, _| Ok(Reply::text(ownership(draft)?.served().to_string())))),
         own(read("shardkeys slot count", keys_in_slot)),
+        own(read("shardsizes slots", sizes)),
+        own(write("shardvitals", vitals)),
         own(read("shardlist", list)),
         own(read("sharddiff [key digest...]", difference)),
         own(write("shardcopy former revision [effects...]", copy)),
@@ -45,6 +48,9 @@ pub(crate) fn is_between_shards(words: &[Bytes]) -> bool {
 
 /// About the most bytes of shared keys in one `SHARDDIFF`.
 const COPY_BYTES: usize = 256 << 10;
+
+/// `Own` may come so long after the freeze, whose time it has.
+const OWN_TRANSIT_MS: u64 = 3000;
 
 fn ownership(draft: &Draft<'_>) -> Result<Ownership> {
     Ok(Ownership::clone(draft.ownership().ok_or("ERR this cluster is no shard")?))
@@ -126,7 +132,11 @@ fn step(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let (step, own) = (slots::decode(words.get(1)).map_err(failure)?, ownership(draft)?);
     let (mut next, effects) = (own.after(&step).map_err(failure)?, effects(words, 2)?);
     match step {
-        Step::Own { time, .. } if next != own => draft.advance_time(time),
+        Step::Own { time, .. } if next != own => {
+            check_own(draft, &own, time).map_err(failure)?;
+            draft.advance_time(time);
+            next.handover = draft.time();
+        }
         Step::Part { checksum, .. } if next != own => {
             if words.tail(2).iter().fold(own.checksum, |sum, word| crc32c::crc32c_append(sum, word))
                 != checksum
@@ -135,7 +145,13 @@ fn step(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
             }
             let arriving = &own.moving(Phase::Importing).expect("it has taken the part").slots;
             change_foreign(draft, &mut next, effects, |slot| arriving.contains(slot))?;
-            draft.check_memory();
+            // It is no `OOM` of the executor, which would evict keys for it.
+            if next.imported_bytes > own.imported_bytes
+                && let Err(problem) = draft.memory().check_import(own.shard)
+            {
+                draft.undo();
+                return Err(failure(problem));
+            }
         }
         Step::Clean { .. } => change_foreign(draft, &mut next, effects, |slot| !own.slots.contains(slot))?,
         _ => {}
@@ -145,6 +161,37 @@ fn step(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
         draft.set_ownership(next);
     }
     Ok(Reply::Bulk(record))
+}
+
+/// Checks that the import still fits, and that no clock has jumped since the move was admitted.
+fn check_own(draft: &Draft<'_>, own: &Ownership, frozen_at: u64) -> std::result::Result<(), String> {
+    let open = own.moving(Phase::Importing).expect("it has taken the step");
+    let ahead_ms = draft.time().cast_signed() - frozen_at.cast_signed();
+    if ahead_ms < 0 {
+        check_clocks(&format!("shard {}", open.to), open.from, ahead_ms)?;
+    } else if ahead_ms.unsigned_abs() > MAX_SKEW_MS + OWN_TRANSIT_MS {
+        return Err(format!("the last step of a move is late, or the clock of shard {} is ahead", open.to));
+    }
+    if draft.was_set_back_in(open.number) {
+        return Err(format!("the clock of shard {} was ahead during a move", open.to));
+    }
+    if own.imported_bytes > 0 { draft.memory().check_import(own.shard) } else { Ok(()) }
+}
+
+/// Returns the [`Vitals`]. It changes nothing, but only the executor has the limit on memory.
+fn vitals(draft: &mut Draft<'_>, _: Words<'_>) -> Result {
+    let aborted = ownership(draft)?.moving(Phase::Thawed).map(|last| last.slots.clone());
+    Ok(Reply::Bulk(slots::encode(&Vitals { memory: draft.memory(), clock: draft.now(), aborted })))
+}
+
+/// Returns the [`Sizes`](slots::Sizes) of some slots.
+fn sizes(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let shard = ownership(draft)?.shard;
+    let sizes =
+        draft.census().sizes(&words.text(1).parse::<Slots>().map_err(failure)?, draft.stored_counts());
+    let sizes =
+        sizes.ok_or_else(|| failure(format!("shard {shard} is still counting the keys of its slots")))?;
+    Ok(Reply::Bulk(slots::encode(&sizes)))
 }
 
 /// Applies effects to keys of other shards, and counts these keys.
@@ -170,6 +217,7 @@ fn change_foreign(
         }
         draft.pass_key();
     }
+    own.imported_bytes = own.imported_bytes.saturating_add_signed(draft.growth_bytes());
     Ok(())
 }
 
@@ -197,16 +245,19 @@ fn map(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     Ok(flag(is_next))
 }
 
-/// Returns how many keys a slot has, and the first `count` of them. It looks at all keys.
+/// Returns how many keys a slot has, and the first `count` of them. For these, and in a
+/// cluster without shards, it looks at all keys.
 fn keys_in_slot(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let (wanted, most) = (words.integer(1)?, words.integer(2)? as usize);
-    if let Some(elsewhere) =
-        u16::try_from(wanted).ok().filter(|it| *it < SLOTS).and_then(|it| draft.elsewhere(it))
-    {
+    let wanted = u16::try_from(words.integer(1)?).ok().filter(|slot| *slot < SLOTS).ok_or(SYNTAX)?;
+    let most = words.integer(2)? as usize;
+    if let Some(elsewhere) = draft.elsewhere(wanted) {
         draft.stop(Stop::Elsewhere(elsewhere));
         return Ok(Reply::Null);
     }
-    let keys = draft.keys(&Bytes::new(), |key| i64::from(slot(key)) == wanted);
+    if let Some(keys) = draft.census().keys(draft.database(), wanted).filter(|keys| most == 0 || *keys == 0) {
+        return Ok(Reply::Array(vec![count(keys as usize), Reply::Array(Vec::new())]));
+    }
+    let keys = draft.keys(&Bytes::new(), |key| slot(key) == wanted);
     let keys = keys.ok_or("ERR the shard has too many keys to look at, use SCAN")?;
     Ok(Reply::Array(vec![
         count(keys.len()),

@@ -84,7 +84,8 @@ impl Shards<'_> {
 
     fn do_task(self, task: &Task, known: &Map, failures: usize) -> Result<(), String> {
         match task {
-            Task::Start(new) => {
+            Task::Start(wanted) => {
+                let new = &self.admit(wanted)?;
                 for shard in [new.from, new.to] {
                     self.copy_shared(shard, self.deadline())?;
                     let served = self.call(shard, command("shardslots", []), self.deadline())?;
@@ -183,12 +184,6 @@ impl Shards<'_> {
     pub(super) fn settle(self, open: &Move) -> Result<Decision, String> {
         let target = self.step(open.to, &Step::Abort(open.clone()))?;
         self.end(open, &target)
-    }
-
-    /// Tells the source what `target` has decided.
-    pub(super) fn end(self, open: &Move, target: &Ownership) -> Result<Decision, String> {
-        let decision = target.decision().ok_or("the target has not decided")?;
-        self.step(open.from, &Step::End(open.clone(), decision.clone())).map(|_| decision)
     }
 
     /// Has a shard commit a step. Returns its ownership after that.

@@ -5,36 +5,29 @@
 //!   ──► Freeze ──► the rest, and Own ──► End
 //! ```
 //!
-//! It sends values and no commands, so the target's clock decides nothing. Only a large value gets
-//! its edits, and gets its deadline last.
+//! A client waits for the brake, for the commits of `Freeze`, `Own` and `End`, and for the
+//! [rest](super::pace). If the rest would take too long, the move is aborted.
 
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::time;
 
-use super::driver::record;
-use super::{Chore, Shards, command, words};
-use crate::command::Program;
-use crate::command::edit::{Edit, Kind};
+use super::mirror::Mirror;
+use super::outbox::{Outbox, Purpose, TOO_BUSY, step_with};
+use super::{Chore, Shards, is_unknown};
 use crate::command::effect::Effect;
 use crate::command::program::DATABASES;
-use crate::hash::HashMap;
 use crate::keyspace::contents::Item;
 use crate::keyspace::tap::{Changed, Listener};
 use crate::keyspace::{Pin, is_hidden};
-use crate::slots::{self, Decision, Move, Ownership, Phase, Step, slot};
-use crate::tunable::Tunable;
-use crate::value::{Collection, Value};
+use crate::slots::{Decision, Move, Ownership, Phase, Step, slot};
 
-/// Bytes of effects in one entry, about. A longer value is large.
-const PART_BYTES: Tunable = Tunable::new(64 << 10, &[64 << 10, 256]);
-
-/// The slots are frozen after so many rounds of changes, however many are left.
+/// A move is aborted if the changes are not few after so many rounds.
 const MAX_ROUNDS: usize = 32;
 
 /// The first and the longest pause for writers while the changes do not become fewer.
-const BRAKES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(128)];
+const BRAKES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(32)];
 
 /// Pause between two looks at the applied state.
 const PAUSE: Duration = Duration::from_micros(500);
@@ -57,54 +50,68 @@ impl Shards<'_> {
         let tap = self.0.group().store.tap.open(&open.slots).ok_or("an earlier export has not ended")?;
         self.step(open.from, &Step::Offer(open.clone()))?;
         self.step(open.to, &Step::Begin(open.clone()))?;
-        let mut parts = Parts {
-            shards: self,
-            open,
-            effects: Vec::new(),
-            count: 0,
-            checksum: 0,
-            time: 0,
-            bytes: 0,
-            large: HashMap::default(),
-        };
+        let import = Purpose::Import { parts: 0, checksum: 0 };
+        let mut mirror = Mirror::new(Outbox::open(self, open.to, open.number, import)?);
         let (pin, _) = self.take(&tap, self.deadline())?;
-        let mut time = pin.time();
+        let time = pin.time();
         visit(
             &pin,
             |slot| open.slots.contains(slot),
-            |database, key, item| {
-                item.at(time).map_or(Ok(()), |item| parts.add(database, key, Some(item), None))
-            },
+            |database, key, item| item.at(time).map_or(Ok(()), |item| mirror.add(database, key, item)),
         )?;
         drop(pin);
-        let (mut former, mut brake) = (usize::MAX, Duration::ZERO);
-        for _ in 0..MAX_ROUNDS {
-            let (pin, changed) = self.take(&tap, self.deadline())?;
-            (parts.bytes, time) = (0, time.max(pin.time()));
-            parts.add_changes(&pin, changed)?;
-            parts.send(None)?;
-            if parts.bytes <= PART_BYTES.get() {
-                break;
-            }
-            if parts.bytes > former / 2 {
-                brake = (2 * brake).clamp(BRAKES[0], BRAKES[1]);
-                tap.set_brake(brake);
-            }
-            former = parts.bytes;
-        }
+        self.catch_up(&tap, &mut mirror)?;
         self.step(open.from, &Step::Freeze { number: open.number })?;
         tap.set_brake(Duration::ZERO);
+        mirror.outbox.begin_last_batch();
         let deadline = self.deadline();
         let pin = loop {
             let (pin, changed) = self.take(&tap, deadline)?;
-            parts.add_changes(&pin, changed)?;
+            mirror.add_changes(&pin, changed)?;
             if pin.routes().is_some_and(|routes| routes.own.moving(Phase::Frozen) == Some(open)) {
                 break pin;
             }
             self.wait(deadline)?;
         };
-        parts.add_deadlines(&pin);
-        parts.send(Some(time.max(pin.time())))
+        mirror.add_deadlines(&pin)?;
+        mirror.outbox.close(pin.time())
+    }
+
+    /// Sends the changes in rounds, until those of one round are few. These stay in the outbox:
+    /// while they travelled, many more could come.
+    fn catch_up(self, tap: &Listener<'_>, mirror: &mut Mirror<'_>) -> Result<(), String> {
+        let mut former = mirror.outbox.take_added();
+        let mut brake = Duration::ZERO;
+        for _ in 0..MAX_ROUNDS {
+            mirror.outbox.flush()?;
+            let (pin, changed) = self.take(tap, self.deadline())?;
+            mirror.add_changes(&pin, changed)?;
+            let added = mirror.outbox.take_added();
+            if mirror.outbox.is_small(added) {
+                return Ok(());
+            }
+            if added.weight() > former.weight() / 2 {
+                brake = (2 * brake).clamp(BRAKES[0], BRAKES[1]);
+                tap.set_brake(brake);
+            }
+            former = added;
+        }
+        Err(TOO_BUSY.to_owned())
+    }
+
+    /// Tells the source what `target` has decided, and at which time.
+    pub(super) fn end(self, open: &Move, target: &Ownership) -> Result<Decision, String> {
+        let decision = target.decision().ok_or("the target has not decided")?;
+        let end = Step::End(open.clone(), decision.clone());
+        if decision != Decision::Aborted {
+            let handover = Step::Handover { number: open.number, time: target.handover };
+            let both = [&handover, &end].map(|step| step_with(step, Bytes::new()));
+            match self.call_all(open.from, &both, self.deadline()) {
+                Err(problem) if is_unknown(&problem) => {}
+                result => return result.map(|_| decision),
+            }
+        }
+        self.step(open.from, &end).map(|_| decision)
     }
 
     fn take(self, tap: &Listener<'_>, deadline: Instant) -> Result<(Pin, Changed), String> {
@@ -141,26 +148,25 @@ impl Shards<'_> {
         if own.number() > number || own.foreign.is_none() {
             return Ok(());
         }
-        let send = |effects: Vec<u8>, is_last| {
-            let step = step_with(&Step::Clean { number, is_last }, effects.into());
-            self.call(own.shard, step, self.deadline()).map(drop)
-        };
-        let mut effects = Vec::new();
+        let mut outbox = Outbox::open(self, own.shard, number, Purpose::Clean)?;
+        let time = pin.time();
         visit(
             &pin,
             |slot| !own.slots.contains(slot),
-            |database, key, _| {
-                Effect::Remove { database, key }.put(&mut effects);
-                // A removal takes as long as a key with its value.
-                if effects.len() < PART_BYTES.get() / 4 {
-                    Ok(())
-                } else {
-                    send(std::mem::take(&mut effects), false)
+            |database, key, item| {
+                // It has expired by the target's clock, and only this shard reports that.
+                if item.expires_within(time, own.handover) {
+                    self.await_clock(own.handover, deadline);
                 }
+                outbox.add(&Effect::Remove { database, key })
             },
         )?;
         drop(pin);
-        send(effects, true)
+        outbox.close(time).map(drop)
+    }
+
+    fn await_clock(self, time: u64, deadline: Instant) {
+        while self.0.group().stamp() < time && self.wait(deadline).is_ok() {}
     }
 }
 
@@ -180,170 +186,4 @@ fn visit(
         });
     }
     result
-}
-
-fn step_with(step: &Step, effects: Bytes) -> Program {
-    command("shardstep", [slots::encode(step)].into_iter().chain(words(effects)))
-}
-
-/// The effects for the target, in numbered parts.
-struct Parts<'a> {
-    shards: Shards<'a>,
-    open: &'a Move,
-    /// Those of the next part.
-    effects: Vec<u8>,
-    /// Of the parts so far.
-    count: u64,
-    checksum: u32,
-    /// That of the state whose changes are sent.
-    time: u64,
-    /// What the round has sent.
-    bytes: usize,
-    /// The large values, as the target has them.
-    large: HashMap<(u8, Bytes), Value>,
-}
-
-impl Parts<'_> {
-    fn add_changes(&mut self, pin: &Pin, changed: Changed) -> Result<(), String> {
-        let mut changed: Vec<_> = changed.into_iter().collect();
-        // The simulator needs the same order in each run.
-        changed.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-        self.time = pin.time();
-        changed.into_iter().try_for_each(|((database, key), edits)| {
-            let item = pin.item(database, &key);
-            self.add(database, key, item, edits)
-        })
-    }
-
-    /// Makes a key hold `item`. `edits` are all changes of its value since it was sent.
-    fn add(
-        &mut self,
-        database: u8,
-        key: Bytes,
-        item: Option<Item>,
-        edits: Option<Vec<Effect>>,
-    ) -> Result<(), String> {
-        let sent = self.large.remove(&(database, key.clone()));
-        let Some(Item { value, deadline }) = item else {
-            Effect::Remove { database, key }.put(&mut self.effects);
-            return self.send_if_full();
-        };
-        let edits = sent
-            .zip(edits)
-            .and_then(|(sent, edits)| leads_to(sent, &edits, self.time, &value).then_some(edits));
-        let is_large = edits.is_some() || value.len() > PART_BYTES.get();
-        let deadline = if is_large { 0 } else { deadline };
-        match (edits, value.string_len(), &value) {
-            (Some(edits), ..) => {
-                for effect in edits {
-                    effect.put(&mut self.effects);
-                    self.send_if_full()?;
-                }
-            }
-            (None, None, Value::Collection(collection)) => {
-                self.add_collection(database, &key, collection)?;
-                if deadline != 0 {
-                    Effect::Expire { database, key: key.clone(), deadline }.put(&mut self.effects);
-                }
-            }
-            (None, ..) => {
-                let value = value.string().expect("it is a string");
-                Effect::Set { database, key: key.clone(), value, deadline }.put(&mut self.effects);
-            }
-        }
-        if is_large {
-            self.large.insert((database, key), value);
-        }
-        self.send_if_full()
-    }
-
-    fn add_collection(&mut self, database: u8, key: &Bytes, collection: &Collection) -> Result<(), String> {
-        Effect::Remove { database, key: key.clone() }.put(&mut self.effects);
-        let (kind, mut edits) = (collection.kind(), Vec::new());
-        let effect = |edits: Vec<u8>| Effect::Edit { database, key: key.clone(), kind, edits: edits.into() };
-        for (rank, (field, value)) in collection.iter().enumerate() {
-            if edits.len() >= PART_BYTES.get() {
-                effect(std::mem::take(&mut edits)).put(&mut self.effects);
-                self.send(None)?;
-            }
-            let edit = if kind == Kind::List {
-                Edit::Insert { rank, element: field }
-            } else {
-                Edit::Put { field, value }
-            };
-            edit.put(&mut edits);
-        }
-        effect(edits).put(&mut self.effects);
-        Ok(())
-    }
-
-    /// Gives the large values their deadlines. Before, they could have expired between two parts.
-    fn add_deadlines(&mut self, pin: &Pin) {
-        for (database, key) in std::mem::take(&mut self.large).into_keys() {
-            match pin.item(database, &key).map(|item| item.deadline) {
-                None => Effect::Remove { database, key }.put(&mut self.effects),
-                Some(0) => {}
-                Some(deadline) => Effect::Expire { database, key, deadline }.put(&mut self.effects),
-            }
-        }
-    }
-
-    fn send_if_full(&mut self) -> Result<(), String> {
-        if self.effects.len() >= PART_BYTES.get() { self.send(None).map(drop) } else { Ok(()) }
-    }
-
-    /// Sends a part. With the source's time, `Own` follows it in the same round trip. Returns the
-    /// ownership of the target.
-    fn send(&mut self, last_time: Option<u64>) -> Result<Ownership, String> {
-        let (effects, number) = (Bytes::from(std::mem::take(&mut self.effects)), self.open.number);
-        (self.count, self.bytes) = (self.count + 1, self.bytes + effects.len());
-        self.checksum = crc32c::crc32c_append(self.checksum, &effects);
-        let (parts, checksum) = (self.count, self.checksum);
-        let mut batch = vec![step_with(&Step::Part { number, part: parts, checksum }, effects)];
-        batch.extend(
-            last_time.map(|time| step_with(&Step::Own { number, parts, checksum, time }, Bytes::new())),
-        );
-        record(&self.shards.call_all(self.open.to, &batch, self.shards.deadline())?)
-    }
-}
-
-/// Whether some edits make `value` of `sent` at a time. They do not if the key has expired between.
-fn leads_to(mut sent: Value, edits: &[Effect], time: u64, value: &Value) -> bool {
-    for effect in edits {
-        match (effect, &mut sent) {
-            (Effect::Edit { kind, edits, .. }, Value::Collection(own)) if own.kind() == *kind => {
-                Edit::all(edits).map_while(Result::ok).for_each(|edit| own.apply(&edit));
-            }
-            (Effect::Patch { offset, bytes, .. }, own) if own.string_len().is_some() => {
-                sent = sent.patched(*offset, bytes, false);
-            }
-            _ => return false,
-        }
-    }
-    let Some(Item { value: sent, .. }) = (Item { value: sent, deadline: 0 }).at(time) else { return false };
-    match (&sent, value) {
-        (Value::Collection(one), Value::Collection(other)) if one.packed().is_none() => {
-            (one.kind(), one.bytes(), one.sum()) == (other.kind(), other.bytes(), other.sum())
-        }
-        _ => sent == *value,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::value::record::with_deadline;
-
-    #[test]
-    fn a_field_that_expires_does_not_make_a_large_hash_be_sent_again() {
-        let mut sent = Collection::large(Kind::Hash);
-        for (field, deadline) in [(b"a", 0), (b"b", 500)] {
-            sent.apply(&Edit::Put { field, value: &with_deadline(deadline, b"v") });
-        }
-        let mut now = sent.clone();
-        now.expire(1000);
-        let (sent, now) = (Value::Collection(sent), Value::Collection(now));
-        assert!(leads_to(sent.clone(), &[], 1000, &now));
-        assert!(!leads_to(sent, &[], 100, &now));
-    }
 }

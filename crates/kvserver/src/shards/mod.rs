@@ -11,10 +11,16 @@
 //!
 //! - `router`: sends each program to the owner of its slot. `spread`: commands that need several.
 //! - `shared`: users, functions, scripts, settings and the map, of which each shard has a copy.
-//! - `driver`: moves slots until the goal is reached. `export`: the source's part of one move.
+//! - `driver`: moves slots until the goal is reached. `admission`: whether a move may start.
+//! - `export`: the source's part of one move. Its `mirror` turns keys into effects, and its
+//!   `outbox` sends them at the target's `pace`.
 
+mod admission;
 mod driver;
 mod export;
+mod mirror;
+mod outbox;
+mod pace;
 mod router;
 mod shared;
 mod spread;
@@ -171,6 +177,11 @@ fn words(effects: Bytes) -> impl Iterator<Item = Bytes> {
     (0..effects.len())
         .step_by(WORD_BYTES)
         .map(move |at| effects.slice(at..effects.len().min(at + WORD_BYTES)))
+}
+
+/// Whether a node of 0.3.0 has refused a command or a step that it does not know.
+fn is_unknown(problem: &str) -> bool {
+    problem.contains("unknown command") || problem.contains("unknown variant")
 }
 
 fn unexpected(reply: &Reply) -> String {

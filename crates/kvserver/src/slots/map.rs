@@ -5,11 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Decision, FIRST_SHARD, Lineup, Loss, Move, Repair, SLOTS, ShardId, Slots, is_default};
-
-/// Most slots of one move. Each move passes over all keys of its source, and an aborted one is lost
-/// work.
-const MOVE_SLOTS: usize = 2048;
+use super::{Decision, FIRST_SHARD, Lineup, Loss, Move, Repair, ShardId, Slots, is_default};
 
 /// Most shards at a time.
 const MAX_SHARDS: usize = 256;
@@ -81,13 +77,14 @@ pub(crate) enum Wish {
     /// Lost slots are to serve again, empty.
     Reopen(Slots),
     Rebalance,
+    RebalanceBySize,
     Move(Slots, ShardId),
 }
 
 /// What the leader of shard 0 has to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Task {
-    /// Records the move, and has its source copy the keys.
+    /// Records a portion of the move if it is admitted, and has its source copy the keys.
     Start(Move),
     /// Has the target decide, and tells the source.
     Settle(Move),
@@ -149,32 +146,6 @@ impl Map {
         self.shards.entry(id).and_modify(|shard| shard.is_leaving = false);
     }
 
-    /// Gives all shards that stay equally many slots, and moves as few as possible.
-    pub(crate) fn rebalance(&mut self) {
-        let mut staying: Vec<&mut Shard> = self.shards.values_mut().filter(|it| !it.is_leaving).collect();
-        let (share, larger) = (usize::from(SLOTS) / staying.len(), usize::from(SLOTS) % staying.len());
-        staying.sort_by_key(|shard| std::cmp::Reverse(shard.goal.len()));
-        let mut free = Slots::default();
-        for (place, shard) in staying.into_iter().enumerate() {
-            let surplus: Slots = shard.goal.iter().skip(share + usize::from(place < larger)).collect();
-            (shard.goal, free) = (shard.goal.without(&surplus), free.with(&surplus));
-        }
-        self.distribute(free);
-    }
-
-    /// Adds slots to the smallest goals, in runs.
-    fn distribute(&mut self, free: Slots) {
-        let mut staying: Vec<_> =
-            self.shards.values_mut().filter(|it| !it.is_leaving).map(|it| (it.goal.len(), 0, it)).collect();
-        for _ in 0..free.len() {
-            staying.iter_mut().min_by_key(|(own, more, _)| own + more).expect("shard 0 stays").1 += 1;
-        }
-        let mut free = free.iter();
-        for (_, more, shard) in staying {
-            shard.goal = shard.goal.with(&free.by_ref().take(more).collect());
-        }
-    }
-
     /// Makes a shard the goal of some slots.
     pub(crate) fn assign(&mut self, slots: &Slots, to: ShardId) -> Result<(), String> {
         match self.shards.get(&to) {
@@ -217,10 +188,7 @@ impl Map {
         let discards = self.shards.values().filter_map(|shard| shard.withdrawn.clone().map(Task::Discard));
         let tasks: Vec<Task> = starts.chain(discards).collect();
         // In turns, so that a shard that is full or down does not hold up the others.
-        let mut chosen = tasks.get((self.finished as usize + failures) % tasks.len().max(1)).cloned();
-        if let Some(Task::Start(new)) = &mut chosen {
-            new.slots = new.slots.iter().rev().take(MOVE_SLOTS).collect();
-        }
+        let chosen = tasks.get((self.finished as usize + failures) % tasks.len().max(1)).cloned();
         let empty = self.shards.iter().find(|(_, shard)| shard.is_leaving && shard.slots.is_empty());
         empty.map(|(id, _)| Task::Retire(*id)).or(chosen)
     }

@@ -10,13 +10,16 @@
 //! - `lineup`: the nodes of a shard in the map, for cluster clients.
 //! - `audit`: compares these records, and repairs them. `breach`: what it reports. `standing` and
 //!   `repair`: what it changes in them. `permit`: what stops a shard that has missed a repair.
+//! - `balance`: plans the goals. `limits`: whether a move is admitted, and how large it is.
 //!
 //! Both records are JSON in [reserved keys](crate::keyspace::reserved), so logs and snapshots need
 //! no other format for them.
 
 mod audit;
+mod balance;
 mod breach;
 mod holding;
+pub(crate) mod limits;
 mod lineup;
 mod map;
 mod ownership;
@@ -37,6 +40,7 @@ pub(crate) use crate::command::elsewhere::{Elsewhere, ShardId};
 pub(crate) use audit::{Action, Facts, Witness};
 pub(crate) use breach::{Breach, BreachKind, silence};
 pub(crate) use holding::Holding;
+pub(crate) use limits::Sizes;
 pub(crate) use lineup::Lineup;
 pub(crate) use map::{Map, Shard, Task, Wish};
 pub(crate) use ownership::{Decision, Move, Ownership, Phase, Step};

@@ -75,6 +75,11 @@ pub(crate) enum Step {
         time: u64,
     },
     Abort(Move),
+    /// Comes before the `End` of a move whose target owns the slots: see [`Ownership::handover`].
+    Handover {
+        number: u64,
+        time: u64,
+    },
     End(Move, Decision),
     Withdraw(Move),
     /// Comes with the effects that remove foreign keys. After the last one there is none.
@@ -101,6 +106,14 @@ pub(crate) struct Ownership {
     pub(crate) parts: u64,
     pub(crate) checksum: u32,
     pub(crate) imported: Keys,
+    /// About the memory of the imported keys while they are foreign. It does not count against the
+    /// writes of clients. Without `max_memory` it is 0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) imported_bytes: u64,
+    /// The time of the target's log at the `Own` of the last move; 0 if it is not known. The source
+    /// reports the keys that expire until then, and the target the others.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) handover: u64,
     /// The revision of shard 0 from which it has copied the shared keys.
     pub(crate) copied: u64,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -180,6 +193,9 @@ impl Ownership {
         if phase.is_none() && self.is_moving() {
             return refusal("an earlier move has not ended");
         }
+        if phase.is_none() {
+            next.handover = 0;
+        }
         let present = || self.last.clone().expect("it has a phase").0;
         match (step, phase) {
             (Step::Offer(new), None)
@@ -196,7 +212,7 @@ impl Ownership {
                 (next.parts, next.checksum) = (*part, *checksum);
             }
             (Step::Part { part, checksum, .. }, Some(Phase::Importing))
-                if (*part, *checksum) == (self.parts, self.checksum) => {}
+                if *part < self.parts || (*part, *checksum) == (self.parts, self.checksum) => {}
             (Step::Freeze { .. }, Some(Phase::Exporting)) => next.last = Some((present(), Phase::Frozen)),
             (Step::Own { parts, checksum, .. }, Some(Phase::Importing)) => {
                 if (*parts, *checksum) != (self.parts, self.checksum) {
@@ -209,6 +225,7 @@ impl Ownership {
             (Step::Abort(new), None | Some(Phase::Importing)) if new.to == self.shard => {
                 next.last = Some((new.clone(), Phase::Aborted));
             }
+            (Step::Handover { time, .. }, Some(Phase::Frozen | Phase::Released)) => next.handover = *time,
             (Step::End(_, Decision::Owned(keys)), Some(Phase::Frozen)) => {
                 (next.slots, next.foreign) = (self.slots.without(&present().slots), Some(*keys));
                 next.last = Some((present(), Phase::Released));
@@ -230,6 +247,9 @@ impl Ownership {
             (_, Some(Phase::Aborted | Phase::Thawed)) => return refusal("the move is aborted"),
             _ => return refusal("it is out of order"),
         }
+        if next.foreign.is_none() {
+            next.imported_bytes = 0;
+        }
         Ok(next)
     }
 }
@@ -244,6 +264,7 @@ impl Step {
             Step::Part { number, .. }
             | Step::Freeze { number }
             | Step::Own { number, .. }
+            | Step::Handover { number, .. }
             | Step::Clean { number, .. } => *number,
         }
     }

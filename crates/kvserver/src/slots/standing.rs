@@ -88,6 +88,7 @@ impl Ownership {
                     Move { number: *number, from: self.shard, to: self.shard, slots: Slots::default() };
                 next.last = Some((ended, Phase::Aborted));
                 next.gained = *number;
+                next.handover = 0;
                 next.standing = Standing::Active;
                 next.slots = self.slots.within(slots);
                 if next.slots != self.slots {

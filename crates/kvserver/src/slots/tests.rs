@@ -72,6 +72,7 @@ fn no_order_of_steps_gives_a_slot_two_servers_or_loses_it() {
         ];
         steps.extend(was_frozen.then_some((1, Step::Own { number: 1, parts: 1, checksum: 7, time: 0 })));
         steps.extend(target.decision().map(|decision| (0, Step::End(moved.clone(), decision))));
+        steps.extend(target.moving(Phase::Owned).map(|_| (0, Step::Handover { number: 1, time: 9 })));
         for (shard, step) in steps {
             let mut next = [source.clone(), target.clone()];
             if let Ok(after) = next[shard].after(&step) {
@@ -91,6 +92,9 @@ fn a_target_refuses_a_gap_and_a_wrong_checksum() {
     let target = target.after(&Step::Part { number: 1, part: 1, checksum: 7 }).unwrap();
     assert!(target.after(&Step::Own { number: 1, parts: 2, checksum: 7, time: 0 }).is_err());
     assert!(target.after(&Step::Own { number: 1, parts: 1, checksum: 8, time: 0 }).is_err());
+    let target = target.after(&Step::Part { number: 1, part: 2, checksum: 8 }).unwrap();
+    let repeated = target.after(&Step::Part { number: 1, part: 1, checksum: 7 });
+    assert_eq!(repeated, Ok(target), "a batch of parts is safe to retry");
 }
 
 /// Does all tasks, and returns how many slots have moved.

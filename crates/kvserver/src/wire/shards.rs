@@ -52,6 +52,8 @@ pub(crate) struct Description {
     pub(crate) max_memory: u64,
     /// Before it is a shard: what this node has [counted](crate::redis::Hazards::summary).
     pub(crate) hazards: Option<Vec<(String, u64)>>,
+    /// The clock of its cluster, in milliseconds since 1970. `None` from 0.3.0.
+    pub(crate) clock_ms: Option<u64>,
     /// `None` if it is no shard.
     pub(crate) ownership: Option<Ownership>,
 }
@@ -107,7 +109,18 @@ pub(crate) struct Report {
     pub(crate) warnings: Vec<String>,
     #[serde(rename = "move")]
     pub(crate) moving: Option<Progress>,
+    /// What is left to move, as far as the sources have reported its size.
+    pub(crate) planned: Vec<Planned>,
     pub(crate) shards: Vec<Listed>,
+}
+
+/// The memory of the keys that one shard is to give to another.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Planned {
+    pub(crate) from: ShardId,
+    pub(crate) to: ShardId,
+    pub(crate) bytes: u64,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -137,6 +150,10 @@ pub(crate) struct Listed {
     pub(crate) keys: Option<u64>,
     pub(crate) used_memory: Option<u64>,
     pub(crate) max_memory: Option<u64>,
+    /// The part of `used_memory` that an import has taken so far.
+    pub(crate) imported_bytes: u64,
+    /// How far its clock is ahead of that of the first shard, at least.
+    pub(crate) clock_offset_ms: Option<i64>,
 }
 
 pub(super) fn read<T: DeserializeOwned>(response: ShardsResponse) -> Result<T, CallError> {

@@ -136,6 +136,11 @@ impl Group {
         offset.max(ahead(self.store.summary().time))
     }
 
+    /// Returns the clock of the cluster as far as this node knows it, also if it does not lead.
+    pub(crate) fn clock_ms(&self) -> u64 {
+        self.moment().date.saturating_add_signed(self.clock_offset_ms())
+    }
+
     /// Compares the dates, and sets the clock and the log by the result. Returns whether the node
     /// has a clock now. The caller holds [`Clock::comparing`].
     fn set_clock(&self, term: Term, deadline: Instant) -> Result<bool, KvError> {

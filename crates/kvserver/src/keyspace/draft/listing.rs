@@ -68,11 +68,14 @@ impl Draft<'_> {
         self.count_work(self.unstored_count() * KEY_WORK);
         let is_emptied = self.is_emptied(self.database);
         let stored = if is_emptied { 0 } else { self.counts[usize::from(self.database)].keys };
-        let all = self.unstored(self.database).fold(stored, |count, (key, item)| {
+        let foreign = if is_emptied { 0 } else { self.foreign_keys() };
+        let own =
+            self.unstored(self.database).filter(|(key, _)| is_hidden(self.database, key) || self.serves(key));
+        let all = own.fold(stored, |count, (key, item)| {
             let was_there = !is_emptied && self.stored(self.database, key).is_some();
             count + u64::from(item.is_some()) - u64::from(was_there)
         });
-        (all - self.reserved(self.database).len() as u64).saturating_sub(self.foreign_keys())
+        (all - self.reserved(self.database).len() as u64).saturating_sub(foreign)
     }
 
     /// The keys with a prefix that `is_wanted` chooses, in ascending order; `None` if they are too

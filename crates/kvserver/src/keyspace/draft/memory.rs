@@ -9,6 +9,7 @@ use crate::keyspace::contents::Item;
 use crate::keyspace::database::Database;
 use crate::keyspace::footprint::Footprint;
 use crate::keyspace::reserved::is_hidden;
+use crate::slots::limits::Memory;
 
 /// What a draft takes for a changed key, beside the key and its value.
 const CHANGE_BYTES: usize = 256;
@@ -29,10 +30,12 @@ impl<'a> Draft<'a> {
         self.excess_bytes(DatabaseCounts::KEY_BYTES) > 0
     }
 
-    /// By how much the keys and values would pass `max_memory` with `more`.
+    /// By how much the keys and values would pass `max_memory` with `more`. An import does not
+    /// count: it is aborted if clients need its room.
     pub(crate) fn excess_bytes(&self, more: u64) -> u64 {
         if self.counts_memory() {
-            (self.used_bytes() + more).saturating_sub(self.bounds.memory_bytes)
+            let imported = self.ownership.as_ref().map_or(0, |own| own.imported_bytes);
+            (self.used_bytes() + more).saturating_sub(imported).saturating_sub(self.bounds.memory_bytes)
         } else {
             0
         }
@@ -41,6 +44,10 @@ impl<'a> Draft<'a> {
     /// Replaces the limit, for as long as eviction has not reached `max_memory`.
     pub(crate) fn set_memory_limit(&mut self, bytes: u64) {
         self.bounds.memory_bytes = bytes;
+    }
+
+    pub(crate) fn memory(&self) -> Memory {
+        Memory { used: self.used_bytes(), limit: self.bounds.memory_bytes }
     }
 
     /// What all databases take with all changes.

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::Draft;
 use crate::command::effect::{self, Effect};
 use crate::command::stop::Stop;
+use crate::keyspace::census::Census;
 use crate::keyspace::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, is_hidden};
 use crate::slots::{self, Elsewhere, Map, Ownership, Permit, Phase, Routes, SHARD_BIT, slot};
 
@@ -108,9 +109,19 @@ impl Draft<'_> {
         self.ownership.as_ref().is_none_or(|own| !own.hides_keys() || own.serves(slot(key)))
     }
 
-    /// About how many keys of the database are of other shards.
+    /// How many of the stored keys of the database are of other shards.
     pub(super) fn foreign_keys(&self) -> u64 {
-        self.ownership.as_ref().and_then(|own| own.foreign).map_or(0, |keys| keys[usize::from(self.database)])
+        let Some(estimate) = self.ownership.as_ref().and_then(|own| own.foreign) else { return 0 };
+        self.census().foreign_keys(self.revision).unwrap_or(estimate)[usize::from(self.database)]
+    }
+
+    pub(crate) fn census(&self) -> &Census {
+        &self.contents.census
+    }
+
+    /// Whether the time of the log was set back while the keys of a move were imported.
+    pub(crate) fn was_set_back_in(&self, number: u64) -> bool {
+        self.contents.arrivals.set_back_in.lock(|last| *last == Some(number))
     }
 
     /// An index of the log as clients see it.

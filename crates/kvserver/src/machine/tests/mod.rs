@@ -2,6 +2,8 @@
 
 mod ahead;
 
+mod census;
+
 mod changes;
 
 mod choices;

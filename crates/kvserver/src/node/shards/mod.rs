@@ -4,11 +4,13 @@
 //! - `lineups`: the members and leaders in the map.
 //! - `requests`: the requests of clerks. `backup`: one backup of all shards.
 //! - `wishes`: what operators ask for and see. `joining`: the checks of a new shard.
+//! - `forecast`: what a report says about the moves that are left.
 //! - `auditor`: checks that each slot has one owner. `inquiries`: how nodes learn the result.
 //! - `service`: `KvShards`.
 
 mod auditor;
 mod backup;
+mod forecast;
 mod inquiries;
 mod joining;
 mod leaders;
@@ -102,14 +104,16 @@ impl Node {
             has_password: self.has_conf_password(),
             used_memory: self.group.store.view().memory_bytes(),
             max_memory: self.group.memory_limit(),
+            clock_ms: Some(self.group.clock_ms()),
             ownership: self.group.store.routes().map(|routes| Ownership::clone(&routes.own)),
             ..Description::of(self.status(), &self.health())
         }
     }
 
-    /// About how many keys of each database are of other shards.
-    pub(super) fn foreign_keys(&self) -> impl Iterator<Item = u64> + use<> {
-        self.group.store.routes().and_then(|routes| routes.own.foreign).into_iter().flatten()
+    /// How many keys of each database are of other shards.
+    pub(super) fn foreign_keys(&self) -> impl Iterator<Item = u64> {
+        let estimate = self.group.store.routes().and_then(|routes| routes.own.foreign);
+        estimate.into_iter().flat_map(|it| self.group.store.view().foreign_keys().unwrap_or(it))
     }
 
     pub(super) fn write_shard(&self, text: &mut Text<'_>) {

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fiber_rpc::{Code, Status};
+use fiber_runtime::time;
 
 use super::joining::Candidate;
 use crate::command::since::SHARDS_SINCE;
 use crate::command::{Program, Reply, random};
 use crate::node::Node;
 use crate::shards::{at_once, command, terms_until, word};
+use crate::slots::limits::check_clocks;
 use crate::slots::{self, BreachKind, FIRST_SHARD, Map, Routes, ShardId, Standing, Wish};
 use crate::wire::shards::{Description, Listed, Progress, Report};
 
@@ -45,11 +47,13 @@ impl Node {
     }
 
     fn report_on(&self, map: &Map, enabled: bool) -> Report {
+        let began = time::now();
         let descriptions = if enabled {
             self.describe_all(map, REPORT_AGE)
         } else {
             vec![(FIRST_SHARD, Some(self.description().into()))]
         };
+        let age = REPORT_AGE + time::now().saturating_duration_since(began);
         let answer = |id: ShardId| {
             let found = descriptions.iter().find(|(other, _)| *other == id).and_then(|(_, it)| it.as_deref());
             found.filter(|it| it.ownership.is_some() || !enabled)
@@ -66,6 +70,10 @@ impl Node {
             keys: answer(*id).map(|it| it.keys),
             used_memory: answer(*id).map(|it| it.used_memory),
             max_memory: answer(*id).map(|it| it.max_memory),
+            imported_bytes: answer(*id)
+                .and_then(|it| it.ownership.as_ref())
+                .map_or(0, |it| it.imported_bytes),
+            clock_offset_ms: answer(*id).and_then(|it| self.clock_offset_of(it, age)),
         };
         let moving = map.moving.as_ref().map(|open| {
             let target =
@@ -75,7 +83,7 @@ impl Node {
         });
         let breaches = self.breaches(map);
         let failure = map.task().map(|_| &map.problem);
-        Report {
+        self.forecast(Report {
             enabled,
             version: map.version,
             slots_to_move: map.slots_to_move(),
@@ -84,9 +92,10 @@ impl Node {
             breaches,
             losses: map.losses.clone(),
             warnings: Vec::new(),
+            planned: Vec::new(),
             moving,
             shards: map.shards.iter().map(listed).collect(),
-        }
+        })
     }
 
     /// Sets the goal, or with `dry_run` only reports it.
@@ -111,10 +120,15 @@ impl Node {
                 }
             };
         };
+        let began = time::now();
         let new = match wish {
             Wish::Add(places) | Wish::Replace(_, places) => Some(self.candidate(places, routes.own.cluster)?),
             _ => None,
         };
+        // Until it has joined, the report has no description of it.
+        let outsider =
+            new.as_ref().map(|new| &new.description).filter(|it| dry_run && it.ownership.is_none());
+        let offset = outsider.and_then(|it| self.clock_offset_of(it, time::now() - began)).unwrap_or(0);
         let unchanged = |()| Map::clone(&routes.map);
         let map = match (wish, &new) {
             (Wish::Replace(id, _), Some(new)) => self.replace(&routes, *id, new, dry_run).map(unchanged),
@@ -124,6 +138,7 @@ impl Node {
             _ => self.set_goal(&routes, wish, new.as_ref(), dry_run),
         };
         let mut report = self.report_on(&map?, true);
+        report.warnings.extend(check_clocks("the new shard", routes.own.shard, offset).err());
         report.warnings.extend(new.into_iter().flat_map(|new| new.warnings));
         Ok(report)
     }
@@ -151,6 +166,9 @@ impl Node {
                 (Wish::Rebalance, _) => {
                     changed.rebalance();
                     Ok(())
+                }
+                (Wish::RebalanceBySize, _) => {
+                    self.all_sizes(map).map(|sizes| changed.rebalance_by_size(&sizes))
                 }
                 (Wish::GiveUp(shard), _) => changed.give_up(*shard).map_err(Status::invalid_argument),
                 (Wish::Reopen(slots), _) => {

@@ -7,6 +7,7 @@ mod greedy;
 mod hazards;
 mod isolation;
 mod memory;
+mod moves;
 mod owners;
 mod scale;
 mod scripts;
