@@ -35,9 +35,9 @@ pub(super) struct Ledger {
     accounts: BTreeMap<u64, (Arc<Holder>, usize)>,
     /// What evicted accounts still hold. No other account is evicted for it.
     leaving: usize,
-    /// Replies that wait for a commit. They belong to no account, and cannot be refused any more.
-    /// Further commands are refused for them, but no client is evicted.
-    committing: usize,
+    /// Replies that wait for a commit or for the rest of their batch. They belong to no account,
+    /// and leave soon. Further commands are refused for them, but no client is evicted.
+    passing: usize,
     pub(super) evicted_clients: u64,
     pub(super) refused_commands: u64,
 }
@@ -56,7 +56,7 @@ impl Ledger {
             change(&mut self.parts[part as usize]);
         }
         match holder {
-            None if part == Some(Part::Replies) => change(&mut self.committing),
+            None if part == Some(Part::Replies) => change(&mut self.passing),
             None => {}
             Some(holder) if holder.is_evicted() => change(&mut self.leaving),
             Some(holder) => {
@@ -90,7 +90,7 @@ impl Ledger {
         if excess == 0 {
             return None;
         }
-        let spares_clients = excess <= self.committing;
+        let spares_clients = excess <= self.passing;
         let candidates =
             self.accounts.values().filter(|(holder, _)| !spares_clients || holder.fiber.is_none());
         candidates.max_by_key(|(_, bytes)| *bytes).map(|(holder, _)| holder.id)

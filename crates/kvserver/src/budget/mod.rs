@@ -60,7 +60,7 @@ pub(crate) enum Part {
     Notices,
     /// The end of the log.
     Log,
-    /// The changes that are kept for watches.
+    /// The changes that are kept for watches, and the notices for other shards.
     History,
 }
 

@@ -5,6 +5,8 @@
 //! meets a key that has expired by the leader's clock only, the log gets that time first. So no
 //! node reads an expired key, and none reads it again, whatever happens to the clock.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use fiber_runtime::{offload, time};
 
@@ -12,7 +14,7 @@ use super::job::Job;
 use super::operation::{Answer, Chore, Context, Operation};
 use super::requests::NOT_ROUTED;
 use super::{Group, Terms};
-use crate::budget::{Part, Scratch};
+use crate::budget::{Budget, Part, SMALL_BYTES, Scratch};
 use crate::command::backend::answer_bytes;
 use crate::command::stop::{OVER_BUDGET, Stop};
 use crate::command::{KvError, Program, Read, ReadOutcome, Refusal, Request, Response};
@@ -83,7 +85,7 @@ impl Group {
             .with_usage(self.usage.get())
             .with_budget(&self.store.budget);
         draft.obey(|| self.permits.present());
-        let answers = execute(&mut draft, context, batch, self.store.budget.batch_bytes(terms.reply_bytes));
+        let answers = execute(&mut draft, context, batch, &self.store.budget, terms.reply_bytes);
         (!draft.needs_time()).then_some(answers)
     }
 
@@ -125,7 +127,7 @@ impl Group {
         if self.store.routes().is_some() { vec![Err(NOT_ROUTED.error())] } else { answers }
     }
 
-    /// Charges the values of `keys` before they are read: a request may repeat one with a long value.
+    /// Charges the values of `keys` before they are read: a request may repeat a key.
     fn admit_values(&self, view: &View, keys: &[Bytes], scratch: &mut Scratch) -> Result<(), KvError> {
         let size: usize = keys.iter().map(|key| view.length(key)).sum();
         let limit = self.config.bounds.reply_bytes;
@@ -162,17 +164,32 @@ fn execute(
     draft: &mut Draft<'_>,
     context: &mut Context<'_>,
     batch: &[Program],
+    budget: &Arc<Budget>,
     reply_bytes: usize,
 ) -> Vec<Answer<Program>> {
     Program::prefetch(draft, batch);
     let (mut answers, mut bytes) = (Vec::with_capacity(batch.len()), 0);
+    // The memory of the answers so far: other fibers may run during the next program.
+    let mut held = 0;
+    let mut charge = None;
     for program in batch {
         draft.restart_meter();
+        if held >= SMALL_BYTES {
+            charge.get_or_insert_with(|| budget.charge(Part::Replies)).set(held - held % SMALL_BYTES);
+        }
         let answer = program.execute(draft, context);
-        let answer = draft.take_stop().map_or(answer, |stop| program.stopped(stop));
+        let answer = match draft.take_stop() {
+            Some(stop) => program.stopped(stop),
+            None => {
+                held += draft.held();
+                answer
+            }
+        };
         bytes += Program::answer_bytes(&answer) + draft.work();
         answers.push(answer);
-        if bytes >= reply_bytes || matches!(answers.last(), Some(Err(error)) if error.is_retried()) {
+        if bytes >= budget.batch_bytes(reply_bytes)
+            || matches!(answers.last(), Some(Err(error)) if error.is_retried())
+        {
             break;
         }
     }

@@ -90,7 +90,7 @@ struct Queue {
 
 impl Notices {
     pub(super) fn new(budget: &Arc<Budget>) -> Notices {
-        Notices { budget: Arc::clone(budget), ..Notices::default() }
+        Notices { budget: Arc::clone(budget), relay: Relay::new(budget), ..Notices::default() }
     }
 
     /// From now on notices are queued. The log that a start applies again has none.

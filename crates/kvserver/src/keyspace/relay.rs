@@ -14,11 +14,13 @@ use fiber_runtime::time;
 use super::interest::Filter;
 use super::notices::Notice;
 use super::receipts::Receipts;
+use crate::budget::{Budget, Charge, Part};
 use crate::command::codec::{DecodeError, Reader, put_bytes, put_varint};
 use crate::command::events::{Events, Message};
 use crate::tunable::Tunable;
 
-/// Most bytes that are kept. A reader that lags more gets [`Notice::Gap`].
+/// Most bytes that are kept, unless a share of the budget is less. A reader that lags more gets
+/// [`Notice::Gap`].
 const KEPT_BYTES: Tunable = Tunable::new(32 << 20, &[32 << 20, 2 << 10]);
 
 /// About the most bytes of one answer.
@@ -65,6 +67,7 @@ pub(crate) struct Relay {
     /// By reader.
     filters: Spin<BTreeMap<u64, Used>>,
     kept: Spin<Kept>,
+    budget: Arc<Budget>,
     news: Notify,
     /// Relaxed: the state machine changes it, between two entries.
     wants_changes: AtomicBool,
@@ -75,6 +78,7 @@ struct Kept {
     /// Encoded, each with the index of its entry.
     notices: VecDeque<(u64, Bytes)>,
     bytes: usize,
+    charge: Option<Charge>,
     /// It has all notices of the entries after the first one, up to the second one.
     lost: u64,
     published: u64,
@@ -84,6 +88,10 @@ struct Kept {
 }
 
 impl Relay {
+    pub(super) fn new(budget: &Arc<Budget>) -> Relay {
+        Relay { budget: Arc::clone(budget), ..Relay::default() }
+    }
+
     pub(crate) fn wants_changes(&self) -> bool {
         self.wants_changes.load(Ordering::Relaxed)
     }
@@ -95,11 +103,12 @@ impl Relay {
         self.kept.lock(|kept| {
             kept.bytes += encoded.iter().map(|(_, notice)| notice.len() + 32).sum::<usize>();
             kept.notices.extend(encoded);
-            while kept.bytes > KEPT_BYTES.get()
+            while kept.bytes > KEPT_BYTES.get().min(self.budget.share())
                 && let Some((index, notice)) = kept.notices.pop_front()
             {
                 (kept.lost, kept.bytes) = (index, kept.bytes - notice.len() - 32);
             }
+            kept.charge.get_or_insert_with(|| self.budget.charge(Part::History)).set(kept.bytes);
             kept.published = index;
             kept.asked.take_if(|asked| time::now() > *asked + CHANGES_TIME);
             kept.changes_after = kept.asked.map(|_| kept.changes_after.unwrap_or(index));

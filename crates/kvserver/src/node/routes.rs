@@ -1,5 +1,6 @@
 //! The way to the leader: forwarding over rpc, and what every failure on it means for the batch.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -11,6 +12,7 @@ use raft_core::core::{NodeId, Term};
 
 use super::Node;
 use super::execute::{Hop, failed};
+use crate::budget::Budget;
 use crate::command::backend::MAX_BATCH_REQUESTS;
 use crate::command::program::{MAX_PROGRAMS, decode_answers};
 use crate::command::since::{EFFECTS_SINCE, lowest_version};
@@ -82,6 +84,7 @@ pub(crate) trait Routed: Operation {
         caller: &C,
         batch: &[Self],
         options: Options,
+        budget: &Arc<Budget>,
         origin: Origin,
         writing: Option<&Writing<'_, Answer<Self>>>,
     ) -> Result<(Vec<Answer<Self>>, u64), Failure>;
@@ -120,6 +123,7 @@ impl Routed for Request {
         caller: &C,
         batch: &[Request],
         options: Options,
+        _: &Arc<Budget>,
         origin: Origin,
         _: Option<&Writing<'_, Answer<Request>>>,
     ) -> Result<(Vec<Answer<Request>>, u64), Failure> {
@@ -163,10 +167,11 @@ impl Routed for Program {
         caller: &C,
         batch: &[Program],
         options: Options,
+        budget: &Arc<Budget>,
         origin: Origin,
         writing: Option<&Writing<'_, Answer<Program>>>,
     ) -> Result<(Vec<Answer<Program>>, u64), Failure> {
-        programs::forward(caller, batch, options, origin, writing)
+        programs::forward(caller, batch, options, budget, origin, writing)
     }
 }
 
@@ -246,7 +251,8 @@ impl Node {
         let writing =
             Writing { clock: &self.leader_clock, give_up: self.give_up_after(deadline), logged: &logged };
         let writing = needs.writes.then_some(&writing);
-        let answers = match T::send(&self.commands_over(channel), batch, options, origin, writing) {
+        let budget = &self.group.store.budget;
+        let answers = match T::send(&self.commands_over(channel), batch, options, budget, origin, writing) {
             Ok((answers, index)) => {
                 // Relaxed: only the fiber that has the answers depends on it.
                 self.shown_by_leader.fetch_max(index, Ordering::Relaxed);

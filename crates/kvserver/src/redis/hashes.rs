@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::collections::{self, at_least, change, find, open, pairs, replies};
+use super::collections::{self, at_least, change, find, open, pairs, replies, within};
 use super::spec::*;
 use super::{Draft, Reply, Result, Words, count, flag, number, parse_integer, wrong_arguments};
 use crate::command::CommandError;
@@ -178,7 +178,11 @@ fn expire(draft: &mut Draft<'_>, words: Words<'_>, unit: u64, is_absolute: bool)
     }
     let condition = ["nx", "xx", "gt", "lt"].into_iter().find(|condition| words.is(3, condition));
     let mut replies = Vec::new();
-    for name in named(words, 3 + usize::from(condition.is_some()))?.iter().take_while(|_| change(draft)) {
+    for name in named(words, 3 + usize::from(condition.is_some()))? {
+        // The edit has the value of the field, which may be far longer than its name.
+        if !within(draft, hash.edits.len(), 0) {
+            break;
+        }
         let holds = |deadline| match condition {
             Some("nx") => deadline == 0,
             Some("xx") => deadline != 0,
@@ -203,7 +207,10 @@ fn expire(draft: &mut Draft<'_>, words: Words<'_>, unit: u64, is_absolute: bool)
 
 fn persist(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let (mut hash, mut replies) = (open(draft, words.get(1), Kind::Hash)?, Vec::new());
-    for name in named(words, 2)?.iter().take_while(|_| change(draft)) {
+    for name in named(words, 2)? {
+        if !within(draft, hash.edits.len(), 0) {
+            break;
+        }
         replies.push(Reply::Integer(match field(&hash, name) {
             None => -2,
             Some((0, _)) => -1,

@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 use super::blocking::timeout;
 use super::collections::{
-    at_least, change, end, fields, find, metered, open, positive, ranks, remove_ranks, several, side, signed,
+    at_least, change, end, fields, find, metered, open, positive, ranks, remove_ranks, replies, several,
+    side, signed,
 };
 use super::spec::*;
 use super::{Draft, Options, Reply, Result, SYNTAX, Words, count};
@@ -198,7 +199,7 @@ fn pos(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let mut found = found.skip(rank.unsigned_abs() as usize - 1).map(count);
     Ok(match wanted {
         None => found.next().unwrap_or(Reply::Null),
-        Some(wanted) => Reply::Array(found.take(unlimited(wanted)).collect()),
+        Some(wanted) => Reply::Array(replies(draft, found.take(unlimited(wanted)))),
     })
 }
 

@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 use fiber_runtime::time;
 
 use super::{Shards, at_once};
+use crate::budget::{Part, Scratch};
 use crate::command::program::MAX_PROGRAMS;
+use crate::command::stop::OVER_BUDGET;
 use crate::command::{KvError, Program, Refusal, Reply};
 use crate::group::{Answer, Operation, Terms};
 use crate::redis::{CROSS_SLOT, Route};
@@ -109,6 +111,7 @@ impl Shards<'_> {
         let answers = vec![None; batch.len()];
         let mut work = Scattered { batch, slots, answers, hints: BTreeMap::new(), bytes: 0, port };
         let (mut backoff, mut redirections) = (Backoff::new(terms), 0);
+        let mut scratch = Scratch::default();
         while let Some(routes) = self.routes() {
             let groups = work.open_by_shard(&routes);
             if groups.is_empty() {
@@ -141,6 +144,8 @@ impl Shards<'_> {
                 let message =
                     format!("the replies exceed max_client_backlog_bytes ({limit}): ask for less at a time");
                 work.fail(&KvError::Invalid { message });
+            } else if !scratch.set(&self.0.group().store.budget, Part::Replies, 2 * work.bytes) {
+                work.fail(&KvError::Invalid { message: format!("the command {OVER_BUDGET}") });
             } else if must_wait && let Err(error) = backoff.pause_for_client(self) {
                 work.fail(&error);
             }

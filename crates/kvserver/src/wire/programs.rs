@@ -1,5 +1,6 @@
 //! Has a node execute programs.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -12,7 +13,9 @@ use super::proto::{self, ExecuteRequest, KvProgramClient};
 use super::requests::Options;
 use super::ticks::Reading;
 use super::{TRANSFER, is_refusal};
+use crate::budget::{Budget, Part, Scratch};
 use crate::command::program::{decode_answers, encode_programs};
+use crate::command::stop::OVER_BUDGET;
 use crate::command::{KvError, Origin, Program, ReadMode, Refusal, Reply};
 
 /// The reply to one program.
@@ -115,16 +118,17 @@ impl From<CallError> for Failure {
 pub(crate) fn forward<C: Caller + Clone>(
     caller: &C,
     programs: &[Program],
-    Options { deadline, reply_bytes, read_mode, no_forward, .. }: Options,
+    options: Options,
+    budget: &Arc<Budget>,
     origin: Origin,
     writing: Option<&Writing<'_, ProgramAnswer>>,
 ) -> Result<(Vec<ProgramAnswer>, u64), Failure> {
     let send = |start_by| {
         let caller = Intercepted::new(caller.clone(), AsNode { origin, start_by });
-        call(&caller, programs, deadline, reply_bytes, read_mode, no_forward, writing)
+        call(&caller, programs, options, Some(budget), writing)
     };
     let Some(Writing { clock, .. }) = writing else { return send(None).map(|it| (it.answers, it.index)) };
-    let start_by = origin.start_by(deadline);
+    let start_by = origin.start_by(options.deadline);
     // The rest of the time is too short for another attempt.
     let last_send = start_by - start_by.saturating_duration_since(time::now()) / 4;
     let mut known = clock.lock(|known| *known);
@@ -160,27 +164,30 @@ pub(crate) fn run<C: Caller + Clone>(
     read_mode: ReadMode,
     must_lead: bool,
 ) -> Result<Vec<ProgramAnswer>, Failure> {
-    call(caller, programs, deadline, reply_bytes, read_mode, must_lead, None).map(|it| it.answers)
+    // Answers come in parts, so no frame limits them.
+    let options =
+        Options { no_forward: must_lead, read_mode, reply_bytes, frame_bytes: usize::MAX, deadline };
+    call(caller, programs, options, None, None).map(|it| it.answers)
 }
 
 fn call<C: Caller + Clone>(
     caller: &C,
     programs: &[Program],
-    deadline: Instant,
-    reply_bytes: usize,
-    read_mode: ReadMode,
-    must_lead: bool,
+    options: Options,
+    budget: Option<&Arc<Budget>>,
     writing: Option<&Writing<'_, ProgramAnswer>>,
 ) -> Result<Answered, Failure> {
+    let Options { deadline, reply_bytes, read_mode, no_forward, .. } = options;
     let request = ExecuteRequest {
         batch: encode_programs(programs),
-        no_forward: must_lead,
+        no_forward,
         reply_bytes: reply_bytes as u64,
         timeout_ms: deadline.saturating_duration_since(time::now()).as_millis().max(1) as u64,
         read_mode: proto::ReadMode::from(read_mode).into(),
     };
     let mut parts = KvProgramClient::new(caller.clone()).run(&request, deadline + TRANSFER)?;
     let mut answers = Vec::new();
+    let mut scratch = Scratch::default();
     let mut trailer = String::new();
     loop {
         while let Some(writing) = writing
@@ -199,6 +206,17 @@ fn call<C: Caller + Clone>(
         let Some(part) = parts.recv()? else { break };
         answers.extend_from_slice(&part.answers);
         trailer = part.leader;
+        let fits = budget.is_none_or(|budget| scratch.set(budget, Part::Replies, answers.capacity()));
+        // A write is executed, so its reply cannot be refused any more.
+        if !fits && writing.is_none() {
+            drop((parts, answers, scratch));
+            if programs.len() > 1 {
+                // The large reply may be that of a later program.
+                return call(caller, &programs[..1], options, budget, None);
+            }
+            let refusal = KvError::Invalid { message: format!("the command {OVER_BUDGET}") };
+            return Ok(Answered { answers: vec![Err(refusal)], ..Answered::default() });
+        }
     }
     let mut numbers = trailer.split(' ').map_while(|number| number.parse().ok());
     let index = numbers.next().unwrap_or(0);

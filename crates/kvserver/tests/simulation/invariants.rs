@@ -23,8 +23,8 @@ const FAILOVER_TIME: Duration = Duration::from_secs(6);
 /// A lease without clients usually ends within this time. To poll for that is expensive.
 const LEASE_TIME: Duration = Duration::from_millis(3700);
 
-/// The gauges that are 0 on each node when all clients have left. Of the budget, only the log and
-/// the history stay.
+/// The gauges that are 0 on each node when all clients have left. Of the budget, the log and the
+/// history stay, and replaced values until the next entries free them.
 const CLIENT_GAUGES: [&str; 15] = [
     "kv_leader_waiters",
     "kv_leader_leases",

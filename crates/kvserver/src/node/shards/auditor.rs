@@ -258,7 +258,14 @@ impl Node {
             frame_bytes: self.config.settings.max_frame_bytes,
             deadline: self.group.call_deadline(COMMAND_TIME),
         };
-        let answers = programs::forward(&channel, &[program], options, Origin::default(), None);
+        let answers = programs::forward(
+            &channel,
+            &[program],
+            options,
+            &self.group.store.budget,
+            Origin::default(),
+            None,
+        );
         match answers.map_err(|failure| format!("{place} does not answer: {failure}"))?.0.remove(0) {
             Err(KvError::Invalid { message }) => Ok(Reply::Error(message.into())),
             answer => answer.map_err(|error| format!("{place}: {error}")),

@@ -37,6 +37,7 @@ impl Node {
         let writes = batch.iter().any(|program| program.needs().writes);
         let cluster = self.group.store.routes().map_or(0, |routes| routes.own.cluster);
         let frame_bytes = self.config.settings.max_frame_bytes;
+        let budget = &self.group.store.budget;
         let options = Options { no_forward: true, read_mode, reply_bytes, frame_bytes, deadline };
         let remote = self.remote(shard);
         let election = self.config.settings.election_ms;
@@ -61,20 +62,26 @@ impl Node {
                 logged: &logged,
             };
             let writing = writes.then_some(&writing);
-            let answers =
-                match programs::forward(&self.commands_over(channel), batch, options, origin, writing) {
-                    Ok((answers, _)) => common_refusal(&answers).map_or(Ok(answers), |it| Err(it.reason))?,
-                    Err(Failure::NotStarted(reason)) => return Err(reason),
-                    Err(Failure::Refused(reason)) => {
-                        vec![Err(KvError::Invalid { message: format!("shard {shard}: {reason}") })]
-                    }
-                    Err(Failure::Unknown(reason)) if writes => failed(
-                        batch,
-                        &KvError::OutcomeUnknown { reason },
-                        KvError::refused(Refusal::LeaderUnreachable),
-                    ),
-                    Err(_) => return Err(Refusal::LeaderUnreachable),
-                };
+            let answers = match programs::forward(
+                &self.commands_over(channel),
+                batch,
+                options,
+                budget,
+                origin,
+                writing,
+            ) {
+                Ok((answers, _)) => common_refusal(&answers).map_or(Ok(answers), |it| Err(it.reason))?,
+                Err(Failure::NotStarted(reason)) => return Err(reason),
+                Err(Failure::Refused(reason)) => {
+                    vec![Err(KvError::Invalid { message: format!("shard {shard}: {reason}") })]
+                }
+                Err(Failure::Unknown(reason)) if writes => failed(
+                    batch,
+                    &KvError::OutcomeUnknown { reason },
+                    KvError::refused(Refusal::LeaderUnreachable),
+                ),
+                Err(_) => return Err(Refusal::LeaderUnreachable),
+            };
             if !answers.iter().any(|answer| matches!(answer, Err(KvError::OutcomeUnknown { .. }))) {
                 return Ok(answers);
             }

@@ -137,7 +137,14 @@ impl Node {
         self.at_remote_leader(shard, deadline, |channel, term| {
             self.forwarded.increment();
             let sent = time::now();
-            match Request::send(&self.commands_over(channel), batch, options, origin, None) {
+            match Request::send(
+                &self.commands_over(channel),
+                batch,
+                options,
+                &self.group.store.budget,
+                origin,
+                None,
+            ) {
                 Ok((mut answers, _)) => match common_refusal(&answers) {
                     Some(trouble) => Err(trouble.reason),
                     None => Ok(answers.remove(0)),

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use fiber_runtime::sync::Notify;
 use fiber_runtime::{FiberBuilder, JoinHandle, time};
 
 use super::{BATCH_BYTES, Gone, MIN_READ, Serving};
+use crate::budget::{Charge, Part};
 use crate::command::{Program, Reply};
 use crate::redis::{self, CROSS_SLOT, Route, Run, Spec};
 use crate::resp::blocked::{End, Mailbox, Wait};
@@ -19,6 +21,9 @@ use crate::resp::{local, reply};
 use crate::shards::Port;
 use crate::stream::Stream;
 
+/// About the memory for a key that a client waits for, here and in the leader's queues.
+const WAITING_KEY_BYTES: usize = 512;
+
 /// Reads on while a client is blocked, to notice when it leaves: no element must go to it then.
 struct Reader {
     arrived: Rc<RefCell<Vec<u8>>>,
@@ -26,7 +31,7 @@ struct Reader {
 }
 
 impl Reader {
-    fn start(stream: &Stream, mailbox: Arc<Mailbox>) -> Reader {
+    fn start(stream: &Stream, mailbox: Arc<Mailbox>, mut charge: Charge) -> Reader {
         let (stream, arrived) = (stream.share(), Rc::<RefCell<Vec<u8>>>::default());
         let all = Rc::clone(&arrived);
         let read = move || {
@@ -35,7 +40,10 @@ impl Reader {
                 let mut more = Vec::new();
                 let Ok(1..) = stream.read_append(&mut more, MIN_READ) else { return mailbox.end(End::Gone) };
                 all.borrow_mut().append(&mut more);
+                charge.set(all.borrow().len());
             }
+            // The charge lasts until the fiber is cancelled.
+            Notify::new().wait();
         };
         Reader { arrived, fiber: Some(FiberBuilder::new().name("client-reader").spawn_local(read)) }
     }
@@ -93,6 +101,11 @@ impl Serving<'_> {
             self.output.error(&self.error_line(words, &error));
             return Ok(());
         }
+        let account = self.memory.account.clone();
+        let _keys = account.charge(Part::Requests).of(words.len() * WAITING_KEY_BYTES);
+        if account.is_evicted() {
+            return Err(Gone);
+        }
         self.connection.data.note_blocked(Some(call.words.clone()));
         let socket = Arc::new(self.stream.share());
         let mut wait = Wait::new(self.door, (self.connection.id, self.port()), &socket, slot, call);
@@ -102,7 +115,9 @@ impl Serving<'_> {
         let start = time::now();
         let outcome = wait.run(patience, &mut || {
             blocked_at.get_or_insert_with(time::now);
-            reader.get_or_insert_with(|| Reader::start(&socket, Arc::clone(&mailbox)));
+            reader.get_or_insert_with(|| {
+                Reader::start(&socket, Arc::clone(&mailbox), account.charge(Part::Requests))
+            });
         });
         // As in Redis, the time that the client is blocked does not count.
         let took = blocked_at.unwrap_or_else(time::now).saturating_duration_since(start);

@@ -141,7 +141,7 @@ fn current_budget(door: &Door) -> &Budget {
     door.link.as_ref().map_or(&door.budget, |link| link.current_budget())
 }
 
-/// `MEMORY STATS`: figures of `INFO memory` under the names that Redis has for them, and the budget.
+/// `MEMORY STATS`: figures of `INFO memory` under Redis' names, and the budget.
 pub(super) fn memory_stats(context: &mut Context<'_>) {
     const NAMES: [(&str, &str); 7] = [
         ("used_memory_peak", "peak.allocated"),

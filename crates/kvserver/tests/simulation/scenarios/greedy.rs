@@ -129,6 +129,18 @@ fn what_waits_for_clients_that_do_not_read_has_a_limit() {
 }
 
 #[test]
+fn what_a_blocked_client_sends_meanwhile_counts() {
+    beside_ordinary_clients(|scene| {
+        let mut blocked = scene.node.connect();
+        blocked.send("BLPOP nothing 0");
+        scene.check();
+        send_names(&mut blocked, "EXISTS", 0);
+        scene.check();
+        assert!(scene.figure("requests") > 450_000);
+    });
+}
+
+#[test]
 fn subscribers_share_a_long_message() {
     beside_ordinary_clients(|scene| {
         let mut readers = [(); 40].map(|()| scene.node.connect());
@@ -166,6 +178,22 @@ fn a_command_that_does_not_fit_is_refused_and_changes_nothing() {
             assert_eq!(scene.client.call("SCARD set").number(), 2);
         }
     });
+}
+
+#[test]
+fn replies_that_fit_at_their_shards_are_refused_where_they_meet() {
+    scenario(
+        Layout { shards: 2, nodes: 1, settings: format!("memory_budget={BUDGET}"), ..Layout::default() },
+        |cluster| {
+            let mut client = cluster.leader(1).connect();
+            let keys = Vec::from_iter((0..20).map(|it| format!("key{it} ")));
+            keys.iter().for_each(|key| drop(client.call(&format!("SET {key}{}", "x".repeat(20_000)))));
+            let reply = client.call(&format!("MGET {}", keys.concat().repeat(50)));
+            assert!(matches!(&reply, Value::Error(text) if text.contains("memory_budget")));
+            assert!(cluster.leader(1).metric("kv_budget_refused_commands_total") > 0.0);
+            assert_eq!(client.call(&format!("MGET {}", keys.concat())).texts().len(), 20);
+        },
+    );
 }
 
 #[test]
