@@ -8,6 +8,7 @@ mod comparison;
 mod console;
 mod data;
 mod exchange;
+mod extremes;
 mod habits;
 mod health;
 mod kvctl;
