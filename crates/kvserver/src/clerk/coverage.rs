@@ -63,12 +63,15 @@ impl Coverage {
         let Some(former) = self.streams.get(&holding.shard) else { return Ok(true) };
         let slots = holding.slots.within(&self.watched);
         if !slots.without(former).is_empty() {
+            holding.last.ok_or("slots have lost their keys")?;
             if self.transit.remove(&holding.gained).is_none() {
                 return Ok(false);
             }
             self.gained.insert(holding.shard, holding.gained);
         } else if slots != *former {
-            let (number, target) = holding.last.ok_or("the cluster has become a shard of another one")?;
+            let (number, target) = holding
+                .last
+                .ok_or("the shard was repaired, or the cluster has become a shard of another one")?;
             if self.gained_by(target) >= number {
                 return Err("slots have moved while the watch began");
             }
@@ -107,6 +110,11 @@ mod tests {
     fn two_shards() -> Coverage {
         let first = [holding(0, "0-9", 0, (1, 1)), holding(1, "10-16383", 1, (1, 1))];
         Coverage::begin(&Slots::all(), first.iter()).unwrap()
+    }
+
+    #[test]
+    fn slots_that_arrive_without_a_move_end_the_watch() {
+        assert!(two_shards().pass(&Holding { last: None, ..holding(0, "0-16383", 1001, (0, 0)) }).is_err());
     }
 
     #[test]

@@ -144,7 +144,7 @@ impl Endpoints {
         });
         let members: Vec<_> = members.filter(|(_, nodes)| !nodes.is_empty()).collect();
         self.known.lock(|known| {
-            if known.map.as_ref().is_none_or(|former| former.version < map.version) {
+            if known.map.as_ref().is_none_or(|former| former.rank() < map.rank()) {
                 known.members.extend(members);
                 known.map = Some(Arc::new(map));
             }

@@ -148,6 +148,9 @@ impl proto::KvWatch for KvService {
                 }
                 continue;
             }
+            if self.node.group().store.routes().is_some_and(|routes| !routes.own.is_active()) {
+                return Err(unavailable("the shard waits for a repair, or is fenced"));
+            }
             match found.last() {
                 Some(change) => self.node.await_visible(change.revision).map_err(unavailable)?,
                 // A node that hears from no leader may be far behind.

@@ -153,8 +153,8 @@ impl Shards<'_> {
 
     /// Ends a move, and records how.
     fn finish(self, ended: &Move) -> Result<Decision, String> {
-        let decision = match self.settle(ended) {
-            Ok(decision) => decision,
+        let decision = match self.step(ended.to, &Step::Abort(ended.clone())) {
+            Ok(target) => self.end(ended, &target)?,
             Err(problem) => return self.withdraw(ended).ok_or(problem),
         };
         let record = |map: &mut Map| {

@@ -14,7 +14,7 @@ pub(crate) struct Holding {
     pub(crate) slots: Slots,
     /// See [`Ownership::gained`].
     pub(crate) gained: u64,
-    /// The number and the target of the shard's last move.
+    /// The number and the target of the shard's last move. `None` after a repair.
     pub(crate) last: Option<(u64, ShardId)>,
 }
 
@@ -26,7 +26,10 @@ impl Holding {
             shard: own.map_or(FIRST_SHARD, |own| own.shard),
             slots: own.map_or_else(Slots::all, |own| own.slots.clone()),
             gained: own.map_or(0, |own| own.gained),
-            last: own.and_then(|own| own.last.as_ref()).map(|(last, _)| (last.number, last.to)),
+            last: own
+                .and_then(|own| own.last.as_ref())
+                .filter(|(last, _)| last.from != last.to)
+                .map(|(last, _)| (last.number, last.to)),
         }
     }
 }

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use super::{Map, Ownership, Rank, ShardId, Slots};
+use super::{Map, Ownership, Phase, Rank, ShardId, Slots};
 
 /// A repair waits longer than this before a slot gets a new owner.
 pub(crate) const PERMIT_TIME: Duration = Duration::from_secs(4);
@@ -39,6 +39,14 @@ impl Permit {
                 ..none
             },
             None => Permit { slots: Slots::all(), ..none },
+        }
+    }
+
+    /// Leaves out the slots that another shard owns by a move which the map does not show yet.
+    pub(crate) fn yielding_to(self, other: &Ownership) -> Permit {
+        match other.moving(Phase::Owned).filter(|it| it.number > self.finished) {
+            Some(decided) => Permit { slots: self.slots.without(&decided.slots), ..self },
+            None => self,
         }
     }
 

@@ -134,9 +134,10 @@ impl Node {
     }
 
     /// Asks the usual shards, and the rest if `asks_all` or if that is not enough.
-    fn ask_for_news(&self, Routes { own, map }: &Routes, asks_all: bool) -> Vec<Testimony> {
+    fn ask_for_news(&self, Routes { own, map }: &Routes, newest: &Map, asks_all: bool) -> Vec<Testimony> {
         let others = map.shards.keys().filter(|id| **id != own.shard);
-        let usual: Vec<_> = others.take(USUAL_SHARDS).chain([&FIRST_SHARD]).collect();
+        let target = newest.moving.as_ref().filter(|open| open.from == own.shard).map(|open| &open.to);
+        let usual: Vec<_> = others.take(USUAL_SHARDS).chain([&FIRST_SHARD]).chain(target).collect();
         // The followers of shard 0 get the breaches from their own leader.
         let places =
             self.hearsay.places(map).into_iter().filter(|(id, _)| *id != own.shard || *id == FIRST_SHARD);
@@ -153,10 +154,12 @@ impl Node {
         answers
     }
 
-    /// Does one round, and updates `newest`. Returns whether an active leader has answered.
-    fn hear_news(&self, routes: &Routes, asks_all: bool, newest: &mut Arc<Map>) -> bool {
-        let answers = self.ask_for_news(routes, asks_all);
-        let is_answered = answers.iter().any(|answer| is_informed(answer, &routes.own));
+    /// Does one round, and updates `newest`. Returns the records of the other active shards whose
+    /// leaders have answered.
+    fn hear_news(&self, routes: &Routes, asks_all: bool, newest: &mut Arc<Map>) -> Vec<Ownership> {
+        let answers = self.ask_for_news(routes, newest, asks_all);
+        let informed = answers.iter().filter(|answer| is_informed(answer, &routes.own));
+        let others: Vec<_> = informed.filter_map(|answer| answer.own.clone()).collect();
         if !(self.group.leads() && routes.own.keeps_map()) {
             let auditors = answers
                 .iter()
@@ -164,10 +167,10 @@ impl Node {
             self.hearsay.set_breaches(auditors.flat_map(|it| it.breaches.clone()).collect());
         }
         let heard = answers.into_iter().filter_map(|answer| answer.map).map(Arc::new);
-        let earlier = (!is_answered).then(|| Arc::clone(newest));
+        let earlier = others.is_empty().then(|| Arc::clone(newest));
         let maps = heard.chain(earlier).chain([Arc::clone(&routes.map)]);
         *newest = maps.max_by_key(|map| map.rank()).expect("it has its own");
-        is_answered
+        others
     }
 
     /// As the leader, records in the log that the shard is disowned. A permit ends with its node.
@@ -213,11 +216,13 @@ pub(in crate::node) fn renew_permit(node: &Arc<Node>) {
         // Before that, the node may not know whom to ask.
         has_caught_up |= is_caught_up();
         let routes = node.group.store.routes();
-        let is_answered = routes.as_ref().is_some_and(|it| node.hear_news(it, began >= expiry, &mut newest));
-        if is_answered || has_caught_up {
+        let others =
+            routes.as_ref().map_or_else(Vec::new, |it| node.hear_news(it, began >= expiry, &mut newest));
+        if !others.is_empty() || has_caught_up {
             expiry = began + PERMIT_TIME;
             let shard = routes.map_or(FIRST_SHARD, |routes| routes.own.shard);
-            node.group.permits.set(Permit::new(&newest, shard), expiry);
+            let others = others.iter().filter(|other| newest.recognises(other));
+            node.group.permits.set(others.fold(Permit::new(&newest, shard), Permit::yielding_to), expiry);
             node.fence_if_disowned(&newest);
             node.pause((began + PERIOD).saturating_duration_since(time::now()));
         } else {

@@ -2,7 +2,7 @@
 //! earlier states, or is lost.
 
 use super::*;
-use crate::slots::{Correction, Step};
+use crate::slots::{Correction, Permit, Step};
 
 const SLOT: u16 = 5;
 
@@ -147,6 +147,21 @@ fn after_any_recovery_the_slot_has_one_owner_or_is_reported_lost() {
         }
     }
     assert!(losses > 0);
+}
+
+#[test]
+fn a_permit_stops_each_stale_owner_and_no_present_one() {
+    let history = history();
+    for (now, shard) in (0..history.len()).flat_map(|now| (0..3).map(move |shard| (now, shard))) {
+        let others = history[now].iter().map(|(own, _)| own).filter(|own| usize::from(own.shard) != shard);
+        let is_taken = others.clone().any(|other| other.serves(SLOT));
+        let permit = others.fold(Permit::new(&history[now][0].1, shard as ShardId), Permit::yielding_to);
+        for (then, own) in history.iter().map(|world| &world[shard].0).enumerate() {
+            if own.serves(SLOT) && (then >= now || is_taken) {
+                assert_eq!(permit.allows(own, SLOT), then >= now, "shard {shard} at {then} and {now}");
+            }
+        }
+    }
 }
 
 #[test]
