@@ -113,7 +113,8 @@ fn addresses(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
                     .iter()
                     .any(|(id, place)| *id == own.id && own.addresses.first() == Some(place))
             };
-            (own, peers.iter().any(reaches))
+            // The only member has no witness, but clients and other shards use its address.
+            (own, data.members.members().len() == 1 || peers.iter().any(reaches))
         } else {
             let peer = process(data, peers, member.id).filter(|peer| data.counts(peer.node))?;
             (peer.node, peer.node.addresses.first() == Some(&peer.answer.place))

@@ -56,8 +56,8 @@ impl Breach {
                  run `kvctl shard reopen {slots}`, and then `kvctl restore FILE --slots {slots}`"
             ),
             BreachKind::Recovered => format!(
-                "shard {shard} was recovered or replaced, and serves nothing until shard 0 has compared it \
-                 with the others"
+                "shard {shard} was recovered or replaced, and serves nothing until it is compared with the \
+                 others. The leader of shard 0 does that"
             ),
             BreachKind::Differs => format!(
                 "the log of shard {shard} disagrees with those of the others about moves{named}; \
