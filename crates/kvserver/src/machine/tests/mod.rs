@@ -2,8 +2,6 @@
 
 mod ahead;
 
-mod census;
-
 mod changes;
 
 mod choices;
@@ -35,6 +33,8 @@ mod rules;
 mod scan;
 
 mod sessions;
+
+mod shards;
 
 mod snapshots;
 

@@ -1,17 +1,22 @@
-//! The keys and bytes of each slot against those of the whole state.
+//! What a shard derives from its entries: the counts by slot, and the expiries that it reports.
 
 use super::{Driver, bytes};
 use crate::command::effect::{Effect, put_header};
+use crate::keyspace::notices::Notice;
 use crate::keyspace::reserved::{OWNERSHIP, RESERVED_DATABASE};
-use crate::slots::{self, Ownership, SLOTS, Slots, slot};
+use crate::slots::{self, Decision, Move, Ownership, SLOTS, Slots, Step, slot};
 
-fn apply(driver: &mut Driver, time: u64, effects: impl IntoIterator<Item = Effect>) {
+/// Returns how many expiries the entry reports.
+fn apply(driver: &mut Driver, time: u64, effects: impl IntoIterator<Item = Effect>) -> usize {
     let mut entry = Vec::new();
     put_header(&mut entry, Some(time));
     effects.into_iter().for_each(|effect| effect.put(&mut entry));
     driver.index += 1;
     driver.machine.apply_command(driver.index, entry.into());
+    let notices = driver.machine.notices.iter();
+    let expiries = notices.filter(|(_, it)| matches!(it, Notice::Expired { .. })).count();
     driver.machine.publish(driver.index);
+    expiries
 }
 
 fn set(key: impl ToString, deadline: u64) -> Effect {
@@ -19,7 +24,11 @@ fn set(key: impl ToString, deadline: u64) -> Effect {
 }
 
 fn own(slots: Slots) -> Effect {
-    let value = slots::encode(&Ownership { slots, ..Ownership::default() });
+    record(&Ownership { slots, ..Ownership::default() })
+}
+
+fn record(own: &Ownership) -> Effect {
+    let value = slots::encode(own);
     Effect::Set { database: RESERVED_DATABASE, key: OWNERSHIP.into(), value, deadline: 0 }
 }
 
@@ -63,7 +72,34 @@ fn a_reader_gets_the_foreign_keys_of_its_own_revision() {
     let mut driver = Driver::new();
     apply(&mut driver, 1, [own([slot(b"a")].into_iter().collect()), set("a", 0), set("b", 5), set("c", 0)]);
     let pin = driver.machine.store().view().pin_one();
-    (5..8).for_each(|time| apply(&mut driver, time, []));
+    for time in 5..8 {
+        apply(&mut driver, time, []);
+    }
     let foreign = |revision| driver.machine.contents.census.foreign_keys(revision).unwrap()[0];
     assert_eq!([pin.revision(), driver.index].map(foreign), [2, 1]);
+}
+
+fn all_slots() -> Move {
+    Move { number: 1, from: 0, to: 1, slots: Slots::all() }
+}
+
+#[test]
+fn a_source_reports_the_expiries_of_frozen_slots_when_the_move_is_aborted() {
+    let mut driver = Driver::new();
+    let source = Ownership { slots: Slots::all(), ..Ownership::default() };
+    let frozen = source.after(&Step::Offer(all_slots())).unwrap().after(&Step::Freeze { number: 1 }).unwrap();
+    apply(&mut driver, 1, [set("a", 5), record(&frozen)]);
+    assert_eq!(apply(&mut driver, 5, []), 0);
+    let thawed = frozen.after(&Step::End(all_slots(), Decision::Aborted)).unwrap();
+    assert_eq!(apply(&mut driver, 6, [record(&thawed)]), 1);
+}
+
+#[test]
+fn a_target_does_not_report_what_has_expired_before_it_owned_the_slots() {
+    let mut driver = Driver::new();
+    let importing = Ownership { shard: 1, ..Ownership::default() }.after(&Step::Begin(all_slots())).unwrap();
+    apply(&mut driver, 1, (0..300).map(|key| set(key, 5)).chain([set("later", 6), record(&importing)]));
+    let owned = importing.after(&Step::Own { number: 1, parts: 0, checksum: 0, time: 5 }).unwrap();
+    assert_eq!(apply(&mut driver, 5, [record(&Ownership { handover: 5, ..owned })]), 0);
+    assert_eq!(apply(&mut driver, 6, []), 1);
 }
