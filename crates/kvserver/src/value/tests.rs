@@ -145,7 +145,9 @@ fn a_scan_returns_every_field_that_stays() {
 #[test]
 fn a_tree_stays_flat_when_it_grows_and_shrinks() {
     let (mut tree, mut random) = (Tree::default(), Random(3));
-    (0..20_000).for_each(|rank| tree.splice(rank..rank, Some((&[7; 200], &[]))));
+    for rank in 0..20_000 {
+        tree.splice(rank..rank, Some((&[7; 200], &[])));
+    }
     assert_eq!(tree.depth(), 4);
     while tree.len() > 10 {
         let rank = below(&mut random, tree.len());
