@@ -5,7 +5,7 @@
 //! file, from nodes that have called, and from the answers themselves. It makes rounds until the
 //! step is settled, and again when something changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,13 +16,14 @@ use raft_core::core::{Membership, NodeId, Term};
 use raft_core::replica::{Origin, Prepared, Replica, ReplicaError, StateMachine, set_aside};
 use raft_core::wal::{Disk, is_damage, is_full};
 
+use super::claims::Round;
 use super::facts::{
     Answer, DIRECTORIES_SINCE, Facts, Introduction, Question, Reply, StandIn, ids, numbers, recorded_place,
 };
 use super::gate::Votes;
 use super::notes::{self, Notes, Start};
 use super::roster::Roster;
-use super::rules::{LISTENING, Loss, PATIENCE, Service, Step, accepts, decide};
+use super::rules::{LISTENING, Loss, PATIENCE, Service, Step, decide};
 use super::upkeep::{Upkeep, process};
 
 /// How long a node may take to answer.
@@ -102,6 +103,8 @@ pub(crate) struct Agent<H: Host> {
     seen: Option<(Term, Option<NodeId>, Arc<Membership>)>,
     is_settled: bool,
     is_numbered: bool,
+    /// The peers whose conf files named no other node when they last answered.
+    lone: BTreeSet<NodeId>,
     /// The last warnings about the own place and about the conf file.
     said: [String; 2],
 }
@@ -125,6 +128,7 @@ impl<H: Host> Agent<H> {
             seen: None,
             is_settled,
             is_numbered,
+            lone: BTreeSet::new(),
             said,
         };
         if has_data {
@@ -175,7 +179,12 @@ impl<H: Host> Agent<H> {
             let leads =
                 self.seen.as_ref().is_some_and(|(_, leader, _)| *leader == Some(self.roster().conf.id));
             self.is_settled &= self.roster().replica.get().is_some_and(Replica::caught_up);
-            if has_news || !self.is_settled || leads && self.led_at + LEADER_PAUSE <= time::now() {
+            let has_lone_leader = self.has_lone_leader();
+            if has_news
+                || has_lone_leader
+                || !self.is_settled
+                || leads && self.led_at + LEADER_PAUSE <= time::now()
+            {
                 let is_done = matches!(
                     self.round()?,
                     Step::Found(_) | Step::Enter { .. } | Step::Join(_) | Step::StandIn(_)
@@ -185,7 +194,7 @@ impl<H: Host> Agent<H> {
                 }
             }
             let has_leader = self.seen.as_ref().is_some_and(|(_, leader, _)| leader.is_some());
-            let longest = if has_leader { LONGEST_PAUSE } else { PAUSE_WITHOUT_LEADER };
+            let longest = if has_leader && !has_lone_leader { LONGEST_PAUSE } else { PAUSE_WITHOUT_LEADER };
             pause = if has_news { FIRST_PAUSE } else { (2 * pause).min(longest) };
             // A call that brings no news does not shorten the pause: two nodes would call each
             // other without one.
@@ -211,6 +220,13 @@ impl<H: Host> Agent<H> {
         Some((term, leader, replica.members()))
     }
 
+    /// Whether the leader would bootstrap a second cluster if it came back empty. Followers send no
+    /// Raft message before their election timeout, so they must call it within [`LISTENING`].
+    fn has_lone_leader(&self) -> bool {
+        let leader = self.seen.as_ref().and_then(|(_, leader, _)| *leader);
+        leader.is_some_and(|id| id != self.roster().conf.id && self.lone.contains(&id))
+    }
+
     fn has_news(&self) -> bool {
         self.standing() != self.seen || self.has_new_caller()
     }
@@ -232,6 +248,13 @@ impl<H: Host> Agent<H> {
         self.seen = self.standing();
         self.answers = self.ask_all();
         self.learn()?;
+        for node in self.answers.iter().filter_map(Answer::node) {
+            if node.configured.len() == 1 {
+                self.lone.insert(node.id);
+            } else {
+                self.lone.remove(&node.id);
+            }
+        }
         let (now, own) = (time::now(), self.roster().introduction());
         if own.data().is_some_and(|data| data.leader.is_some()) {
             self.led_at = now;
@@ -331,19 +354,11 @@ impl<H: Host> Agent<H> {
             random: 0,
         };
         let peers = facts.peers_of(data.cluster);
-        if data.remembers {
-            roster.change_notes(true, |notes| notes.forget_stand_ins(&data.members))?;
-        }
+        let claims = Round { own: &own, data, peers: &peers }.claims();
+        roster.change_notes(true, |notes| notes.set_stand_ins(claims))?;
         for peer in &peers {
             if let Some(start) = peer.data.start {
                 roster.note_start(start, &peer.data.earlier_starts)?;
-            }
-            for claim in &peer.data.stand_ins {
-                roster.change_notes(true, |notes| {
-                    if accepts(own.id, data, &notes.stand_ins, peer, claim) {
-                        notes.add_stand_in(*claim);
-                    }
-                })?;
             }
         }
         for peer in peers

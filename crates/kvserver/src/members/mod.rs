@@ -21,6 +21,7 @@
 //! | [`facts`] | what a node says about itself, and what it knows when it decides |
 //! | [`rules`] | from facts to a step |
 //! | [`upkeep`] | the part of the rules by which a leader keeps the list true |
+//! | [`claims`] | the part by which the claims of stand-ins spread and end |
 //! | [`gate`] | which Raft messages reach the replica |
 //! | [`notes`] | the files `starts` and `refused` |
 //! | [`roster`] | the shared state: answers peers, applies the gate |
@@ -33,6 +34,7 @@
 
 mod agent;
 mod changes;
+mod claims;
 mod facts;
 mod gate;
 mod notes;

@@ -21,7 +21,7 @@ use std::io;
 use std::path::Path;
 
 use bytes::{Buf, BufMut, Bytes};
-use raft_core::core::{EntryId, Member, Membership, NodeId};
+use raft_core::core::{EntryId, NodeId};
 use raft_core::wal::{Disk, DiskFile};
 
 use super::facts::StandIn;
@@ -132,14 +132,9 @@ impl Notes {
         push(&mut self.stand_ins, stand_in);
     }
 
-    /// Drops the stand-ins of members whose directory is recorded and has its vote. The former
-    /// directory may then be recorded again.
-    pub(super) fn forget_stand_ins(&mut self, members: &Membership) {
-        let all = self.stand_ins.clone();
-        let is_former =
-            |member: &Member| all.iter().any(|it| (it.node, it.former) == (member.id, member.incarnation));
-        self.stand_ins
-            .retain(|it| members.get(it.node).is_some_and(|member| member.promote || is_former(member)));
+    pub(super) fn set_stand_ins(&mut self, stand_ins: Vec<StandIn>) {
+        self.stand_ins.clear();
+        stand_ins.into_iter().for_each(|stand_in| self.add_stand_in(stand_in));
     }
 
     fn record(&mut self, start: Start) {

@@ -10,9 +10,10 @@ use std::time::Duration;
 use raft_core::core::{EntryId, Member, Membership, NodeId, PROTOCOL, Standing, Term};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::claims::Round;
 use super::facts::{
     Data, Facts, Holds, Introduction, Peer, StandIn, are_siblings, ids, is_majority, is_recorded, numbers,
-    recency, recorded_place, succeeds, voting_directory,
+    recency, recorded_place, succeeds,
 };
 use super::gate::Votes;
 use super::upkeep::{Upkeep, upkeep};
@@ -278,19 +279,6 @@ fn stand_in(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, is_forced: bool
     })
 }
 
-/// Whether node `own`, which has accepted the stand-ins `known`, takes over a claim from a peer.
-pub(super) fn accepts(own: NodeId, data: &Data, known: &[StandIn], peer: &Peer<'_>, claim: &StandIn) -> bool {
-    let listed = voting_directory(&data.members, known, claim.node);
-    let is_current = recency(data.last) <= recency(claim.last).max(recency(peer.data.last));
-    // A node that was away may still hold a claim against a directory that has come back since.
-    let is_overtaken = known.iter().any(|it| {
-        it.node == claim.node && it.incarnation == claim.former && recency(it.last) > recency(claim.last)
-    });
-    let is_hearsay = data.leader == Some(own) && peer.node.id != claim.node;
-    let is_new = claim.node != own && listed == claim.former && listed != 0 && !known.contains(claim);
-    is_new && is_current && !is_overtaken && !is_hearsay
-}
-
 /// Says that too few voters have their data, and what to do.
 fn lost_majority(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> String {
     let own = facts.own;
@@ -361,9 +349,14 @@ fn refusal(facts: Facts<'_>, data: &Data) -> Option<Step> {
     let is_member = |peer: &&Peer<'_>| {
         peer.answer.is_expected && (data.members.is_empty() || data.members.get(peer.node.id).is_some())
     };
+    // A member may have moved to an address that only others know.
+    let is_reached = |peer: &Peer<'_>| {
+        let place = (peer.node.id, peer.answer.place.clone());
+        facts.peers_of(cluster).iter().map(|it| it.data).chain([data]).any(|it| it.places.contains(&place))
+    };
     for stranger in &strangers {
         let (id, other) = (stranger.node.id, stranger.data.cluster);
-        if succeeds(other, cluster) && is_member(&stranger) {
+        if succeeds(other, cluster) && (is_member(&stranger) || is_reached(stranger)) {
             let reason = format!(
                 "`kvserver recover` has made node {id} the cluster {other:016x}, and this directory is from before that. If it \
                  has later writes, save them with `kvserver backup`. To add this node to it, {START_EMPTY}, with --join"
@@ -426,6 +419,7 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
     let own = facts.own;
     let peers = facts.peers_of(data.cluster);
     let newest = newest(peers.iter().map(|peer| peer.data).chain([data])).unwrap_or(data);
+    let newest = &Round { own, data, peers: &peers }.without_void_claims(newest);
     let has_leader = data.leader.is_some() || peers.iter().any(|peer| peer.data.leader.is_some());
     let trouble =
         (!has_leader && facts.waited >= PATIENCE).then(|| deadlock(facts, &peers, newest)).flatten();
