@@ -64,6 +64,12 @@ jobs! {
     Reload: "reload", AT_ONCE, "the last reload has failed";
     Certificates: "certificates", PATIENCE, "the certificates cannot be reloaded";
     Accept: "accept", PATIENCE, "connections cannot be accepted";
+    Lease: "lease", PATIENCE, "the lease for waiting clients cannot be renewed";
+    Relay: "relay", PATIENCE, "the messages of another shard do not arrive";
+    SlotMove: "slot_move", PATIENCE, "slots cannot be moved";
+    SlotThaw: "slot_thaw", PATIENCE, "slots stay frozen";
+    ShardCopy: "shard_copy", PATIENCE, "the map and the users cannot be copied";
+    ShardRepair: "shard_repair", PATIENCE, "the owners of slots cannot be repaired";
     Traces: "traces", PATIENCE, "traces cannot be sent";
     Logging: "logging", PATIENCE, "log lines cannot be written";
 }

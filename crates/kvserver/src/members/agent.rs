@@ -5,25 +5,27 @@
 //! file, from nodes that have called, and from the answers themselves. It makes rounds until the
 //! step is settled, and again when something changes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fiber_runtime::{FiberBuilder, offload, time};
+use fiber_runtime::{offload, time};
 use raft_core::core::{Membership, NodeId, Term};
 use raft_core::replica::{Origin, Prepared, Replica, ReplicaError, StateMachine, set_aside};
 use raft_core::wal::{Disk, is_damage, is_full};
 
 use super::claims::Round;
 use super::facts::{
-    Answer, DIRECTORIES_SINCE, Facts, Introduction, Question, Reply, StandIn, ids, numbers, recorded_place,
+    Answer, DIRECTORIES_SINCE, Facts, Introduction, Place, Question, Reply, StandIn, ids, numbers,
 };
 use super::gate::Votes;
+use super::inquiry::inquire;
 use super::notes::{self, Notes, Start};
+use super::premise::objection_to_start;
 use super::roster::Roster;
-use super::rules::{LISTENING, Loss, PATIENCE, Service, Step, decide};
+use super::rules::{LISTENING, Loss, PATIENCE, Service, Step, VOTE_FLAG, decide};
 use super::upkeep::{Upkeep, process};
 
 /// How long a node may take to answer.
@@ -39,9 +41,6 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
 /// A leader makes a round so often in any case: a member may have become part of another cluster.
 const LEADER_PAUSE: Duration = Duration::from_secs(2);
-
-/// Most places that one round asks. Those of the own log and conf file are always asked.
-const MAX_PLACES: usize = 2048;
 
 /// What the agent needs from its node: a replica, and a way to the others.
 pub(crate) trait Host: Send + Sync + 'static {
@@ -105,6 +104,8 @@ pub(crate) struct Agent<H: Host> {
     is_numbered: bool,
     /// The peers whose conf files named no other node when they last answered.
     lone: BTreeSet<NodeId>,
+    /// The contents of the file `peers`.
+    peers: Vec<Place>,
     /// The last warnings about the own place and about the conf file.
     said: [String; 2],
 }
@@ -129,10 +130,14 @@ impl<H: Host> Agent<H> {
             is_settled,
             is_numbered,
             lone: BTreeSet::new(),
+            peers: Vec::new(),
             said,
         };
+        agent.peers = agent.with_files(|disk, dir| notes::read_peers(disk, &dir))?;
         if has_data {
             agent.read_notes()?;
+            agent.confirm_recovery()?;
+            agent.warn_of_needless_flag();
             // A log of version 0.1 takes its members from here.
             let configured: Vec<NodeId> = agent.roster().conf.nodes.keys().copied().collect();
             match agent.start(Origin::new(Membership::of_voters(&configured))) {
@@ -248,6 +253,7 @@ impl<H: Host> Agent<H> {
         self.seen = self.standing();
         self.answers = self.ask_all();
         self.learn()?;
+        self.record_peers();
         for node in self.answers.iter().filter_map(Answer::node) {
             if node.configured.len() == 1 {
                 self.lone.insert(node.id);
@@ -276,18 +282,21 @@ impl<H: Host> Agent<H> {
         Ok(step)
     }
 
-    /// The deadline of what takes at most `near` in one data centre.
-    fn deadline(&self, near: Duration) -> Instant {
+    /// The time for what takes at most `near` in one data centre.
+    fn timeout(&self, near: Duration) -> Duration {
         let longest = |replica: &Replica<_>| {
             replica.members().members().iter().filter_map(|it| replica.round_trip(it.id)).max()
         };
-        time::now() + near + self.roster().replica.get().and_then(longest).unwrap_or_default() * 4
+        near + self.roster().replica.get().and_then(longest).unwrap_or_default() * 4
     }
 
-    /// Asks at all known places at the same time, and then at those that the answers name.
+    fn deadline(&self, near: Duration) -> Instant {
+        time::now() + self.timeout(near)
+    }
+
+    /// Asks at all known places.
     fn ask_all(&self) -> Vec<Answer> {
         let (roster, own) = (self.roster(), self.roster().introduction());
-        let mut places: BTreeMap<(NodeId, String), bool> = BTreeMap::new();
         let (callers, answered) =
             roster.state.lock(|state| (std::mem::take(&mut state.callers), state.places.clone()));
         let before = self
@@ -295,67 +304,83 @@ impl<H: Host> Agent<H> {
             .iter()
             .filter(|answer| answer.reply.is_ok())
             .map(|answer| (answer.id, answer.place.clone()));
-        places.extend(callers.into_keys().chain(answered).chain(before).map(|place| (place, false)));
-        let members = own.data().map_or(&[][..], |data| data.members.members());
-        let recorded = members.iter().filter_map(|member| Some((member.id, recorded_place(member)?.clone())));
-        let configured =
-            roster.conf.nodes.keys().filter_map(|id| Some((*id, roster.conf.place(*id)?.clone())));
-        places.extend(recorded.chain(configured).map(|place| (place, true)));
+        let heard = callers.into_keys().chain(answered).chain(before).map(|place| (place, false));
+        // Without a log, the file stands in for the recorded addresses.
+        let filed = self.peers.iter().filter(|_| own.data().is_none()).map(|place| (place.clone(), true));
+        let host = Arc::clone(&self.host);
+        let caller = own.clone();
+        let timeout = self.timeout(ANSWER_TIMEOUT);
+        let ask = move |id: NodeId, place: &str| {
+            let question = Question {
+                start: caller.data().and_then(|data| data.start),
+                caller: Some((id, caller.clone())),
+            };
+            host.ask(id, place, &question, time::now() + timeout)
+        };
+        inquire(&roster.conf, &own, heard.chain(filed), &ask)
+    }
 
-        let cluster = own.data().map_or(0, |data| data.cluster);
-        let mut answers: Vec<Answer> = Vec::new();
-        loop {
-            places.retain(|(_, place), _| own.addresses.first() != Some(place));
-            if places.is_empty() {
-                return answers;
-            }
-            let deadline = self.deadline(ANSWER_TIMEOUT);
-            let ask = |((id, place), is_expected): ((NodeId, String), bool)| {
-                let question = Question {
-                    start: own.data().and_then(|data| data.start),
-                    caller: Some((id, own.clone())),
-                };
-                let host = Arc::clone(&self.host);
-                let ask = move || Answer {
-                    reply: ask(&*host, id, &place, &question, deadline),
-                    id,
-                    place,
-                    is_expected,
-                };
-                FiberBuilder::new().name("introduce").spawn(ask)
-            };
-            let asked: Vec<_> = std::mem::take(&mut places).into_iter().map(ask).collect();
-            answers.extend(asked.into_iter().filter_map(|asked| asked.join().ok()));
-            let peers =
-                answers.iter().filter_map(|answer| answer.node()?.data()).filter(|data| data.is_of(cluster));
-            let is_new = |(id, place): &&(NodeId, String)| {
-                !answers.iter().any(|answer| (answer.id, &answer.place) == (*id, place))
-            };
-            let named = peers
-                .flat_map(|data| &data.places)
-                .filter(is_new)
-                .take(MAX_PLACES.saturating_sub(answers.len()));
-            places.extend(named.map(|place| (place.clone(), false)));
+    /// Keeps the file `peers` up to date. After an error the next round tries again.
+    fn record_peers(&mut self) {
+        let roster = self.roster();
+        let Some(members) = roster.replica.get().map(Replica::members).filter(|it| !it.is_empty()) else {
+            return;
+        };
+        let unnamed = ids(&members).into_iter().filter(|id| roster.conf.place(*id).is_none());
+        let peers: Vec<Place> = unnamed.filter_map(|id| Some((id, roster.place(id)?))).collect();
+        if peers == self.peers {
+            return;
+        }
+        match roster.write_file(notes::PEERS, notes::peers_to_text(&peers)) {
+            Ok(()) => self.peers = peers,
+            Err(error) => tracing::debug!(%error, "cannot record the addresses of the members"),
         }
     }
 
-    /// Takes over from the answers where the nodes are, their starts, and their stand-ins.
+    /// Before the first start after a recovery, checks its premise again. The others do not learn
+    /// the new cluster ID by that.
+    fn confirm_recovery(&self) -> Result<(), StartError> {
+        let text = self.with_files(|disk, dir| notes::read_or_skip(disk, &dir.join(notes::RECOVERED)))?;
+        let Some(cluster) = text.and_then(|text| u64::from_str_radix(text.trim(), 16).ok()) else {
+            return Ok(());
+        };
+        let roster = self.roster();
+        let own = roster.introduction();
+        let answers = self.ask_all();
+        let ancestors = roster.ancestors();
+        if let Some(reason) =
+            objection_to_start(Facts::timeless(&roster.conf, &own, &answers), &ancestors, cluster)
+        {
+            return Err(StartError::Refused(reason));
+        }
+        // The count of the start syncs the directory.
+        Ok(self.with_files(|disk, dir| notes::remove(disk, &dir.join(notes::RECOVERED)))?)
+    }
+
+    fn warn_of_needless_flag(&self) {
+        let conf = &self.roster().conf;
+        if !conf.is_forced {
+            return;
+        }
+        let danger = match conf.occasion {
+            None => ": after the loss of a disk it can make the cluster drop acknowledged writes",
+            Some(_) => "",
+        };
+        tracing::warn!("this start does not need {VOTE_FLAG}. Remove the flag{danger}");
+    }
+
+    /// Takes over from the answers where the nodes are, their starts, stand-ins and ancestors.
     fn learn(&self) -> io::Result<()> {
         let (roster, own) = (self.roster(), self.roster().introduction());
         let Some(data) = own.data() else { return Ok(()) };
-        let (waited, uptime) = (Duration::ZERO, Duration::ZERO);
-        let facts = Facts {
-            conf: &roster.conf,
-            own: &own,
-            answers: &self.answers,
-            is_called: false,
-            waited,
-            uptime,
-            random: 0,
-        };
+        let facts = Facts::timeless(&roster.conf, &own, &self.answers);
         let peers = facts.peers_of(data.cluster);
         let claims = Round { own: &own, data, peers: &peers }.claims();
-        roster.change_notes(true, |notes| notes.set_stand_ins(claims))?;
+        roster.change_notes(true, |notes| {
+            notes.set_stand_ins(claims);
+            let kin = peers.iter().filter(|peer| peer.data.cluster == data.cluster);
+            kin.flat_map(|peer| &peer.data.ancestors).for_each(|cluster| notes.add_ancestor(*cluster));
+        })?;
         for peer in &peers {
             if let Some(start) = peer.data.start {
                 roster.note_start(start, &peer.data.earlier_starts)?;
@@ -389,10 +414,14 @@ impl<H: Host> Agent<H> {
             }
             Step::Found(members) => {
                 tracing::info!(cluster = format!("{:016x}", members.cluster()), "the cluster is new");
+                if members.members().iter().all(|founder| founder.incarnation != 0) {
+                    self.warn_of_needless_flag();
+                }
                 self.create(Origin::new(members), None)?;
             }
             Step::Enter { cluster } => {
                 tracing::info!("this node waits until it is made a member");
+                self.warn_of_needless_flag();
                 self.create(Origin::new(Membership::new(cluster, [])), None)?;
             }
             Step::Join(loss) => self.join(loss)?,
@@ -406,7 +435,10 @@ impl<H: Host> Agent<H> {
         Ok(())
     }
 
-    fn join(&mut self, Loss { term, founders, stand_in }: Loss) -> Result<(), StartError> {
+    fn join(&mut self, Loss { term, founders, stand_in, is_forced }: Loss) -> Result<(), StartError> {
+        if !is_forced && self.damage.is_none() {
+            self.warn_of_needless_flag();
+        }
         if self.damage.take().is_some() {
             let aside = self.with_files(|disk, dir| set_aside(disk, &dir))?;
             tracing::warn!(kept = %aside.display(), "the data of this node is damaged. It receives the data from the others");
@@ -512,7 +544,9 @@ impl<H: Host> Agent<H> {
     /// Makes a new directory. The claim of a stand-in is durable before the log is.
     fn create(&mut self, mut origin: Origin, stand_in: Option<StandIn>) -> Result<(), StartError> {
         self.with_files(|disk, dir| {
-            [notes::REFUSED, notes::STARTS].iter().try_for_each(|name| notes::remove(disk, &dir.join(name)))
+            [notes::REFUSED, notes::STARTS, notes::RECOVERED]
+                .iter()
+                .try_for_each(|name| notes::remove(disk, &dir.join(name)))
         })?;
         self.roster().state.lock(|state| state.notes = Notes::default());
         self.roster()
@@ -539,7 +573,7 @@ impl<H: Host> Agent<H> {
             .filter(|claim| (claim.node, claim.incarnation) == (conf.id, own))
             .map(|claim| claim.former);
         let prepared = prepared.campaigns_only_as(formers.chain([own]).collect(), DIRECTORIES_SINCE);
-        let replica = self.host.start(prepared, start)?;
+        let replica = self.host.start(prepared.guarded_against_forced_leaders(), start)?;
         assert!(roster.replica.set(replica).is_ok(), "a node starts one replica");
         roster.state.lock(|state| state.note.clear());
         Ok(())
@@ -548,24 +582,6 @@ impl<H: Host> Agent<H> {
     fn with_files<T: Send + 'static>(&self, work: impl FnOnce(&H::Disk, PathBuf) -> T + Send + 'static) -> T {
         let (disk, dir) = (self.host.disk(), self.roster().dir.clone());
         offload(move || work(&disk, dir))
-    }
-}
-
-/// Asks at one place. A node with another id, or of a cluster with another name, is no answer.
-fn ask<H: Host>(
-    host: &H,
-    id: NodeId,
-    place: &str,
-    question: &Question,
-    deadline: Instant,
-) -> Result<Reply, String> {
-    let (reply, name) = (host.ask(id, place, question, deadline)?, &host.roster().conf.name);
-    match &reply.node {
-        node if node.name != *name => {
-            Err(format!("it belongs to the cluster {:?}, not to {name:?}", node.name))
-        }
-        node if node.id != id => Err(format!("node {} answers at its address", node.id)),
-        _ => Ok(reply),
     }
 }
 

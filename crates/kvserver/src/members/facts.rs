@@ -6,11 +6,15 @@ use std::time::Duration;
 use raft_core::core::{EntryId, Index, Member, Membership, NodeId, Term};
 
 use super::notes::Start;
+use super::occasion::Occasion;
 
 /// The version of the application from which the incarnations in a list are true. Earlier nodes do
 /// not always record a new directory, and announce no stand-in. While one of them is a member, only
 /// the rules for terms and withheld votes protect the cluster.
 pub(super) const DIRECTORIES_SINCE: u16 = 7;
+
+/// A node, and a peer port at which it may be.
+pub(super) type Place = (NodeId, String);
 
 /// What the conf file and the command line say.
 #[derive(Clone, Debug, Default)]
@@ -28,6 +32,8 @@ pub(crate) struct Conf {
     pub(crate) joins: bool,
     /// [`VOTE_FLAG`](super::VOTE_FLAG).
     pub(crate) is_forced: bool,
+    /// The only occasion on which that flag acts. Without one it acts on all.
+    pub(crate) occasion: Option<Occasion>,
 }
 
 /// What a node says about itself.
@@ -41,7 +47,7 @@ pub(crate) struct Introduction {
     /// The random number of its directory. Without data: the number that its directory will get.
     pub(crate) incarnation: u64,
     pub(crate) application: u16,
-    /// Whether it was given [`VOTE_FLAG`](super::VOTE_FLAG).
+    /// Whether [`VOTE_FLAG`](super::VOTE_FLAG) lets it bootstrap a cluster.
     pub(crate) is_forced: bool,
     /// The nodes of its conf file. Empty before version 0.3.
     pub(crate) configured: Vec<NodeId>,
@@ -72,6 +78,8 @@ pub(crate) enum Holds {
 pub(crate) struct Data {
     /// The number of its cluster; 0 if it knows none.
     pub(crate) cluster: u64,
+    /// The clusters of which `recover` has made that one. Empty before version 0.4.
+    pub(crate) ancestors: Vec<u64>,
     /// The members with which the log begins. Empty if it does not know them.
     pub(crate) founders: Membership,
     /// The last list in its log.
@@ -163,6 +171,11 @@ pub(super) struct Peer<'a> {
 }
 
 impl Conf {
+    /// Whether the node may vote without data on this occasion.
+    pub(super) fn forces(&self, occasion: Occasion) -> bool {
+        self.is_forced && self.occasion.is_none_or(|named| named == occasion)
+    }
+
     /// The peer port of a node.
     pub(super) fn place(&self, id: NodeId) -> Option<&String> {
         self.nodes.get(&id)?.first()
@@ -182,6 +195,20 @@ impl Introduction {
 }
 
 impl Data {
+    /// Whether `recover` has made its cluster of that of `former`, in any number of steps.
+    pub(super) fn succeeds(&self, former: &Data) -> bool {
+        self.lineage().any(|cluster| succeeds(cluster, former.cluster))
+    }
+
+    /// Whether `recover` has made both clusters of the same one, and neither of the other.
+    pub(super) fn rivals(&self, other: &Data) -> bool {
+        self.lineage().any(|own| other.lineage().any(|theirs| are_siblings(own, theirs)))
+    }
+
+    fn lineage(&self) -> impl Iterator<Item = u64> {
+        self.ancestors.iter().copied().chain([self.cluster])
+    }
+
     /// Whether both may belong to one cluster. One that began with version 0.1 has no number at
     /// first.
     pub(super) fn is_of(&self, cluster: u64) -> bool {
@@ -206,6 +233,19 @@ impl Answer {
 }
 
 impl<'a> Facts<'a> {
+    /// The facts of one inquiry, for rules that do not depend on time.
+    pub(super) fn timeless(conf: &'a Conf, own: &'a Introduction, answers: &'a [Answer]) -> Facts<'a> {
+        Facts {
+            conf,
+            own,
+            answers,
+            is_called: false,
+            waited: Duration::ZERO,
+            uptime: Duration::ZERO,
+            random: 0,
+        }
+    }
+
     /// The other processes that have answered. A node may reach itself under another address.
     pub(super) fn others(self) -> impl Iterator<Item = (&'a Answer, &'a Introduction)> {
         let answered = self.answers.iter().filter_map(|answer| Some((answer, answer.node()?)));
@@ -280,6 +320,6 @@ pub(super) fn succeeds(cluster: u64, former: u64) -> bool {
 }
 
 /// Whether `recover` has made both clusters of the same one.
-pub(super) fn are_siblings(one: u64, other: u64) -> bool {
+fn are_siblings(one: u64, other: u64) -> bool {
     one != other && one >> 32 == other >> 32 && one >> 32 != 0
 }

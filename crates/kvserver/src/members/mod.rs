@@ -21,13 +21,18 @@
 //! | [`facts`] | what a node says about itself, and what it knows when it decides |
 //! | [`rules`] | from facts to a step |
 //! | [`upkeep`] | the part of the rules by which a leader keeps the list true |
+//! | [`refusals`] | the part that says which directories must not be used |
 //! | [`claims`] | the part by which the claims of stand-ins spread and end |
 //! | [`gate`] | which Raft messages reach the replica |
-//! | [`notes`] | the files `starts` and `refused` |
+//! | [`notes`] | the small files beside the log |
+//! | [`inquiry`] | asks the other nodes |
+//! | [`occasion`] | the one situation in which a vote is forced |
 //! | [`roster`] | the shared state: answers peers, applies the gate |
 //! | [`agent`] | the fiber that asks, decides and acts |
 //! | [`changes`] | the changes that operators ask for |
 //! | [`recover`] | makes a stopped survivor a cluster of its own |
+//! | [`premise`] | the rules that refuse a needless recovery |
+//! | [`undo`](mod@undo) | reverts a recovery |
 //!
 //! Nothing here opens a socket or knows the store. A [`Host`] supplies both, so that the simulator
 //! runs this code as it ships.
@@ -37,10 +42,15 @@ mod changes;
 mod claims;
 mod facts;
 mod gate;
+mod inquiry;
 mod notes;
+mod occasion;
+mod premise;
 mod recover;
+mod refusals;
 mod roster;
 mod rules;
+mod undo;
 mod upkeep;
 
 #[cfg(test)]
@@ -51,11 +61,15 @@ mod tests;
 pub(crate) use agent::{Agent, Host, StartError};
 pub(crate) use changes::{Change, Failure, change};
 pub(crate) use facts::{Conf, Data, Holds, Introduction, Question, Reply, StandIn, Zone};
+pub(crate) use inquiry::Ask;
 pub(crate) use notes::Start;
+pub use occasion::Occasion;
 pub use recover::{RecoverError, Survivor};
 pub(crate) use recover::{Recoverable, recover};
 pub(crate) use roster::Roster;
 pub use rules::VOTE_FLAG;
+pub use undo::Undone;
+pub(crate) use undo::undo;
 
 /// Returns a number that no other start, directory or cluster has. Never 0.
 pub(crate) fn random_number() -> u64 {

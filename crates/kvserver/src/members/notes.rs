@@ -1,4 +1,4 @@
-//! The two files that a directory has beside its log and snapshots.
+//! The small files that a directory has beside its log and snapshots.
 //!
 //! `starts` exposes a directory that is an older copy of itself. A directory counts its starts and
 //! draws a random number at each. The others record the newest start of each directory, and accept
@@ -8,6 +8,7 @@
 //! # crc32c 5c0a1f33
 //! # earlier 61d2c0a95b1e7f04 0be4471a9c3d5528       the own starts before the present one
 //! # stand-in 0 FORMER INCARNATION 2 TERM INDEX      see StandIn
+//! # ancestor 4eb913e833c623b6                       see Data::ancestors
 //! 1 5b1c53a9c1d0f1e2 3 9f0e7a3b5c2d1e48             node, directory, start, random number
 //! ```
 //!
@@ -16,24 +17,32 @@
 //! before the original was started again, is not noticed.
 //!
 //! `refused` holds the reason why the directory must not serve again. It stops each later start.
+//!
+//! `peers` has a line `ID ADDRESS` for each member that the conf file lacks. A node whose log is
+//! damaged finds its cluster by them.
+//!
+//! `recovered` holds the new cluster ID from a recovery until the first start after it.
 
 use std::io;
 use std::path::Path;
 
 use bytes::{Buf, BufMut, Bytes};
 use raft_core::core::{EntryId, NodeId};
-use raft_core::wal::{Disk, DiskFile};
+use raft_core::wal::{Disk, DiskFile, is_damage};
 
-use super::facts::StandIn;
+use super::facts::{Place, StandIn};
 use super::random_number;
 
 pub(super) const STARTS: &str = "starts";
 pub(super) const REFUSED: &str = "refused";
+pub(super) const PEERS: &str = "peers";
+pub(super) const RECOVERED: &str = "recovered";
+pub(super) const ALL: [&str; 4] = [STARTS, REFUSED, PEERS, RECOVERED];
 
 /// The first line that version 0.2 wrote.
 const UNCHECKED: &str = "# node directory start random";
 
-/// Most directories, earlier starts and stand-ins that are kept, each. The oldest ones are dropped.
+/// Most directories, starts, stand-ins and ancestors that are kept, each. The oldest are dropped.
 const KEPT: usize = 256;
 
 /// A longer file is damaged.
@@ -56,6 +65,7 @@ pub(super) struct Notes {
     starts: Vec<Start>,
     pub(super) earlier: Vec<u64>,
     pub(super) stand_ins: Vec<StandIn>,
+    pub(super) ancestors: Vec<u64>,
 }
 
 impl Start {
@@ -137,6 +147,12 @@ impl Notes {
         stand_ins.into_iter().for_each(|stand_in| self.add_stand_in(stand_in));
     }
 
+    pub(super) fn add_ancestor(&mut self, cluster: u64) {
+        if cluster != 0 && !self.ancestors.contains(&cluster) {
+            push(&mut self.ancestors, cluster);
+        }
+    }
+
     fn record(&mut self, start: Start) {
         self.starts.retain(|known| !known.is_of(&start));
         self.starts.push(start);
@@ -150,6 +166,9 @@ impl Notes {
         {
             text +=
                 &format!("# stand-in {node} {former:016x} {incarnation:016x} {survivor} {term} {index}\n");
+        }
+        for cluster in &self.ancestors {
+            text += &format!("# ancestor {cluster:016x}\n");
         }
         for Start { node, directory, number, random } in &self.starts {
             text += &format!("{node} {directory:016x} {number} {random:016x}\n");
@@ -180,6 +199,7 @@ impl Notes {
                         last: EntryId { term: number(term)?, index: number(index)? },
                     })
                 }
+                ["#", "ancestor", cluster] => notes.ancestors.push(hex(cluster)?),
                 [node, directory, start, random] => notes.starts.push(Start {
                     node: number(node)?,
                     directory: hex(directory)?,
@@ -214,6 +234,28 @@ pub(super) fn read<D: Disk>(disk: &D, path: &Path) -> io::Result<Option<String>>
         filled += read;
     }
     Ok(Some(String::from_utf8_lossy(&bytes[..filled]).into_owned()))
+}
+
+/// As [`read`], for a file without which the node can do: `None` also if it is unreadable.
+pub(super) fn read_or_skip<D: Disk>(disk: &D, path: &Path) -> io::Result<Option<String>> {
+    match read(disk, path) {
+        Err(error) if is_damage(&error) => Ok(None),
+        result => result,
+    }
+}
+
+/// Reads `peers` in `dir`, without damaged lines. Blocks the thread.
+pub(super) fn read_peers<D: Disk>(disk: &D, dir: &Path) -> io::Result<Vec<Place>> {
+    let text = read_or_skip(disk, &dir.join(PEERS))?.unwrap_or_default();
+    let parse = |line: &str| {
+        let (id, place) = line.split_once(' ')?;
+        Some((NodeId(id.parse().ok()?), place.to_owned()))
+    };
+    Ok(text.lines().filter_map(parse).take(KEPT).collect())
+}
+
+pub(super) fn peers_to_text(peers: &[Place]) -> String {
+    Vec::from_iter(peers.iter().map(|(id, place)| format!("{id} {place}\n"))).concat()
 }
 
 /// Replaces a file of the directory, durably. Blocks the thread.
@@ -265,6 +307,7 @@ mod tests {
     fn every_cut_and_every_flipped_bit_of_the_file_is_noticed() {
         let mut notes = started(Notes::default(), 3);
         notes.add_stand_in(StandIn { former: 7, incarnation: 8, ..StandIn::default() });
+        notes.add_ancestor(9);
         let text = notes.to_text();
         assert_eq!(Notes::parse(&text), Some(notes));
         for place in 0..text.len() {

@@ -8,7 +8,8 @@
 //! ```
 //!
 //! Until the first rename the directory is as before. Between the renames it counts as damaged, and
-//! the next [`Recoverable::open`] goes back to `wal.old`.
+//! the next [`Recoverable::open`] goes back to `wal.old`. In the end the former files are kept for
+//! an [undo](mod@super::undo).
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,8 +20,12 @@ use raft_core::replica::{ReplicaConfig, ReplicaError, StateMachine, Stopped};
 use raft_core::snapshot::{SnapshotError, SnapshotStore};
 use raft_core::wal::{Beginning, Disk, Identity, Wal, WalConfig, WalError, Write};
 
-use super::facts::{Conf, successor};
-use super::{notes, random_number};
+use super::facts::{Conf, Data, Facts, Holds, Introduction, Place, is_recorded, recorded_place, successor};
+use super::inquiry::{Ask, inquire};
+use super::notes::{self, Notes};
+use super::premise::objection;
+use super::random_number;
+use super::undo::{copy_notes, keep, kept_path};
 
 /// Why a directory was not recovered.
 #[derive(Debug, thiserror::Error)]
@@ -40,6 +45,9 @@ pub enum RecoverError {
         /// The node that has written it.
         owner: u64,
     },
+    /// The other members show that the step is needless or harmful, or they cannot be asked.
+    #[error("{0}. Nothing was changed. To override this check, add --ignore-members")]
+    Refused(String),
     /// The directory is in use or damaged, or an entry cannot be applied.
     #[error(transparent)]
     Read(#[from] ReplicaError),
@@ -78,6 +86,11 @@ pub(crate) struct Recoverable<S, D: Disk> {
     config: ReplicaConfig,
     disk: Arc<D>,
     stopped: Stopped<D>,
+    notes: Notes,
+    /// Where the other members may be, beside the places in the conf file.
+    peers: Vec<Place>,
+    /// Whether the directory has all that its node has acknowledged, as far as it knows.
+    remembers: bool,
 }
 
 impl<S: StateMachine, D: Disk> Recoverable<S, D> {
@@ -107,17 +120,67 @@ impl<S: StateMachine, D: Disk> Recoverable<S, D> {
         let identity = stopped.identity.clone().unwrap_or_default();
         let cluster = if members.cluster() == 0 { identity.members.cluster() } else { members.cluster() };
         let survivor = Survivor { name: identity.cluster, cluster, members, last, commit_index };
-        Ok(Recoverable { survivor, machine, config, disk, stopped })
+        let read = |name: &str| notes::read_or_skip(&*disk, &config.dir.join(name));
+        let notes = read(notes::STARTS)?.and_then(|text| Notes::parse(&text)).unwrap_or_default();
+        let has_caught_up = identity.forgotten_term == 0 || last.term > identity.forgotten_term;
+        let remembers = has_caught_up && read(notes::REFUSED)?.is_none();
+        let peers = notes::read_peers(&*disk, &config.dir)?;
+        Ok(Recoverable { survivor, machine, config, disk, stopped, notes, peers, remembers })
+    }
+
+    /// Whether a recovery has nothing to do: the node is the only voter, at its address in `conf`.
+    pub(crate) fn is_only_voter(&self, conf: &Conf) -> bool {
+        let members = &self.survivor.members;
+        let is_listed = members.get(conf.id).is_some_and(|own| {
+            is_recorded(own, self.stopped.incarnation)
+                && recorded_place(own).is_none_or(|place| Some(place) == conf.place(conf.id))
+        });
+        is_listed && self.remembers && members.quorum().voters().eq([conf.id])
+    }
+
+    /// Returns the check of the [premise](super::premise), to be called in a fiber. It returns the
+    /// objection, if there is one.
+    pub(crate) fn check<A: Ask>(
+        &self,
+        conf: &Conf,
+    ) -> impl FnOnce(A) -> Option<String> + Send + use<A, S, D> {
+        let data = Data {
+            cluster: self.survivor.cluster,
+            ancestors: self.notes.ancestors.clone(),
+            members: self.survivor.members.clone(),
+            last: self.survivor.last,
+            remembers: self.remembers,
+            stand_ins: self.notes.stand_ins.clone(),
+            ..Data::default()
+        };
+        let own = Introduction {
+            id: conf.id,
+            addresses: conf.nodes.get(&conf.id).cloned().unwrap_or_default(),
+            incarnation: self.stopped.incarnation,
+            holds: Holds::Data(Box::new(data)),
+            ..Introduction::default()
+        };
+        let conf = conf.clone();
+        let peers = self.peers.clone();
+        move |ask: A| {
+            let answers = inquire(&conf, &own, peers.into_iter().map(|place| (place, true)), &ask);
+            objection(Facts::timeless(&conf, &own, &answers))
+        }
     }
 }
 
 /// Makes the node of `conf` the only member of a new cluster, at the addresses in `conf`. Returns
-/// the number of that cluster. Blocks the thread.
+/// the number of that cluster. Unless it `ignores_members`, the first start checks the premise.
+/// Blocks the thread.
 pub(crate) fn recover<S: StateMachine, D: Disk>(
     directory: Recoverable<S, D>,
     conf: &Conf,
+    ignores_members: bool,
 ) -> Result<u64, RecoverError> {
-    let Recoverable { survivor, mut machine, config, disk, stopped } = directory;
+    if directory.is_only_voter(conf) {
+        return Ok(directory.survivor.cluster);
+    }
+    let Recoverable { survivor, mut machine, config, disk, stopped, notes: former, .. } = directory;
     let store = SnapshotStore::open(Arc::clone(&disk), config.dir.join("snapshots"), config.snapshots)?;
     let (cluster, wal_config) = (successor(survivor.cluster, random_number()), wal_config(&config));
     let members = Membership::new(cluster, [only_member(conf, wal_config.new_store_id)]);
@@ -143,15 +206,22 @@ pub(crate) fn recover<S: StateMachine, D: Disk>(
     let hard_state = Some(HardState { commit_index: last.index, ..hard_state });
     log.append(&[Write { hard_state, snapshot: Some(meta), entries: Vec::new() }])?;
     drop(log);
+    let kept = kept_path(&config.dir, cluster);
+    disk.create_dir(&kept)?;
+    copy_notes(&*disk, &config.dir, &kept)?;
 
     disk.rename(&wal, &old)?;
     disk.sync_dir(&config.dir)?;
     disk.rename(&new, &wal)?;
-    [notes::STARTS, notes::REFUSED]
-        .iter()
-        .try_for_each(|name| notes::remove(&*disk, &config.dir.join(name)))?;
-    disk.sync_dir(&config.dir)?;
-    clear(&*disk, &old)?;
+    let mut lineage = Notes::default();
+    former.ancestors.into_iter().chain([survivor.cluster]).for_each(|it| lineage.add_ancestor(it));
+    notes::remove(&*disk, &config.dir.join(notes::REFUSED))?;
+    notes::remove(&*disk, &config.dir.join(notes::RECOVERED))?;
+    notes::write(&*disk, &config.dir, notes::STARTS, &lineage.to_text())?;
+    if !ignores_members {
+        notes::write(&*disk, &config.dir, notes::RECOVERED, &format!("{cluster:016x}\n"))?;
+    }
+    keep(&*disk, &config.dir, &old, last, &kept)?;
     Ok(cluster)
 }
 

@@ -20,6 +20,7 @@ use super::facts::{
 };
 use super::gate::{self, Votes};
 use super::notes::{self, Notes, Start};
+use super::occasion::Occasion;
 use super::random_number;
 
 /// Most callers that are kept for the next round. Further ones call again.
@@ -86,7 +87,7 @@ impl<S: StateMachine> Roster<S> {
 
     /// What this node says about itself.
     pub(super) fn introduction(&self) -> Introduction {
-        let Conf { id, name, nodes, application, is_forced, .. } = &self.conf;
+        let Conf { id, name, nodes, application, .. } = &self.conf;
         let replica = self.replica.get();
         Introduction {
             id: *id,
@@ -94,7 +95,7 @@ impl<S: StateMachine> Roster<S> {
             addresses: nodes.get(id).cloned().unwrap_or_default(),
             incarnation: replica.map_or(self.next_incarnation, Replica::incarnation),
             application: *application,
-            is_forced: *is_forced,
+            is_forced: self.conf.forces(Occasion::Bootstrap),
             configured: nodes.keys().copied().collect(),
             zone: self.conf.zone.clone(),
             holds: match replica {
@@ -117,6 +118,7 @@ impl<S: StateMachine> Roster<S> {
         };
         Data {
             cluster: replica.cluster(),
+            ancestors: notes.ancestors.clone(),
             founders: replica.identity().members.clone(),
             places: members
                 .members()
@@ -240,6 +242,11 @@ impl<S: StateMachine> Roster<S> {
     /// What an operator should know about the place of this node; mostly empty.
     pub(crate) fn note(&self) -> String {
         self.state.lock(|state| state.note.clone())
+    }
+
+    /// See [`Data::ancestors`].
+    pub(crate) fn ancestors(&self) -> Vec<u64> {
+        self.state.lock(|state| state.notes.ancestors.clone())
     }
 
     /// Why this node, as the leader, cannot bring the list of members up to date.

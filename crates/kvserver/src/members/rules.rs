@@ -7,15 +7,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use raft_core::core::{EntryId, Member, Membership, NodeId, PROTOCOL, Standing, Term};
+use raft_core::core::{EntryId, FORCED_TERM_GAP, Member, Membership, NodeId, PROTOCOL, Standing, Term};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::claims::Round;
 use super::facts::{
-    Data, Facts, Holds, Introduction, Peer, StandIn, are_siblings, ids, is_majority, is_recorded, numbers,
-    recency, recorded_place, succeeds,
+    Answer, Data, Facts, Holds, Introduction, Peer, StandIn, ids, is_majority, is_recorded, numbers, recency,
 };
 use super::gate::Votes;
+use super::occasion::Occasion;
+use super::refusals::{START_EMPTY, is_rival, refusal, rivalry};
 use super::upkeep::{Upkeep, upkeep};
 
 /// The flag that lets a node without data vote at once.
@@ -31,9 +32,6 @@ pub(super) const LISTENING: Duration = Duration::from_millis(300);
 /// Added to the highest known term if a voter has not reported its own. Each further term needs the
 /// PreVote of a majority, so a silent voter cannot be far ahead of a majority that answers.
 const UNKNOWN_TERMS: Term = 1 << 16;
-
-/// What to do with a directory that must not be used.
-const START_EMPTY: &str = "move this directory away, keep it, and start the node without data";
 
 /// What a node does next. Texts are for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,6 +67,8 @@ pub(super) struct Loss {
     /// The members with which the log begins, if a peer knows them, and the number of the cluster.
     pub(super) founders: Membership,
     pub(super) stand_in: Option<StandIn>,
+    /// Whether it stands in only because of [`VOTE_FLAG`].
+    pub(super) is_forced: bool,
 }
 
 /// How a node takes part.
@@ -94,8 +94,7 @@ pub(super) fn decide(facts: Facts<'_>) -> Step {
 fn without_data(facts: Facts<'_>) -> Step {
     let own = facts.own;
     let lists_own = |peer: &Peer<'_>| peer.data.members.get(own.id).is_some();
-    let is_former =
-        |peer: &Peer<'_>| facts.peers().any(|other| succeeds(other.data.cluster, peer.data.cluster));
+    let is_former = |peer: &Peer<'_>| facts.peers().any(|other| other.data.succeeds(peer.data));
     let mut peers: Vec<Peer<'_>> = facts
         .peers()
         .filter(|peer| (peer.answer.is_expected || lists_own(peer)) && !is_former(peer))
@@ -162,6 +161,15 @@ fn found(facts: Facts<'_>) -> Step {
                 .to_owned(),
         );
     }
+    let is_unheard =
+        |answer: &&Answer| answer.is_expected && answer.reply.is_err() && conf.place(answer.id).is_none();
+    let unheard: Vec<NodeId> = facts.answers.iter().filter(is_unheard).map(|answer| answer.id).collect();
+    if !unheard.is_empty() {
+        return Step::Wait(format!(
+            "this node has no data, and waits for the members in its file `peers`: {}",
+            silence(facts, &unheard)
+        ));
+    }
     let is_configured = |id, place| id != own.id && conf.place(id) == Some(place);
     let empty = facts
         .others()
@@ -189,7 +197,7 @@ fn found(facts: Facts<'_>) -> Step {
         false if may_force && facts.uptime >= PATIENCE => Step::Found(founders(facts, &empty)),
         false => Step::Wait(format!(
             "this node has no data, and waits for {}. A new cluster begins when all its nodes can be reached. Only if none of \
-             them has ever had data, and these are to join later: start one of the others with {VOTE_FLAG}",
+             them has ever had data, and these are to join later: start one of the others with {VOTE_FLAG}=bootstrap",
             silence(facts, &missing)
         )),
     }
@@ -227,9 +235,12 @@ fn rejoin(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, cluster: u64) -> 
     let votes = |peer: Peer<'_>| {
         peer.data.members.quorum().contains(peer.node.id) || peer.data.last != EntryId::default()
     };
+    let may_force =
+        own.holds == Holds::Nothing && occasion(facts, peers, newest).is_some_and(|it| facts.conf.forces(it));
+    let is_lossless = stand_in(facts, peers, newest, false).is_some();
     let stand_in = match is_majority(&newest.members, |id| holder(peers, newest, id).is_some_and(votes)) {
         true => None,
-        false => match stand_in(facts, peers, newest, own.is_forced && own.holds == Holds::Nothing) {
+        false => match stand_in(facts, peers, newest, may_force) {
             Some(stand_in) => Some(stand_in),
             None => {
                 return Step::Wait(format!(
@@ -240,10 +251,13 @@ fn rejoin(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, cluster: u64) -> 
         },
     };
     let highest = peers.iter().map(|peer| peer.data.term).max().unwrap_or(0).max(1);
+    let is_forced = stand_in.is_some() && !is_lossless;
+    // The log records a forced election by its term.
+    let gap = if is_forced { FORCED_TERM_GAP } else { UNKNOWN_TERMS };
     let term = match stand_in {
         // Lost directories may have gone on without the survivor. If one returns, no entry of it
         // must have the index and term of another.
-        Some(_) => highest + UNKNOWN_TERMS + facts.random % UNKNOWN_TERMS,
+        Some(_) => highest + gap + facts.random % UNKNOWN_TERMS,
         None if silent.is_empty() => highest,
         None => highest + UNKNOWN_TERMS,
     };
@@ -253,7 +267,7 @@ fn rejoin(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, cluster: u64) -> 
         .filter(|peer| !peer.data.founders.is_empty())
         .max_by_key(|peer| peer.node.incarnation != 0);
     let founders = known.map_or_else(|| Membership::new(cluster, []), |peer| peer.data.founders.clone());
-    Step::Join(Loss { term, founders, stand_in })
+    Step::Join(Loss { term, founders, stand_in, is_forced })
 }
 
 /// The claim of a voter whose cluster has lost its majority, if it may make one.
@@ -279,6 +293,12 @@ fn stand_in(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, is_forced: bool
     })
 }
 
+/// The occasion on which this node could be forced to vote now.
+fn occasion(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> Option<Occasion> {
+    stand_in(facts, peers, newest, true)
+        .map(|claim| Occasion::Loss { cluster: newest.cluster, last: claim.last })
+}
+
 /// Says that too few voters have their data, and what to do.
 fn lost_majority(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> String {
     let own = facts.own;
@@ -297,10 +317,8 @@ fn lost_majority(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> String 
         ". Start these nodes or fix the connection to them, and bring back missing directories. {}",
         last_resort(facts, peers)
     );
-    let may_force =
-        own.holds == Holds::Nothing && !own.is_forced && stand_in(facts, peers, newest, true).is_some();
-    if may_force {
-        text += &format!(", or start this node with {VOTE_FLAG}");
+    if let Some(occasion) = occasion(facts, peers, newest).filter(|_| own.holds == Holds::Nothing) {
+        text += &format!(", or start this node with {VOTE_FLAG}={occasion}");
     }
     text
 }
@@ -330,89 +348,6 @@ fn with_damage(facts: Facts<'_>) -> Step {
         step => return step,
     };
     Step::Wait(format!("the data of this node is damaged, and {reason}. Restore the damaged file"))
-}
-
-/// Why a directory with data must not be used. One stranger never stops a cluster that has others.
-fn refusal(facts: Facts<'_>, data: &Data) -> Option<Step> {
-    let refuse = |reason, is_final| Some(Step::Refuse { reason, is_final });
-    let (own, cluster) = (facts.own, data.cluster);
-    let says_outdated = |peer: &&Peer<'_>| peer.answer.reply.as_ref().is_ok_and(|reply| reply.is_outdated);
-    if let Some(peer) = facts.peers_of(cluster).iter().find(says_outdated) {
-        let reason = format!(
-            "its directory is an older copy: node {} knows a later start of it. Since then the node may have promised what is \
-             missing here. Restore the newest directory, or {START_EMPTY}",
-            peer.node.id
-        );
-        return refuse(reason, true);
-    }
-    let strangers: Vec<Peer<'_>> = facts.peers().filter(|peer| !peer.data.is_of(cluster)).collect();
-    let is_member = |peer: &&Peer<'_>| {
-        peer.answer.is_expected && (data.members.is_empty() || data.members.get(peer.node.id).is_some())
-    };
-    // A member may have moved to an address that only others know.
-    let is_reached = |peer: &Peer<'_>| {
-        let place = (peer.node.id, peer.answer.place.clone());
-        facts.peers_of(cluster).iter().map(|it| it.data).chain([data]).any(|it| it.places.contains(&place))
-    };
-    for stranger in &strangers {
-        let (id, other) = (stranger.node.id, stranger.data.cluster);
-        if succeeds(other, cluster) && (is_member(&stranger) || is_reached(stranger)) {
-            let reason = format!(
-                "`kvserver recover` has made node {id} the cluster {other:016x}, and this directory is from before that. If it \
-                 has later writes, save them with `kvserver backup`. To add this node to it, {START_EMPTY}, with --join"
-            );
-            return refuse(reason, true);
-        }
-        let is_of_other =
-            |id| strangers.iter().filter(is_member).any(|it| it.node.id == id && it.data.cluster == other);
-        if !succeeds(cluster, other) && is_majority(&data.members, is_of_other) {
-            let reason = format!(
-                "its directory holds data of another cluster with the same name: number {cluster:016x}, and most of its members \
-                 have {other:016x}. If they started empty by mistake, this may be the last copy: stop them and run `kvserver \
-                 recover` here. If the conf file and their data are right, {START_EMPTY}"
-            );
-            return refuse(reason, false);
-        }
-        // Only a cluster that has had a `member add` records addresses.
-        let has_grown = data.members.members().iter().any(|member| recorded_place(member).is_some());
-        let is_claimed = stranger
-            .data
-            .members
-            .get(own.id)
-            .and_then(recorded_place)
-            .is_some_and(|place| own.addresses.first() == Some(place) || stranger.answer.is_expected);
-        let is_alone = data.members.members().len() == 1;
-        // The one that runs already may have clients.
-        if is_alone && facts.uptime < PATIENCE && is_rival(data, stranger) {
-            return refuse(rivalry(*stranger), false);
-        }
-        if is_claimed
-            && !has_grown
-            && !data.members.is_empty()
-            && (is_alone || stranger.data.leader.is_some())
-        {
-            let reason = format!(
-                "it is a member of the cluster {other:016x} of node {id} at {}, but has begun a second cluster, {cluster:016x}, \
-                 without data. Save what was written here with `kvserver backup`; then {START_EMPTY}, with --join",
-                stranger.answer.place
-            );
-            return refuse(reason, true);
-        }
-    }
-    None
-}
-
-/// Whether `recover` has made both clusters of the same one.
-fn is_rival(data: &Data, peer: &Peer<'_>) -> bool {
-    peer.answer.is_expected && are_siblings(data.cluster, peer.data.cluster)
-}
-
-fn rivalry(rival: Peer<'_>) -> String {
-    format!(
-        "`kvserver recover` was run on this node and also on node {} at {}, which makes two clusters. Keep one. On each node of \
-         the other, save what was written with `kvserver backup`; then {START_EMPTY}, with --join",
-        rival.node.id, rival.answer.place
-    )
 }
 
 fn with_data(facts: Facts<'_>, data: &Data) -> Step {
@@ -494,7 +429,7 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
 }
 
 /// Says why the voters cannot elect a leader with the data that they have, if that is so.
-fn deadlock(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> Option<String> {
+pub(super) fn deadlock(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> Option<String> {
     let (members, held) = (&newest.members, |id| held(facts, peers, newest, id));
     if members.is_empty() {
         None
@@ -513,7 +448,7 @@ fn deadlock(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> Option<Strin
 
 /// The node with the most recent log among those that know members. Of equal ones, one with a
 /// leader, and then the last.
-fn newest<'a>(nodes: impl Iterator<Item = &'a Data>) -> Option<&'a Data> {
+pub(super) fn newest<'a>(nodes: impl Iterator<Item = &'a Data>) -> Option<&'a Data> {
     nodes
         .filter(|data| !data.members.is_empty())
         .max_by_key(|data| (recency(data.last), data.leader.is_some()))

@@ -3,12 +3,15 @@
 
 use std::time::Duration;
 
-use raft_core::core::{EntryId, Member, Membership, NodeId, Standing};
+use raft_core::core::{EntryId, FORCED_TERM_GAP, Member, Membership, NodeId, Standing};
 
+use super::claims::Round;
 use super::facts::{
     Answer, Conf, DIRECTORIES_SINCE, Data, Facts, Holds, Introduction, Reply, StandIn, successor,
 };
 use super::gate::Votes;
+use super::occasion::Occasion;
+use super::premise::objection;
 use super::rules::{Loss, PATIENCE, Service, Step, decide};
 
 const CLUSTER: u64 = 0x1234_5678_9abc_def0;
@@ -82,6 +85,15 @@ impl Case {
             uptime: *uptime,
             random: 1,
         })
+    }
+
+    fn facts(&self) -> Facts<'_> {
+        Facts::timeless(&self.conf, &self.own, &self.answers)
+    }
+
+    fn claims(&self) -> Vec<StandIn> {
+        Round { own: &self.own, data: self.own.data().unwrap(), peers: &self.facts().peers_of(CLUSTER) }
+            .claims()
     }
 
     /// Checks the kind of the step, and words of its text.
@@ -205,4 +217,95 @@ fn a_voter_says_so_if_only_a_removed_node_has_the_newest_list() {
 fn a_stand_in_begins_in_a_term_that_no_lost_directory_has_used() {
     let step = case(empty(0), [member(1, &[0, 1])]).step();
     assert!(matches!(step, Step::Join(Loss { term, .. }) if term > 1 << 16), "{step:?}");
+}
+
+#[test]
+fn a_flag_with_an_occasion_forces_no_other_vote() {
+    let flagged = |occasion: Option<&str>| {
+        case(empty(0), [member(1, &[0, 1, 2])]).with(|it| {
+            it.conf.is_forced = true;
+            it.conf.occasion = occasion.map(|text| text.parse::<Occasion>().unwrap());
+        })
+    };
+    for other in ["bootstrap", "123456789abcdef0-2-8", "7-2-9"] {
+        flagged(Some(other)).says("Wait", "--vote-without-data=123456789abcdef0-2-9");
+    }
+    for occasion in [None, Some("123456789abcdef0-2-9")] {
+        assert!(matches!(flagged(occasion).step(), Step::Join(loss) if loss.term > FORCED_TERM_GAP));
+    }
+}
+
+#[test]
+fn a_recovery_is_refused_while_the_cluster_can_do_better() {
+    let node = |id| member(id, &[0, 1, 2, 3, 4]);
+    let beside = |others: &[Introduction]| objection(case(node(0), others.to_vec()).facts());
+    assert_eq!(beside(&[node(1), empty(2)]), None);
+    for (others, words) in [
+        (vec![led(node(2))], "node 1 leads it"),
+        (vec![node(1), node(2)], "node 1 at host1, node 2 at host2"),
+        (vec![changed(node(1), |data| data.last.index += 1)], "has a newer log"),
+        (vec![changed(node(1), |data| data.cluster = successor(CLUSTER, 1))], "recovered already"),
+    ] {
+        assert!(beside(&others).is_some_and(|text| text.contains(words)), "{words}");
+    }
+}
+
+#[test]
+fn a_former_node_knows_a_cluster_that_was_recovered_twice() {
+    let twice = changed(member(1, &[1]), |data| {
+        data.ancestors = vec![CLUSTER, successor(CLUSTER, 1)];
+        data.cluster = successor(successor(CLUSTER, 1), 2);
+    });
+    case(member(0, &[0, 1, 2]), [twice]).says("Refuse", "this directory is from before that");
+}
+
+#[test]
+fn a_successor_counts_at_an_address_that_only_another_member_knows() {
+    let beside = |place: &str| {
+        let recovered = changed(member(1, &[1]), |data| data.cluster = successor(CLUSTER, 1));
+        let other = changed(member(2, &[0, 1, 2]), |data| data.places = vec![(NodeId(1), place.to_owned())]);
+        case(member(0, &[0, 1, 2]), [recovered, other]).with(|it| it.answers[0].is_expected = false)
+    };
+    beside("host1").says("Refuse", "this directory is from before that");
+    beside("elsewhere").says("Serve", "");
+}
+
+/// Directory 50 stands in for the listed one of `node`, beside the survivor 1.
+fn claim_of(node: u64) -> StandIn {
+    StandIn {
+        node: NodeId(node),
+        former: node + 1,
+        incarnation: 50,
+        survivor: NodeId(1),
+        last: EntryId { term: 1, index: 5 },
+    }
+}
+
+fn holding(node: Introduction, claim: StandIn) -> Introduction {
+    changed(node, |data| data.stand_ins.push(claim))
+}
+
+#[test]
+fn a_claim_ends_when_the_leader_or_its_survivor_has_dropped_it() {
+    let node = |id| member(id, &[0, 1, 2]);
+    for witness in [node(1), led(node(1))] {
+        let stale = || holding(node(0), claim_of(2));
+        assert_eq!(case(stale(), [witness.clone()]).claims(), []);
+        assert_eq!(case(stale(), [holding(witness, claim_of(2))]).claims(), [claim_of(2)]);
+    }
+    let ahead = changed(holding(node(2), claim_of(0)), |data| data.last.index += 1);
+    case(node(0), [led(node(1)), ahead]).says("Serve", "");
+}
+
+#[test]
+fn a_learner_accepts_the_stand_in_of_two_voters_although_its_log_is_longer() {
+    let learner = changed(member(0, &[1, 2]), |data| data.last.index += 1);
+    assert_eq!(case(learner, [holding(member(1, &[1, 2]), claim_of(2))]).claims(), [claim_of(2)]);
+}
+
+#[test]
+fn the_stand_in_of_a_stand_in_keeps_both_claims() {
+    let second = StandIn { former: 50, incarnation: 51, ..claim_of(0) };
+    let own = holding(Introduction { incarnation: 51, ..member(0, &[0, 1, 2]) }, second);
+    assert_eq!(case(own, [holding(member(1, &[0, 1, 2]), claim_of(0))]).claims(), [claim_of(0), second]);
 }

@@ -142,6 +142,7 @@ pub(super) fn conf(config: &Config, id: NodeId, options: Options) -> Conf {
         },
         joins: options.joins,
         is_forced: options.votes_without_data,
+        occasion: options.occasion,
     }
 }
 

@@ -125,7 +125,7 @@ pub use process::{NodeError, Options, check, run, run_reloading, run_with, warni
 pub use recovery::Recovery;
 pub use signals::stop_signals;
 
-pub use crate::members::{RecoverError, Survivor, VOTE_FLAG};
+pub use crate::members::{Occasion, RecoverError, Survivor, Undone, VOTE_FLAG};
 
 use crate::command::since::USERS_SINCE;
 use crate::command::stop::OUT_OF_MEMORY;

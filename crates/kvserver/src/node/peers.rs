@@ -13,11 +13,13 @@ use super::names::target_at;
 use super::running::hand_over;
 use super::{Node, introduction};
 use crate::command::{NodeStatus, Role};
+use crate::config::Config;
 use crate::members::{Data, Holds, Introduction, Question, Reply, Start};
 use crate::wire::proto::{
-    Acquaintance, EndTermRequest, EndTermResponse, IntroduceRequest, IntroduceResponse, KvClient, KvMeeting,
-    KvMeetingClient, KvMeetingServer, KvPeer, KvPeerClient, KvPeerServer, MeetRequest, ReplaceRequest,
-    ReplaceResponse, StatusRequest,
+    Acquaintance, AncestorsRequest, AncestorsResponse, EndTermRequest, EndTermResponse, IntroduceRequest,
+    IntroduceResponse, KvClient, KvLineage, KvLineageClient, KvLineageServer, KvMeeting, KvMeetingClient,
+    KvMeetingServer, KvPeer, KvPeerClient, KvPeerServer, MeetRequest, ReplaceRequest, ReplaceResponse,
+    StatusRequest,
 };
 
 /// Name of the metadata of Raft messages that says from which start they come.
@@ -37,6 +39,16 @@ impl PeerService {
 
     pub(super) fn meetings(node: Arc<Node>) -> KvMeetingServer<PeerService> {
         KvMeetingServer::new(PeerService(node))
+    }
+
+    pub(super) fn lineage(node: Arc<Node>) -> KvLineageServer<PeerService> {
+        KvLineageServer::new(PeerService(node))
+    }
+}
+
+impl KvLineage for PeerService {
+    fn ancestors(&self, _: &CallContext, _: AncestorsRequest) -> Result<AncestorsResponse, Status> {
+        Ok(AncestorsResponse { clusters: self.0.roster.ancestors() })
     }
 }
 
@@ -110,27 +122,7 @@ impl Node {
         deadline: Instant,
     ) -> Result<Reply, String> {
         let channel = self.channel_at(id, place)?;
-        let start = question.start.map(|start| start.encode()).unwrap_or_default();
-        let plain = IntroduceRequest { from: self.id.0, start };
-        let caller = question.caller.as_ref().map(|(_, caller)| introduction::encode(caller));
-        let request = MeetRequest { question: Some(plain.clone()), to: id.0, caller };
-        let is_older = |error: &CallError| matches!(error, CallError::Remote(status) if matches!(status.code(), Code::UnknownService | Code::UnknownMethod));
-        let answer = match KvMeetingClient::new(channel.clone()).meet(&request, deadline) {
-            Err(error) if is_older(&error) => KvPeerClient::new(channel.clone())
-                .introduce(&plain, deadline)
-                .map(|node| Acquaintance { node: Some(node), ..Acquaintance::default() }),
-            answer => answer,
-        };
-        match answer {
-            Ok(answer) => {
-                let is_outdated = answer.node.as_ref().is_some_and(|node| node.is_outdated);
-                Ok(Reply { is_outdated, node: introduction::decode(answer)? })
-            }
-            Err(error) if is_older(&error) => {
-                Ok(Reply { node: self.ask_first_release(channel, deadline)?, is_outdated: false })
-            }
-            Err(error) => Err(error.to_string()),
-        }
+        ask_over(channel, &self.config, self.id, id, question, deadline)
     }
 
     /// The Raft channel to node `id` if it leads to `place`, else one of the pool.
@@ -143,24 +135,6 @@ impl Node {
         let raft = self.transport.channel(id);
         let leads_there = |channel: &&Channel| target.contains(&channel.target());
         Ok(raft.filter(leads_there).cloned().unwrap_or_else(|| self.pool.channel_to(&target)))
-    }
-
-    /// Version 0.1 does not introduce itself. It votes at once, so it counts as a node with data,
-    /// and its members are the nodes of the conf file.
-    fn ask_first_release(&self, channel: Channel, deadline: Instant) -> Result<Introduction, String> {
-        let answer =
-            KvClient::new(channel).status(&StatusRequest {}, deadline).map_err(|error| error.to_string())?;
-        let status: NodeStatus = serde_json::from_str(&answer.json).map_err(|error| error.to_string())?;
-        if status.role == Role::Starting {
-            return Err("it is starting".to_owned());
-        }
-        let members =
-            Membership::of_voters(&self.config.nodes.keys().map(|id| NodeId(*id)).collect::<Vec<_>>());
-        let (term, leader) = (status.term, status.leader_id.map(NodeId));
-        let data =
-            Data { founders: members.clone(), members, term, leader, remembers: true, ..Data::default() };
-        let (id, name) = (NodeId(status.id), self.config.settings.cluster.clone());
-        Ok(Introduction { id, name, holds: Holds::Data(Box::new(data)), ..Introduction::default() })
     }
 
     /// What the program at an address says about itself.
@@ -201,4 +175,60 @@ impl Service for LateRaftService {
             None => Err(Status::new(Code::Unavailable, "the node does not take part in its cluster yet")),
         }
     }
+}
+
+/// Asks for node `id` over `channel`, as node `own`, in the words of whichever release answers.
+pub(super) fn ask_over(
+    channel: Channel,
+    config: &Config,
+    own: NodeId,
+    id: NodeId,
+    question: &Question,
+    deadline: Instant,
+) -> Result<Reply, String> {
+    let start = question.start.map(|start| start.encode()).unwrap_or_default();
+    let plain = IntroduceRequest { from: own.0, start };
+    let caller = question.caller.as_ref().map(|(_, caller)| introduction::encode(caller));
+    let request = MeetRequest { question: Some(plain.clone()), to: id.0, caller };
+    let is_older = |error: &CallError| matches!(error, CallError::Remote(status) if matches!(status.code(), Code::UnknownService | Code::UnknownMethod));
+    let answer = match KvMeetingClient::new(channel.clone()).meet(&request, deadline) {
+        Err(error) if is_older(&error) => KvPeerClient::new(channel.clone())
+            .introduce(&plain, deadline)
+            .map(|node| Acquaintance { node: Some(node), ..Acquaintance::default() }),
+        answer => answer,
+    };
+    match answer {
+        Ok(answer) => {
+            let is_outdated = answer.node.as_ref().is_some_and(|node| node.is_outdated);
+            let mut node = introduction::decode(answer)?;
+            // A recovered cluster has no founders. Without an answer, its ID still shows its parent.
+            if let Holds::Data(data) = &mut node.holds
+                && data.founders.is_empty()
+            {
+                let lineage = KvLineageClient::new(channel).ancestors(&AncestorsRequest {}, deadline);
+                data.ancestors = lineage.unwrap_or_default().clusters;
+            }
+            Ok(Reply { is_outdated, node })
+        }
+        Err(error) if is_older(&error) => {
+            Ok(Reply { node: ask_first_release(config, channel, deadline)?, is_outdated: false })
+        }
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Version 0.1 does not introduce itself. It votes at once, so it counts as a node with data,
+/// and its members are the nodes of the conf file.
+fn ask_first_release(config: &Config, channel: Channel, deadline: Instant) -> Result<Introduction, String> {
+    let answer =
+        KvClient::new(channel).status(&StatusRequest {}, deadline).map_err(|error| error.to_string())?;
+    let status: NodeStatus = serde_json::from_str(&answer.json).map_err(|error| error.to_string())?;
+    if status.role == Role::Starting {
+        return Err("it is starting".to_owned());
+    }
+    let members = Membership::of_voters(&config.nodes.keys().map(|id| NodeId(*id)).collect::<Vec<_>>());
+    let (term, leader) = (status.term, status.leader_id.map(NodeId));
+    let data = Data { founders: members.clone(), members, term, leader, remembers: true, ..Data::default() };
+    let (id, name) = (NodeId(status.id), config.settings.cluster.clone());
+    Ok(Introduction { id, name, holds: Holds::Data(Box::new(data)), ..Introduction::default() })
 }

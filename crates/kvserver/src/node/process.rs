@@ -25,6 +25,7 @@ use crate::command::APPLICATION_VERSION;
 use crate::config::{Config, LogFormat, Settings};
 use crate::logging;
 use crate::metrics::process::container_memory_bytes;
+use crate::members::Occasion;
 use crate::panics::ExitOnPanic;
 use crate::traces::Traces;
 
@@ -102,6 +103,8 @@ pub struct Options {
     pub joins: bool,
     /// Vote at once if the node has no data, see [`VOTE_FLAG`](super::VOTE_FLAG).
     pub votes_without_data: bool,
+    /// The only occasion on which `votes_without_data` acts.
+    pub occasion: Option<Occasion>,
     /// Tests have nodes pretend to be of another release.
     #[cfg(test)]
     pub(super) application: Option<u16>,

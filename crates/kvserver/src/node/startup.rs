@@ -143,6 +143,7 @@ pub(super) fn start_on(
         .service(LateRaftService(Arc::clone(&node)))
         .service(PeerService::new(Arc::clone(&node)))
         .service(PeerService::meetings(Arc::clone(&node)))
+        .service(PeerService::lineage(Arc::clone(&node)))
         .service(KvClockServer::new(ClockService(Arc::clone(&node.group))))
         .service(HistoryService::new(Arc::clone(&node)))
         .service(StateService::new(Arc::clone(&node)))

@@ -67,7 +67,7 @@ fn check_log(node: &Node, replica: &Replica<KvMachine>) -> Result<(), String> {
     ))
 }
 
-/// Before a graceful shutdown: replaces a snapshot that is lost, and waits for that until `deadline`.
+/// Before a graceful shutdown: replaces a lost snapshot, and waits for that until `deadline`.
 ///
 /// # Errors
 /// The snapshot is still unusable.

@@ -6,6 +6,7 @@ mod clerk;
 mod clerks_in_shards;
 mod clock;
 mod comparison;
+mod disasters;
 mod disks;
 mod idle;
 mod leadership;

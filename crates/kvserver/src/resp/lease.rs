@@ -16,6 +16,7 @@ use raft_core::core::NodeId;
 use super::Link;
 use super::relay::Relayed;
 use super::server::Door;
+use crate::background::Job;
 use crate::command::{Call, KvError, Program, Refusal, Reply};
 use crate::redis::blocking::presence;
 use crate::shards::at_once;
@@ -445,6 +446,7 @@ impl Door {
         let mut known = 0;
         while self.keeps(lease) {
             if !self.needs(lease) {
+                self.note_job(Job::Lease, lease, None);
                 lease.needed.wait();
                 continue;
             }
@@ -456,11 +458,21 @@ impl Door {
                 known = index;
                 self.report_subscribers(lease, deadline)
             });
+            self.note_job(Job::Lease, lease, result.as_ref().err());
             if result.is_err() {
                 self.leases.stop.sleep(PERIOD);
             }
         }
+        self.note_job(Job::Lease, lease, None);
         self.subscriptions.forget(lease.shard);
+    }
+
+    /// Reports the outcome of a background job that runs for each lease.
+    pub(super) fn note_job(&self, job: Job, lease: &Lease, error: Option<&KvError>) {
+        let reason = error.map(|error| {
+            lease.shard.map_or_else(|| error.to_string(), |shard| format!("shard {shard}: {error}"))
+        });
+        self.front.failures.set_for(job, lease.shard.map_or(u64::MAX, u64::from), reason);
     }
 }
 

@@ -10,6 +10,7 @@ use fiber_runtime::time;
 
 use super::lease::{Lease, PERIOD};
 use super::server::Door;
+use crate::background::Job;
 use crate::command::KvError;
 use crate::keyspace::notices::Notice;
 use crate::wire::proto::{RelayRequest, RelayResponse};
@@ -121,10 +122,13 @@ impl Door {
         while self.keeps(lease) {
             let start = time::now();
             if lease.delivered.lock().is_none() {
+                self.note_job(Job::Relay, lease, None);
                 lease.opened.wait_until(start + REMOTE_TIME);
                 continue;
             }
-            if self.fetch(lease, PERIOD, start + 2 * self.remote_timeout()).is_ok() {
+            let fetched = self.fetch(lease, PERIOD, start + 2 * self.remote_timeout());
+            self.note_job(Job::Relay, lease, fetched.as_ref().err());
+            if fetched.is_ok() {
                 failing_since = None;
                 has_sent_away = false;
                 continue;
@@ -141,5 +145,6 @@ impl Door {
             }
             self.leases.stop.sleep(PERIOD);
         }
+        self.note_job(Job::Relay, lease, None);
     }
 }

@@ -28,6 +28,7 @@ use super::slow::SlowLog;
 use super::statistics::ForScripts;
 use super::subscriptions::Subscriptions;
 use super::totals::{Errors, Totals};
+use crate::background::Job;
 use crate::budget::Budget;
 use crate::command::{Backend, KvError};
 use crate::config::Password;
@@ -189,6 +190,7 @@ impl Door {
                     self.address.port().checked_add(offset).ok_or(io::Error::other("it is above 65535"));
                 match port.and_then(|port| TcpListener::bind(SocketAddr::new(self.address.ip(), port))) {
                     Ok(listener) => {
+                        self.front.failures.clear(Job::Accept);
                         let door = Arc::clone(self);
                         FiberBuilder::new()
                             .name("resp-cluster")
@@ -198,6 +200,7 @@ impl Door {
                     Err(error) => {
                         let port = u32::from(self.address.port()) + u32::from(offset);
                         tracing::error!(%error, port, "cannot listen for cluster clients: see cluster_port_offset");
+                        self.front.failures.set(Job::Accept, Some(format!("cluster port {port}: {error}")));
                         listens_at = Some(time::now() + RETRY);
                     }
                 }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::time;
 
 use super::{Chore, Shards, at_once, command, unexpected};
+use crate::background::Job;
 use crate::command::Reply;
 use crate::command::since::REPAIRS_SINCE;
 use crate::slots::{
@@ -32,13 +33,17 @@ const FROZEN_TIME: Duration = Duration::from_secs(1);
 
 impl Shards<'_> {
     /// Calls `work` while this node leads a shard, until it stops. `work` returns whether there is
-    /// more to do at once.
-    fn as_leader(self, mut work: impl FnMut(&Arc<Routes>) -> bool) {
+    /// more to do at once, and reports the failures of `job`.
+    fn as_leader(self, job: Job, mut work: impl FnMut(&Arc<Routes>) -> bool) {
         let group = self.0.group();
         while !group.stop.has_begun() {
             match self.routes() {
                 None => group.stop.sleep(IDLE_PERIOD),
-                Some(routes) if group.leads() && work(&routes) => {}
+                Some(_) if !group.leads() => {
+                    group.failures.clear(job);
+                    group.stop.sleep(PERIOD);
+                }
+                Some(routes) if work(&routes) => {}
                 Some(_) => group.stop.sleep(PERIOD),
             }
         }
@@ -49,12 +54,15 @@ impl Shards<'_> {
         // The version of the map at the last failure, the pause after it, and its end.
         let mut failed: Option<(u64, Duration, Instant)> = None;
         let mut failures = 0;
-        self.as_leader(|routes| {
+        self.as_leader(Job::SlotMove, |routes| {
             let may_drive = routes.own.shard == FIRST_SHARD
                 && routes.own.is_active()
                 && self.0.group().permits.is_newest(&routes.map);
             let task = may_drive.then(|| routes.map.task_after(failures)).flatten();
-            let Some(task) = task else { return false };
+            let Some(task) = task else {
+                self.0.group().failures.clear(Job::SlotMove);
+                return false;
+            };
             // Only a new move is expensive, and the others may hold up clients.
             let is_start = matches!(task, Task::Start(_));
             if is_start
@@ -64,9 +72,13 @@ impl Shards<'_> {
             }
             let Err(problem) = self.do_task(&task, &routes.map, failures) else {
                 failed = failed.filter(|_| !is_start);
+                if failed.is_none() {
+                    self.0.group().failures.clear(Job::SlotMove);
+                }
                 return true;
             };
             failures += usize::from(self.routes().is_some_and(|now| now.map.finished == routes.map.finished));
+            self.0.group().failures.set(Job::SlotMove, Some(problem.clone()));
             if problem != routes.map.problem {
                 tracing::warn!(problem, "slots cannot be moved now; it is retried");
             }
@@ -219,7 +231,7 @@ impl Shards<'_> {
     pub(crate) fn keep_copies(self) {
         let (group, mut copied) = (self.0.group(), BTreeMap::<ShardId, u64>::new());
         let copy = |shard| self.copy_shared(shard, group.call_deadline(COPY_TIME)).map(|()| shard);
-        self.as_leader(|routes| {
+        self.as_leader(Job::ShardCopy, |routes| {
             let own = routes.own.shard;
             let is_outside = routes.own.standing == Standing::Fenced
                 || routes.map.shards.get(&own).is_none_or(|it| it.is_leaving);
@@ -227,12 +239,15 @@ impl Shards<'_> {
                 let changes = group.store.notices.shared_changes.load(Ordering::SeqCst);
                 let behind = self.ids(false).into_iter().filter(|it| copied.get(it) != Some(&changes));
                 let done = at_once(behind, copy);
+                group.failures.set(Job::ShardCopy, done.iter().find_map(|it| it.clone().err()));
                 copied.extend(done.into_iter().flatten().map(|shard| (shard, changes)));
             } else if routes.own.copied > 0 && is_outside {
                 // A removed shard forwards as long as it runs, so it must know the users and the
                 // map.
-                let _ = copy(own);
+                group.failures.note(Job::ShardCopy, &copy(own));
                 group.stop.sleep(COPY_TIME);
+            } else {
+                group.failures.clear(Job::ShardCopy);
             }
             false
         });
@@ -242,8 +257,9 @@ impl Shards<'_> {
     /// 0.
     pub(crate) fn watch_freezes(self) {
         let mut since: Option<(u64, Instant)> = None;
-        self.as_leader(|routes| {
+        self.as_leader(Job::SlotThaw, |routes| {
             let Some(frozen) = routes.own.moving(Phase::Frozen).filter(|_| routes.own.is_active()) else {
+                self.0.group().failures.clear(Job::SlotThaw);
                 return false;
             };
             since.take_if(|(number, _)| *number != frozen.number);
@@ -252,9 +268,13 @@ impl Shards<'_> {
             if super::tests::THAWS_BY_TIMER.get() {
                 return self.step(frozen.from, &Step::End(frozen.clone(), Decision::Aborted)).is_ok();
             }
-            time::now() >= since + FROZEN_TIME + self.0.group().round_trip() * 12
-                && !self.0.group().store.tap.is_open()
-                && self.settle(frozen).is_ok()
+            let group = self.0.group();
+            if time::now() < since + FROZEN_TIME + group.round_trip() * 12 || group.store.tap.is_open() {
+                return false;
+            }
+            let settled = self.settle(frozen);
+            group.failures.note(Job::SlotThaw, &settled);
+            settled.is_ok()
         });
     }
 }

@@ -74,9 +74,10 @@ struct NodeArguments {
     join_from: Option<u64>,
     /// Let the node vote at once if it has no data: for a new cluster that begins without some of
     /// its nodes, or after most nodes have lost their data. In the second case acknowledged writes
-    /// may be lost
-    #[arg(long, requires = "id")]
-    vote_without_data: bool,
+    /// may be lost. OCCASION is `bootstrap`, or what the waiting node shows in `kvctl status`.
+    /// Without it the flag acts at every start, also years later
+    #[arg(long, requires = "id", value_name = "OCCASION", require_equals = true)]
+    vote_without_data: Option<Option<node::Occasion>>,
     #[command(flatten)]
     settings: SettingArguments,
 }
@@ -128,16 +129,8 @@ enum Command {
     ///
     /// Without --force it only shows what the directory of the node holds. Writes that only the
     /// lost nodes had are lost. The node gets the addresses that the conf file has for it.
-    Recover {
-        /// Which node of the conf file to recover
-        #[arg(long, value_name = "ID", requires = "file")]
-        id: u64,
-        /// Change the directory
-        #[arg(long)]
-        force: bool,
-        #[command(flatten)]
-        settings: SettingArguments,
-    },
+    /// It asks the other members first, and refuses while a leader or a majority answers.
+    Recover(recover::Arguments),
     /// Print every key of a conf file with its default and what it is for
     Reference {
         /// How many nodes the file has
@@ -248,7 +241,7 @@ fn main() -> ExitCode {
         Some(Command::Check { conf, settings }) => {
             check(&SettingArguments { file: conf.or(settings.file.clone()), ..settings })
         }
-        Some(Command::Recover { id, force, settings }) => recover::run(id, force, &settings),
+        Some(Command::Recover(arguments)) => recover::run(&arguments),
         Some(Command::Reference { nodes }) => {
             show(&reference_for(nodes as usize));
             Ok(())
@@ -293,7 +286,8 @@ fn run_node(arguments: &NodeArguments) -> Result<(), String> {
     let mut options = node::Options::default();
     options.stop_with_stdin = arguments.stop_with_stdin;
     options.joins = arguments.join || arguments.join_from.is_some_and(|first| id >= first);
-    options.votes_without_data = arguments.vote_without_data;
+    options.votes_without_data = arguments.vote_without_data.is_some();
+    options.occasion = arguments.vote_without_data.flatten();
     let settings = arguments.settings.clone();
     node::run_reloading(config, id, options, move || settings.load()).map_err(|error| error.to_string())
 }

@@ -1,7 +1,9 @@
 //! `kvserver recover`: shows what the directory of a stopped node holds, and with `--force` makes
-//! the node a cluster of its own.
+//! the node a cluster of its own. `--undo` reverts that.
 
-use kvserver::node::Recovery;
+use clap::Args;
+use kvserver::config::Config;
+use kvserver::node::{Recovery, Undone};
 use rustix::fs::Mode;
 
 use super::{SettingArguments, show};
@@ -11,11 +13,39 @@ Writes that only the other nodes had are lost. Writes that were not acknowledged
 Of several survivors, recover the one with the highest term, and then the highest index, and no other.
 The other nodes must stay off until their directories are moved away.";
 
-pub(super) fn run(id: u64, force: bool, settings: &SettingArguments) -> Result<(), String> {
+#[derive(Args)]
+pub(super) struct Arguments {
+    /// Which node of the conf file to recover
+    #[arg(long, value_name = "ID", requires = "file")]
+    id: u64,
+    /// Change the directory
+    #[arg(long)]
+    force: bool,
+    /// Go ahead whatever the other members answer. They stop when they meet the recovered node,
+    /// even if they have a leader and later writes
+    #[arg(long)]
+    ignore_members: bool,
+    /// Undo the recovery that has made this cluster ID. Run it for the recovered node, and for
+    /// each node that it has stopped
+    #[arg(long, value_name = "CLUSTER_ID", value_parser = parse_cluster)]
+    undo: Option<u64>,
+    #[command(flatten)]
+    settings: SettingArguments,
+}
+
+pub(super) fn run(arguments: &Arguments) -> Result<(), String> {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
-    let config = settings.load()?;
+    let config = arguments.settings.load()?;
+    match arguments.undo {
+        None => recover(&config, arguments),
+        Some(cluster) => undo(&config, arguments, cluster),
+    }
+}
+
+fn recover(config: &Config, &Arguments { id, force, ignore_members, .. }: &Arguments) -> Result<(), String> {
     let failed = |error| format!("cannot recover node {id}: {error}");
-    let recovery = Recovery::open(&config, id).map_err(failed)?;
+    let recovery = Recovery::open(config, id).map_err(failed)?;
+    let recovery = if ignore_members { recovery.ignore_members() } else { recovery };
     let (survivor, keys) = (recovery.survivor(), recovery.keys());
     show(&format!(
         "cluster     {:?}, number {:016x}\nmembers     {}\nlast entry  term {}, index {} (known to be committed: {})\n\
@@ -33,7 +63,18 @@ pub(super) fn run(id: u64, force: bool, settings: &SettingArguments) -> Result<(
         );
     }
     let place = config.member(id).map(|member| member.rpc).unwrap_or_default();
+    if recovery.is_needless() {
+        show(&format!(
+            "Nothing was changed. Node {id} is the only voter of the cluster {:016x} already.\n",
+            survivor.cluster
+        ));
+        return Ok(());
+    }
     if !force {
+        if let Err(refusal) = recovery.check() {
+            show(&format!("With --force, the recovery would be refused: {refusal}.\n"));
+            return Ok(());
+        }
         show(&format!(
             "Nothing was changed. With --force, node {id} becomes the only voter of a new cluster, at {place}.\n"
         ));
@@ -42,7 +83,35 @@ pub(super) fn run(id: u64, force: bool, settings: &SettingArguments) -> Result<(
     let cluster = recovery.run().map_err(failed)?;
     show(&format!(
         "Node {id} is the only voter of the cluster {cluster:016x}, at {place}. Start it. Then start each other node with an \
-         empty directory and --join, and use `kvctl member add`.\n"
+         empty directory and --join, and use `kvctl member add`.\n\
+         The former files stay in its folder before-{cluster:016x}, for --undo {cluster:016x}.\n"
     ));
     Ok(())
+}
+
+fn undo(
+    config: &Config,
+    &Arguments { id, ignore_members, .. }: &Arguments,
+    cluster: u64,
+) -> Result<(), String> {
+    let undone = Recovery::undo(config, id, cluster, ignore_members)
+        .map_err(|error| format!("cannot undo the recovery at node {id}: {error}"))?;
+    show(&match undone {
+        Undone::Restored(aside) => format!(
+            "Node {id} has its files from before the recovery. What was written since then is in {}.\n",
+            aside.display()
+        ),
+        Undone::Readmitted => {
+            format!("Node {id} may start again, once no node of the cluster {cluster:016x} runs.\n")
+        }
+        _ => format!(
+            "Nothing was changed. Node {id} has no files from before the cluster {cluster:016x} to go back to, and is not stopped by it.\n"
+        ),
+    });
+    Ok(())
+}
+
+fn parse_cluster(text: &str) -> Result<u64, &'static str> {
+    u64::from_str_radix(text, 16)
+        .map_err(|_| "expected the 16 hexadecimal digits that `kvserver recover` has printed")
 }

@@ -38,6 +38,13 @@ impl Operator {
         let leaders = || processes.iter().filter(|process| process.leads());
         if leaders().any(|one| leaders().any(|other| one.cluster() != other.cluster())) {
             self.keep_one_cluster();
+        } else if let Some((id, text)) = saying("its former cluster has a leader again") {
+            self.note(format!("{id} says: {text}"));
+            let cluster =
+                text.split_once("--undo ").and_then(|(_, rest)| u64::from_str_radix(&rest[..16], 16).ok());
+            // The node may have had other directories since, or a copy of this one.
+            lock(&self.world.oracle).is_rolled_back |= !self.machines[&id].shelf.is_empty();
+            self.undo(&[id], cluster.unwrap());
         } else if let Some((id, text)) = saying("start it with --join") {
             self.note(format!("{id} says: {text}"));
             self.machine(id).conf.joins = true;
@@ -56,7 +63,7 @@ impl Operator {
             if text.contains(VOTE_FLAG) && self.rng.chance(0.7) {
                 self.force(id, &messages);
             } else {
-                self.recover(best);
+                self.recover(best, false);
             }
         } else if let Some((id, _)) =
             saying("waits for a cluster").filter(|_| processes.iter().all(|it| it.replica().is_none()))
@@ -101,10 +108,11 @@ impl Operator {
     /// Gives the flag to node `id`, or to all nodes that ask for it.
     fn force(&mut self, id: NodeId, messages: &[(NodeId, String)]) {
         let is_for_all = self.rng.chance(0.5);
-        for (id, _) in
+        for (id, text) in
             messages.iter().filter(|(it, text)| *it == id || is_for_all && text.contains(VOTE_FLAG))
         {
-            self.machine(*id).conf.is_forced = true;
+            let occasion = text.rsplit_once('=').map(|(_, occasion)| occasion.parse().unwrap());
+            self.give_flag(*id, occasion);
             self.restart(*id);
         }
     }

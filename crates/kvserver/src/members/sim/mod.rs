@@ -15,7 +15,8 @@
 //! |---|---|
 //! | [`world`] | processes, the network and the state machine |
 //! | [`machine`] | the conf file and the directories of one node |
-//! | [`operator`] | acts at random |
+//! | [`operator`] | acts at random, repeats commands, and leaves flags in place |
+//! | [`recovery`] | recovers a node, and undoes that |
 //! | [`advice`] | does what the messages say |
 //! | [`oracle`] | the checks |
 //! | [`regressions`] | seeds that have found a fault |
@@ -26,6 +27,7 @@ mod advice;
 mod machine;
 mod operator;
 mod oracle;
+mod recovery;
 mod regressions;
 mod world;
 

@@ -14,7 +14,7 @@ use super::machine::{Kept, Machine, notes_of};
 use super::world::{Journal, Process, World, lock};
 use crate::command::APPLICATION_VERSION;
 use crate::members::facts::{DIRECTORIES_SINCE, ids, is_majority};
-use crate::members::{Change, Conf, Host, Question, Recoverable, change, recover};
+use crate::members::{Change, Conf, Host, Occasion, Question, change};
 
 /// The version of the application in release 0.2.0.
 const VERSION_0_2: u16 = 6;
@@ -23,6 +23,10 @@ const VERSION_0_2: u16 = 6;
 pub(super) struct Operator {
     pub(super) world: Arc<World>,
     pub(super) rng: Rng,
+    /// Decides whether a command is repeated, overridden or undone.
+    pub(super) habits: Rng,
+    /// Leaves the flag for votes in place after the start that it was meant for.
+    keeps_flags: bool,
     /// Takes a directory away only while all members are ready, as the manual says.
     is_careful: bool,
     pub(super) machines: BTreeMap<NodeId, Machine>,
@@ -36,11 +40,18 @@ impl Operator {
         let mut rng = Rng::new(seed, "operator");
         let (is_careful, nodes) = (rng.chance(0.5), *rng.pick(&[1, 2, 3, 3, 3, 5]));
         let (machines, diary) = (BTreeMap::new(), vec![format!("{nodes} nodes, careful: {is_careful}")]);
-        let mut operator = Operator { world, rng, is_careful, machines, addresses: 0, diary };
+        let mut habits = Rng::new(seed, "habits");
+        let keeps_flags = habits.chance(0.5);
+        let mut operator =
+            Operator { world, rng, habits, keeps_flags, is_careful, machines, addresses: 0, diary };
         let nodes: Vec<NodeId> = (0..nodes).map(|_| operator.new_machine()).collect();
         nodes.iter().for_each(|id| operator.write_conf(*id));
         if operator.rng.chance(0.25) {
             operator.inherit(&nodes);
+        }
+        if operator.habits.chance(0.3) {
+            let id = *operator.habits.pick(&nodes);
+            operator.give_flag(id, is_careful.then_some(Occasion::Bootstrap));
         }
         nodes.iter().for_each(|id| operator.start(*id));
         operator
@@ -174,7 +185,12 @@ impl Operator {
 
     /// The members, if all of them are ready and another one than `id` votes.
     fn members_that_can_spare(&self, id: NodeId) -> Option<Arc<Membership>> {
-        let members = self.healthy_leader()?.replica()?.members();
+        let leader = self.healthy_leader()?;
+        // A cluster that has begun by mistake says nothing about the disks of the real one.
+        if lock(&self.world.oracle).original.is_some_and(|original| Some(original) != leader.cluster()) {
+            return None;
+        }
+        let members = leader.replica()?.members();
         let is_known = |(id, machine): (&NodeId, &Machine)| {
             members.get(*id).is_none() || machine.conf.nodes.len() > 1 || lock(&self.world.cuts).is_empty()
         };
@@ -250,10 +266,9 @@ impl Operator {
     fn force_without_need(&mut self, id: NodeId) {
         lock(&self.world.oracle).was_reckless = true;
         if self.rng.chance(0.5) {
-            self.recover(id);
+            self.recover_without_need(id);
         } else {
-            self.note(format!("gives {id} the flag"));
-            self.machine(id).conf.is_forced = true;
+            self.give_flag(id, None);
             self.swap_directory(id, false);
         }
     }
@@ -286,22 +301,30 @@ impl Operator {
         nodes.iter().for_each(|id| self.start(*id));
     }
 
-    pub(super) fn recover(&mut self, id: NodeId) {
-        self.stop(id);
-        let Machine { conf, disk, .. } = &self.machines[&id];
-        let stopped =
-            Recoverable::open(self.world.replica_config(id), Journal::default(), Arc::new(disk.clone()));
-        let cluster = stopped.and_then(|stopped| recover(stopped, conf));
-        self.note(format!("recovers {id}: {cluster:x?}"));
-        self.start(id);
+    /// Adds the flag for votes to the command line. Without an occasion it may act at any time.
+    pub(super) fn give_flag(&mut self, id: NodeId, occasion: Option<Occasion>) {
+        self.note(format!("gives {id} the flag for {occasion:?}, and keeps it: {}", self.keeps_flags));
+        lock(&self.world.oracle).was_reckless |= occasion.is_none();
+        let conf = &mut self.machine(id).conf;
+        conf.is_forced = true;
+        conf.occasion = occasion;
     }
 
     fn add(&mut self, id: NodeId, place: String, votes: bool) -> bool {
         self.order(id, Change::Add { addresses: vec![place], votes })
     }
 
-    /// Runs `kvctl member`. Returns whether it has succeeded.
+    /// Runs `kvctl member`, at times twice. Returns whether it has succeeded.
     pub(super) fn order(&mut self, id: NodeId, order: Change) -> bool {
+        let is_repeated = self.habits.chance(0.2);
+        let has_succeeded = self.order_once(id, order.clone());
+        if is_repeated {
+            self.order_once(id, order);
+        }
+        has_succeeded
+    }
+
+    fn order_once(&mut self, id: NodeId, order: Change) -> bool {
         let Some(leader) = self.leader() else { return false };
         let text = format!("at {}: {order:?} {id}", leader.id());
         let result = leader.run(move |leader| {
@@ -348,8 +371,10 @@ impl Operator {
             self.note(format!("starts {id}"));
             let Machine { conf, disk, .. } = &self.machines[&id];
             let process = self.world.start(conf.clone(), disk.clone());
+            let keeps_flags = self.keeps_flags;
             let machine = self.machine(id);
-            (machine.process, machine.conf.is_forced) = (Some(process), false);
+            machine.process = Some(process);
+            machine.conf.is_forced &= keeps_flags;
         }
     }
 

@@ -23,8 +23,10 @@ pub(super) struct Oracle {
     /// Whether a directory was taken away while the others were not whole, or were no majority;
     /// or the cluster was forced without need; or a member was added to a second cluster.
     pub(super) was_reckless: bool,
-    /// Whether a node has warned that it votes in the place of a lost directory.
-    pub(super) has_stand_in: bool,
+    /// The directories that have warned that they vote in the place of a lost one.
+    pub(super) stand_ins: BTreeSet<u64>,
+    /// The most that each directory has applied.
+    applied: BTreeMap<u64, Vec<u64>>,
     /// Whether an older state of a directory has come back that no node can tell from the newest.
     /// Then Raft promises nothing, and only the comparison of states is left.
     pub(super) is_rolled_back: bool,
@@ -57,6 +59,7 @@ impl Oracle {
     /// Checks the running `processes` after a round in which the clusters `serving` took a write.
     pub(super) fn observe(&mut self, processes: &[Arc<Process>], serving: &BTreeSet<u64>) {
         for process in processes {
+            self.check_directory(process);
             let Some(promised) = process.cluster().and_then(|it| self.promised.get(&it)) else { continue };
             if !self.may_lose() && !process.journal.agrees_with(promised) {
                 let (id, numbers) = (process.id(), process.journal.numbers());
@@ -69,6 +72,21 @@ impl Oracle {
         self.rounds_of_rivals = if has_rivals { self.rounds_of_rivals + 1 } else { 0 };
         if self.rounds_of_rivals > ROUNDS_TO_NOTICE {
             self.fail("two clusters serve, and one has a node of the other as a member".to_owned());
+        }
+    }
+
+    /// A directory never drops what it has applied, even for a forced leader. Two parts of a
+    /// cluster that were both forced cannot tell each other's terms from their own.
+    fn check_directory(&mut self, process: &Process) {
+        let Some(replica) = process.replica() else { return };
+        let numbers = process.journal.numbers();
+        let before = self.applied.entry(replica.incarnation()).or_default();
+        if numbers.starts_with(before) {
+            *before = numbers;
+        } else if !before.starts_with(&numbers) && !self.is_rolled_back && self.stand_ins.len() <= 1 {
+            let found =
+                format!("node {} had {before:?}, and has {numbers:?} in the same directory", process.id());
+            self.fail(found);
         }
     }
 
@@ -104,7 +122,7 @@ impl Oracle {
 
     /// Whether a cluster may have lost writes under its own number.
     fn may_lose(&self) -> bool {
-        self.is_rolled_back || self.was_reckless && self.has_stand_in
+        self.is_rolled_back || self.was_reckless && !self.stand_ins.is_empty()
     }
 }
 

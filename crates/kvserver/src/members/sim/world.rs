@@ -165,6 +165,19 @@ impl World {
         process
     }
 
+    /// Asks at `place` from the machine of the stopped node `from`.
+    pub(super) fn ask(&self, from: NodeId, place: &str) -> Result<Reply, String> {
+        let answer = |peer: Arc<Process>| peer.run(|peer| peer.roster.answer(Question::default()).ok())?;
+        self.reach(from, place).and_then(answer).ok_or_else(|| "connection refused".to_owned())
+    }
+
+    /// The process at an address, if it runs and the link is whole.
+    fn reach(&self, from: NodeId, place: &str) -> Option<Arc<Process>> {
+        let peer = lock(&self.processes).get(place).cloned().filter(|peer| peer.end.get().is_none())?;
+        let is_cut = lock(&self.cuts).contains(&(from.min(peer.id()), from.max(peer.id())));
+        (!is_cut).then_some(peer)
+    }
+
     /// Cuts the power of a process. Returns its disk as the next start finds it.
     pub(super) fn crash(&self, process: &Arc<Process>) -> SimDisk {
         lock(&self.processes).retain(|_, other| !Arc::ptr_eq(other, process));
@@ -218,10 +231,7 @@ impl Process {
 
     /// The process at an address, if both run and the link is whole.
     pub(super) fn peer_at(&self, place: &str) -> Option<Arc<Process>> {
-        let world = self.world.upgrade()?;
-        let peer = lock(&world.processes).get(place).cloned().filter(|peer| peer.end.get().is_none())?;
-        let is_cut = lock(&world.cuts).contains(&(self.id().min(peer.id()), self.id().max(peer.id())));
-        (!is_cut && self.end.get().is_none()).then_some(peer)
+        self.world.upgrade()?.reach(self.id(), place).filter(|_| self.end.get().is_none())
     }
 
     /// The process that takes Raft frames for node `id`, with the checks of the RPC service.
@@ -268,10 +278,8 @@ impl Host for Process {
     fn ask(&self, _: NodeId, place: &str, question: &Question, _: Instant) -> Result<Reply, String> {
         time::sleep(self.delay());
         let claims = question.caller.as_ref().and_then(|(_, caller)| caller.data());
-        if let Some(world) =
-            self.world.upgrade().filter(|_| claims.is_some_and(|data| !data.stand_ins.is_empty()))
-        {
-            lock(&world.oracle).has_stand_in = true;
+        if let Some((world, data)) = self.world.upgrade().zip(claims) {
+            lock(&world.oracle).stand_ins.extend(data.stand_ins.iter().map(|claim| claim.incarnation));
         }
         let question = question.clone();
         let reply =

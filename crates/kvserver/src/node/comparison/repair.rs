@@ -27,8 +27,8 @@ pub(super) const MAX_KEPT: usize = 3;
 /// How long the listeners wait for their clients. All requests are refused already.
 const GRACE: Duration = Duration::from_millis(200);
 
-/// Ends a node whose state or log differs from that of its cluster, as `report` says. Sets its files
-/// aside, and starts it as a node without data. Called in a fiber.
+/// Ends a node whose state or log differs from that of its cluster, as `report` says. Sets its
+/// files aside, and starts it as a node without data. Called in a fiber.
 ///
 /// # Errors
 /// The files cannot be moved, or the node does not start.

@@ -8,18 +8,18 @@ use raft_core::wal::{RealDisk, Wal, WalConfig};
 use super::*;
 
 impl Cluster {
-    fn directory(&self, id: usize) -> PathBuf {
+    pub(super) fn directory(&self, id: usize) -> PathBuf {
         self.config.settings.data.join(format!("node-{id}"))
     }
 
     /// Stops a node and gives it an empty disk.
-    fn replace_disk(&mut self, id: usize) {
+    pub(super) fn replace_disk(&mut self, id: usize) {
         self.stop(id);
         std::fs::remove_dir_all(self.directory(id)).unwrap();
     }
 
     /// Stops a node and damages its log where it was durable.
-    fn damage_log(&mut self, id: usize) {
+    pub(super) fn damage_log(&mut self, id: usize) {
         self.stop(id);
         let segment = self.directory(id).join("wal/0000000000000001.wal");
         let mut content = std::fs::read(&segment).unwrap();
@@ -28,20 +28,20 @@ impl Cluster {
         std::fs::write(&segment, content).unwrap();
     }
 
-    fn put_some(&self, node: usize, name: &str) {
+    pub(super) fn put_some(&self, node: usize, name: &str) {
         let batch = (0..20).map(|number| put(&format!("{name}{number}"), "v")).collect();
         let answers = execute(self.node(node), batch);
         assert!(answers.iter().all(Result::is_ok), "{answers:?}");
     }
 
     #[track_caller]
-    fn assert_has(&self, name: &str) {
+    pub(super) fn assert_has(&self, name: &str) {
         let batch = (0..20).map(|number| get(&format!("{name}{number}"))).collect();
         let answers = execute(self.node(self.leader()), batch);
         assert!(answers.iter().all(|answer| *answer == value("v")), "{name}: {answers:?}");
     }
 
-    fn wait_until_ready(&self, id: usize) {
+    pub(super) fn wait_until_ready(&self, id: usize) {
         wait("a ready node", || self.node(id).ready().ok());
     }
 

@@ -1,0 +1,49 @@
+//! `Occasion`: the one situation for which an operator lets a node vote without its data.
+
+use std::fmt;
+use std::str::FromStr;
+
+use raft_core::core::EntryId;
+
+/// Limits [`VOTE_FLAG`](super::VOTE_FLAG) to one situation, so that it does nothing if it stays in
+/// a unit file. A node that waits prints its occasion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Occasion {
+    /// A new cluster begins without some of its nodes. Written as `bootstrap`.
+    Bootstrap,
+    /// A cluster has lost its majority. Written as `CLUSTER-TERM-INDEX`.
+    Loss {
+        /// The cluster ID.
+        cluster: u64,
+        /// The last entry of the best survivor. Each election changes it.
+        last: EntryId,
+    },
+}
+
+impl fmt::Display for Occasion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Occasion::Bootstrap => f.write_str("bootstrap"),
+            Occasion::Loss { cluster, last } => write!(f, "{cluster:016x}-{}-{}", last.term, last.index),
+        }
+    }
+}
+
+impl FromStr for Occasion {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Occasion, &'static str> {
+        let parse = || match text.split('-').collect::<Vec<_>>()[..] {
+            ["bootstrap"] => Some(Occasion::Bootstrap),
+            [cluster, term, index] => Some(Occasion::Loss {
+                cluster: u64::from_str_radix(cluster, 16).ok()?,
+                last: EntryId { term: term.parse().ok()?, index: index.parse().ok()? },
+            }),
+            _ => None,
+        };
+        parse().ok_or(
+            "expected `bootstrap`, or CLUSTER-TERM-INDEX as `kvctl status` shows it for the node that waits",
+        )
+    }
+}

@@ -1,0 +1,92 @@
+//! The rules by which a node refuses its own directory: an older copy, or the data of a cluster
+//! that another one has replaced. Pure, as all rules.
+
+use super::facts::{Data, Facts, Peer, is_majority, recorded_place};
+use super::rules::{PATIENCE, Step};
+
+/// What to do with a directory that must not be used.
+pub(super) const START_EMPTY: &str = "move this directory away, keep it, and start the node without data";
+
+/// Why a directory with data must not be used. One stranger never stops a cluster that has others.
+pub(super) fn refusal(facts: Facts<'_>, data: &Data) -> Option<Step> {
+    let refuse = |reason, is_final| Some(Step::Refuse { reason, is_final });
+    let (own, cluster) = (facts.own, data.cluster);
+    let says_outdated = |peer: &&Peer<'_>| peer.answer.reply.as_ref().is_ok_and(|reply| reply.is_outdated);
+    if let Some(peer) = facts.peers_of(cluster).iter().find(says_outdated) {
+        let reason = format!(
+            "its directory is an older copy: node {} knows a later start of it. Since then the node may have promised what is \
+             missing here. Restore the newest directory, or {START_EMPTY}",
+            peer.node.id
+        );
+        return refuse(reason, true);
+    }
+    let strangers: Vec<Peer<'_>> = facts.peers().filter(|peer| !peer.data.is_of(cluster)).collect();
+    let is_member = |peer: &&Peer<'_>| {
+        peer.answer.is_expected && (data.members.is_empty() || data.members.get(peer.node.id).is_some())
+    };
+    // A member may have moved to an address that only others know.
+    let is_reached = |peer: &Peer<'_>| {
+        let place = (peer.node.id, peer.answer.place.clone());
+        facts.peers_of(cluster).iter().map(|it| it.data).chain([data]).any(|it| it.places.contains(&place))
+    };
+    for stranger in &strangers {
+        let (id, other) = (stranger.node.id, stranger.data.cluster);
+        if stranger.data.succeeds(data) && (is_member(&stranger) || is_reached(stranger)) {
+            let reason = format!(
+                "`kvserver recover` has made node {id} the cluster {other:016x}, and this directory is from before that. If it \
+                 has later writes, save them with `kvserver backup`. To add this node to it, {START_EMPTY}, with --join. \
+                 If the recovery was a mistake, stop that cluster, and run `kvserver recover --undo {other:016x}` on each node"
+            );
+            return refuse(reason, true);
+        }
+        let is_of_other =
+            |id| strangers.iter().filter(is_member).any(|it| it.node.id == id && it.data.cluster == other);
+        if !data.succeeds(stranger.data) && is_majority(&data.members, is_of_other) {
+            let reason = format!(
+                "its directory holds data of another cluster with the same name: number {cluster:016x}, and most of its members \
+                 have {other:016x}. If they started empty by mistake, this may be the last copy: stop them and run `kvserver \
+                 recover` here. If the conf file and their data are right, {START_EMPTY}"
+            );
+            return refuse(reason, false);
+        }
+        // Only a cluster that has had a `member add` records addresses.
+        let has_grown = data.members.members().iter().any(|member| recorded_place(member).is_some());
+        let is_claimed = stranger
+            .data
+            .members
+            .get(own.id)
+            .and_then(recorded_place)
+            .is_some_and(|place| own.addresses.first() == Some(place) || stranger.answer.is_expected);
+        let is_alone = data.members.members().len() == 1;
+        // The one that runs already may have clients.
+        if is_alone && facts.uptime < PATIENCE && is_rival(data, stranger) {
+            return refuse(rivalry(*stranger), false);
+        }
+        if is_claimed
+            && !has_grown
+            && !data.members.is_empty()
+            && (is_alone || stranger.data.leader.is_some())
+        {
+            let reason = format!(
+                "it is a member of the cluster {other:016x} of node {id} at {}, but has begun a second cluster, {cluster:016x}, \
+                 without data. Save what was written here with `kvserver backup`; then {START_EMPTY}, with --join",
+                stranger.answer.place
+            );
+            return refuse(reason, true);
+        }
+    }
+    None
+}
+
+/// Whether `recover` has made both clusters of the same one.
+pub(super) fn is_rival(data: &Data, peer: &Peer<'_>) -> bool {
+    peer.answer.is_expected && data.rivals(peer.data)
+}
+
+pub(super) fn rivalry(rival: Peer<'_>) -> String {
+    format!(
+        "`kvserver recover` was run on this node and also on node {} at {}, which makes two clusters. Keep one. On each node of \
+         the other, save what was written with `kvserver backup`; then {START_EMPTY}, with --join",
+        rival.node.id, rival.answer.place
+    )
+}
