@@ -228,7 +228,13 @@ fn runs(line: &[String], command: &[String]) -> bool {
     let is_name = |word: &str| word.contains(['.', '/']) || !word.contains(char::is_lowercase);
     let may_differ = |word: &str| !word.starts_with('-') && is_name(word);
     let mut left = line.iter();
-    command.iter().all(|word| left.any(|found| found == word || may_differ(word)))
+    let is_same = |word: &str, found: &str| match word.split_once('=') {
+        Some((flag, value)) if flag.starts_with("--") && value.chars().all(char::is_uppercase) => {
+            found.starts_with(flag)
+        }
+        _ => found == word,
+    };
+    command.iter().all(|word| left.any(|found| is_same(word, found) || may_differ(word)))
 }
 
 #[test]

@@ -323,11 +323,29 @@ impl<H: Host> Agent<H> {
     /// Keeps the file `peers` up to date. After an error the next round tries again.
     fn record_peers(&mut self) {
         let roster = self.roster();
-        let Some(members) = roster.replica.get().map(Replica::members).filter(|it| !it.is_empty()) else {
-            return;
+        let mut peers: Vec<Place> = match roster.replica.get() {
+            Some(replica) => {
+                ids(&replica.members()).into_iter().filter_map(|id| Some((id, roster.place(id)?))).collect()
+            }
+            // An empty node must not forget its cluster when that falls silent.
+            None => {
+                let lists_own = |answer: &&Answer| {
+                    answer
+                        .node()
+                        .and_then(Introduction::data)
+                        .is_some_and(|data| data.members.get(roster.conf.id).is_some())
+                };
+                self.answers
+                    .iter()
+                    .filter(lists_own)
+                    .map(|answer| (answer.id, answer.place.clone()))
+                    .collect()
+            }
         };
-        let unnamed = ids(&members).into_iter().filter(|id| roster.conf.place(*id).is_none());
-        let peers: Vec<Place> = unnamed.filter_map(|id| Some((id, roster.place(id)?))).collect();
+        if peers.is_empty() {
+            return;
+        }
+        peers.retain(|(id, _)| roster.conf.place(*id).is_none());
         if peers == self.peers {
             return;
         }

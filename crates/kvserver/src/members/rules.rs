@@ -166,7 +166,8 @@ fn found(facts: Facts<'_>) -> Step {
     let unheard: Vec<NodeId> = facts.answers.iter().filter(is_unheard).map(|answer| answer.id).collect();
     if !unheard.is_empty() {
         return Step::Wait(format!(
-            "this node has no data, and waits for the members in its file `peers`: {}",
+            "this node has no data, and waits for the members in its file `peers`: {}. If they are lost for good, \
+             {START_EMPTY}",
             silence(facts, &unheard)
         ));
     }

@@ -309,3 +309,14 @@ fn the_stand_in_of_a_stand_in_keeps_both_claims() {
     let own = holding(Introduction { incarnation: 51, ..member(0, &[0, 1, 2]) }, second);
     assert_eq!(case(own, [holding(member(1, &[0, 1, 2]), claim_of(0))]).claims(), [claim_of(0), second]);
 }
+
+#[test]
+fn a_first_node_without_data_waits_for_the_members_that_it_has_heard_of() {
+    for holds in [Holds::Nothing, Holds::Damage] {
+        let lone = case(Introduction { holds, ..empty(0) }, [empty(1)]).with(|it| {
+            it.conf.nodes.retain(|id, _| id.0 == 0);
+            it.answers[0].reply = Err("silent".to_owned());
+        });
+        lone.says("Wait", "node 1 (silent)");
+    }
+}
