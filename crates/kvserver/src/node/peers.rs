@@ -201,7 +201,7 @@ pub(super) fn ask_over(
         Ok(answer) => {
             let is_outdated = answer.node.as_ref().is_some_and(|node| node.is_outdated);
             let mut node = introduction::decode(answer)?;
-            // A recovered cluster has no founders. Without an answer, its ID still shows its parent.
+            // A recovered cluster has no founders. Without an answer, its ID shows its parent.
             if let Holds::Data(data) = &mut node.holds
                 && data.founders.is_empty()
             {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::node::storage::secure_snapshot;
-use crate::node::{Recovery, Undone};
+use crate::node::{Node, Recovery, Undone};
 
 /// Node 2 is stopped, and lacks the keys `second` that the two others have.
 fn with_stale_node() -> Cluster {
