@@ -69,7 +69,7 @@ jobs! {
     SlotMove: "slot_move", PATIENCE, "slots cannot be moved";
     SlotThaw: "slot_thaw", PATIENCE, "slots stay frozen";
     ShardCopy: "shard_copy", PATIENCE, "the map and the users cannot be copied";
-    ShardRepair: "shard_repair", PATIENCE, "the owners of slots cannot be repaired";
+    ShardLineup: "shard_lineup", PATIENCE, "the members of a shard cannot be recorded in the map";
     Traces: "traces", PATIENCE, "traces cannot be sent";
     Logging: "logging", PATIENCE, "log lines cannot be written";
 }

@@ -24,8 +24,8 @@ use super::{check_certificates, directory, manager, sizing};
 use crate::command::APPLICATION_VERSION;
 use crate::config::{Config, LogFormat, Settings};
 use crate::logging;
-use crate::metrics::process::container_memory_bytes;
 use crate::members::Occasion;
+use crate::metrics::process::container_memory_bytes;
 use crate::panics::ExitOnPanic;
 use crate::traces::Traces;
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use fiber_runtime::time;
 
+use crate::background::Job;
 use crate::node::Node;
 use crate::slots::{FIRST_SHARD, Lineup, Map, Routes, ShardId};
 use crate::wire::shards::Description;
@@ -125,15 +126,15 @@ pub(in crate::node) fn record_members(node: &Arc<Node>) {
             node.group.stop.tick(SURVEY_PERIOD / 2);
             continue;
         };
-        if node.group.leads() && routes.own.is_active() {
-            let mut result = node.report_lineup(&routes);
-            if routes.own.shard == FIRST_SHARD && time::now() >= next_survey {
-                result = node.survey_lineups(&routes.map);
-                next_survey = time::now() + SURVEY_PERIOD;
-            }
-            if let Err(problem) = result {
-                tracing::debug!(problem, "a lineup is not recorded; it is retried");
-            }
+        let leads = node.group.leads() && routes.own.is_active();
+        let reported = if leads { node.report_lineup(&routes) } else { Ok(()) };
+        node.group.failures.note(Job::ShardLineup, &reported);
+        if time::now() >= next_survey {
+            let surveys = leads && routes.own.shard == FIRST_SHARD;
+            let surveyed = if surveys { node.survey_lineups(&routes.map) } else { Ok(()) };
+            // The survey is a second instance of the job.
+            node.group.failures.set_for(Job::ShardLineup, 1, surveyed.err());
+            next_survey = time::now() + if surveys { SURVEY_PERIOD } else { Duration::ZERO };
         }
         node.group.stop.tick(REPORT_PERIOD);
     }
