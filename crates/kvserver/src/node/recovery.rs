@@ -62,6 +62,11 @@ impl Recovery {
         self.directory.machine.store().summary().keys
     }
 
+    /// Whether the cluster is a shard of a larger store.
+    pub fn is_shard(&self) -> bool {
+        self.directory.machine.store().routes().is_some()
+    }
+
     /// Whether the node is the only voter already, so that [`Recovery::run`] changes nothing.
     pub fn is_needless(&self) -> bool {
         self.directory.is_only_voter(&self.conf)

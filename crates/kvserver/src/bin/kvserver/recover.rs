@@ -70,6 +70,11 @@ fn recover(config: &Config, &Arguments { id, force, ignore_members, .. }: &Argum
         ));
         return Ok(());
     }
+    if recovery.is_shard() {
+        show(
+            "A recovered shard serves only after it was compared with the other shards: see `kvctl shard list`.\n\n",
+        );
+    }
     if !force {
         if let Err(refusal) = recovery.check() {
             show(&format!("With --force, the recovery would be refused: {refusal}.\n"));
