@@ -104,7 +104,7 @@ impl Operator<'_> {
     pub(super) fn note_role(&self, spared: usize, site: usize) {
         let mut report = self.list(spared);
         for _ in 0..20 {
-            if !report["moving"].is_null() || report["is_settled"] == true || !all_lead(&report) {
+            if !report["move"].is_null() || report["is_settled"] == true || !all_lead(&report) {
                 break;
             }
             pause(5..20);
@@ -113,8 +113,8 @@ impl Operator<'_> {
         pause(0..self.cluster.layout.latency.end().as_millis() as u64 * 20);
         let role = match ids(&report).get(&site) {
             Some(0) => "shard 0",
-            Some(id) if report["moving"]["from"] == *id => "a source",
-            Some(id) if report["moving"]["to"] == *id => "a target",
+            Some(id) if report["move"]["from"] == *id => "a source",
+            Some(id) if report["move"]["to"] == *id => "a target",
             _ => "a bystander",
         };
         tracing::info!("a blow hits {role}");
