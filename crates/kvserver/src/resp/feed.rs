@@ -103,7 +103,8 @@ impl Waiting {
             (false, true) => Part::Subscribers,
             (false, false) => Part::Backlogs,
         });
-        own.set(self.bytes - self.shared_bytes);
+        // Blocks grow by doubling, and the allocator is slow to reuse what another thread frees.
+        own.set(2 * (self.bytes - self.shared_bytes));
         stake.set(self.shared_bytes);
     }
 }

@@ -64,6 +64,8 @@ fn fixture(row: &requests::Row) -> &str {
     }
     match (&*row.name, &*row.group) {
         ("incr" | "decr" | "incrby" | "decrby" | "incrbyfloat", _) => "number",
+        // Two long strings are refused.
+        ("lcs", _) => "number",
         ("hincrby" | "hincrbyfloat", _) => "numbers",
         (_, "hash" | "list" | "set" | "sorted-set" | "geo" | "hyperloglog" | "stream") => &row.group,
         (_, "generic") => "list",
@@ -208,6 +210,7 @@ fn no_extreme_request_ends_a_node_or_its_restart_or_its_catch_up() {
         let line = attempt(&nodes, &cmd("EVAL").arg(script).arg(0).get_packed_command());
         assert!(line.starts_with('-') && line.contains("memory"), "{script}: {line}");
     }
+    assert!(attempt(&nodes, b"LCS string string\r\n").starts_with("-ERR"));
     for command in ["GET string\r\n", "HGETALL hash\r\n", "DUMP list\r\n"] {
         attempt(&nodes, format!("MULTI\r\n{}EXEC\r\n", command.repeat(2000)).as_bytes());
     }
