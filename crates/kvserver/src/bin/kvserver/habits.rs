@@ -15,6 +15,7 @@ pub(super) fn arranged(program: &Command, mut words: Vec<OsString>) -> Vec<OsStr
         words.get(place).and_then(|word| word.to_str()).filter(|word| word.starts_with('-'))
     {
         match find(program, flag) {
+            Some(argument) if argument.is_require_equals_set() => place += 1,
             Some(argument) if argument.get_action().takes_values() => place += 2,
             None if flag.starts_with("--") && !flag.contains('=') => return words,
             _ => place += 1,
