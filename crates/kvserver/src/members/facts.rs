@@ -47,7 +47,7 @@ pub(crate) struct Introduction {
     /// The random number of its directory. Without data: the number that its directory will get.
     pub(crate) incarnation: u64,
     pub(crate) application: u16,
-    /// Whether [`VOTE_FLAG`](super::VOTE_FLAG) lets it bootstrap a cluster.
+    /// Whether it was given [`VOTE_FLAG`](super::VOTE_FLAG) without an occasion.
     pub(crate) is_forced: bool,
     /// The nodes of its conf file. Empty before version 0.3.
     pub(crate) configured: Vec<NodeId>,

@@ -10,8 +10,9 @@ use raft_core::core::EntryId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Occasion {
-    /// A new cluster begins without some of its nodes. Written as `bootstrap`.
-    Bootstrap,
+    /// A new cluster begins without some of its nodes. Written as `bootstrap-NUMBER`. The number
+    /// stands for the other processes that wait for it.
+    Bootstrap(u64),
     /// A cluster has lost its majority. Written as `CLUSTER-TERM-INDEX`.
     Loss {
         /// The cluster ID.
@@ -24,7 +25,7 @@ pub enum Occasion {
 impl fmt::Display for Occasion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Occasion::Bootstrap => f.write_str("bootstrap"),
+            Occasion::Bootstrap(waiting) => write!(f, "bootstrap-{waiting:016x}"),
             Occasion::Loss { cluster, last } => write!(f, "{cluster:016x}-{}-{}", last.term, last.index),
         }
     }
@@ -35,15 +36,13 @@ impl FromStr for Occasion {
 
     fn from_str(text: &str) -> Result<Occasion, &'static str> {
         let parse = || match text.split('-').collect::<Vec<_>>()[..] {
-            ["bootstrap"] => Some(Occasion::Bootstrap),
+            ["bootstrap", waiting] => u64::from_str_radix(waiting, 16).ok().map(Occasion::Bootstrap),
             [cluster, term, index] => Some(Occasion::Loss {
                 cluster: u64::from_str_radix(cluster, 16).ok()?,
                 last: EntryId { term: term.parse().ok()?, index: index.parse().ok()? },
             }),
             _ => None,
         };
-        parse().ok_or(
-            "expected `bootstrap`, or CLUSTER-TERM-INDEX as `kvctl status` shows it for the node that waits",
-        )
+        parse().ok_or("expected the value that `kvctl status` shows for the node that waits")
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::facts::{Facts, Peer, recency};
+use super::facts::{Facts, Peer, recency, succeeds};
 use super::rules::{deadlock, newest};
 
 /// Words in the error of a node that runs, but does not accept the secret or the TLS settings.
@@ -60,10 +60,15 @@ pub(super) fn objection(facts: Facts<'_>) -> Option<String> {
 
 /// Why a node that `recover` has made of the clusters `ancestors` must not begin to serve.
 pub(super) fn objection_to_start(facts: Facts<'_>, ancestors: &[u64], cluster: u64) -> Option<String> {
-    let former: Vec<Peer<'_>> = facts.peers().filter(|peer| ancestors.contains(&peer.data.cluster)).collect();
-    former.iter().any(|peer| peer.data.leader == Some(peer.node.id)).then(|| {
+    let former: Vec<Peer<'_>> = facts
+        .peers()
+        .filter(|peer| succeeds(cluster, peer.data.cluster) || ancestors.contains(&peer.data.cluster))
+        .collect();
+    let has_leader = former.iter().any(|peer| peer.data.leader.is_some_and(|leader| leader != facts.own.id));
+    let has_majority = deadlock(facts, &former, newest(former.iter().map(|peer| peer.data))?).is_none();
+    (has_leader || has_majority).then(|| {
         format!(
-            "it was recovered, but its former cluster has a leader again. These nodes answer: {}. To return to them, run \
+            "it was recovered, but its former cluster is alive again. These nodes answer: {}. To return to them, run \
              `kvserver recover --undo {cluster:016x}` here. To go on without them and their writes, stop them first",
             names(&former)
         )

@@ -9,7 +9,7 @@
 //!
 //! Until the first rename the directory is as before. Between the renames it counts as damaged, and
 //! the next [`Recoverable::open`] goes back to `wal.old`. In the end the former files are kept for
-//! an [undo](mod@super::undo).
+//! an [undo](mod@super::undo). After a crash in that step, the next `open` completes it.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -122,6 +122,10 @@ impl<S: StateMachine, D: Disk> Recoverable<S, D> {
         let survivor = Survivor { name: identity.cluster, cluster, members, last, commit_index };
         let read = |name: &str| notes::read_or_skip(&*disk, &config.dir.join(name));
         let notes = read(notes::STARTS)?.and_then(|text| Notes::parse(&text)).unwrap_or_default();
+        let has_never_run = stopped.log.hard_state.voted_for.is_none() && stopped.log.entries.is_empty();
+        if has_never_run && has_log(&*disk, &old) && disk.list(&kept_path(&config.dir, cluster)).is_ok() {
+            finish(&*disk, &config.dir, cluster, &notes.ancestors, last, false)?;
+        }
         let has_caught_up = identity.forgotten_term == 0 || last.term > identity.forgotten_term;
         let remembers = has_caught_up && read(notes::REFUSED)?.is_none();
         let peers = notes::read_peers(&*disk, &config.dir)?;
@@ -178,6 +182,9 @@ pub(crate) fn recover<S: StateMachine, D: Disk>(
     ignores_members: bool,
 ) -> Result<u64, RecoverError> {
     if directory.is_only_voter(conf) {
+        if ignores_members {
+            notes::remove(&*directory.disk, &directory.config.dir.join(notes::RECOVERED))?;
+        }
         return Ok(directory.survivor.cluster);
     }
     let Recoverable { survivor, mut machine, config, disk, stopped, notes: former, .. } = directory;
@@ -213,16 +220,31 @@ pub(crate) fn recover<S: StateMachine, D: Disk>(
     disk.rename(&wal, &old)?;
     disk.sync_dir(&config.dir)?;
     disk.rename(&new, &wal)?;
-    let mut lineage = Notes::default();
-    former.ancestors.into_iter().chain([survivor.cluster]).for_each(|it| lineage.add_ancestor(it));
-    notes::remove(&*disk, &config.dir.join(notes::REFUSED))?;
-    notes::remove(&*disk, &config.dir.join(notes::RECOVERED))?;
-    notes::write(&*disk, &config.dir, notes::STARTS, &lineage.to_text())?;
-    if !ignores_members {
-        notes::write(&*disk, &config.dir, notes::RECOVERED, &format!("{cluster:016x}\n"))?;
-    }
-    keep(&*disk, &config.dir, &old, last, &kept)?;
+    let ancestors = Vec::from_iter(former.ancestors.into_iter().chain([survivor.cluster]));
+    finish(&*disk, &config.dir, cluster, &ancestors, last, ignores_members)?;
     Ok(cluster)
+}
+
+/// The steps after the new log, which begins at `first`, has its name. They can be repeated until
+/// the last one has moved `wal.old`.
+fn finish<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    cluster: u64,
+    ancestors: &[u64],
+    first: EntryId,
+    ignores_members: bool,
+) -> io::Result<()> {
+    if ignores_members {
+        notes::remove(disk, &dir.join(notes::RECOVERED))?;
+    } else {
+        notes::write(disk, dir, notes::RECOVERED, &format!("{cluster:016x}\n"))?;
+    }
+    notes::remove(disk, &dir.join(notes::REFUSED))?;
+    let mut lineage = Notes::default();
+    ancestors.iter().for_each(|ancestor| lineage.add_ancestor(*ancestor));
+    notes::write(disk, dir, notes::STARTS, &lineage.to_text())?;
+    keep(disk, dir, &dir.join("wal.old"), first, &kept_path(dir, cluster))
 }
 
 fn only_member(conf: &Conf, incarnation: u64) -> Member {

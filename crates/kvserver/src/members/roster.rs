@@ -20,7 +20,6 @@ use super::facts::{
 };
 use super::gate::{self, Votes};
 use super::notes::{self, Notes, Start};
-use super::occasion::Occasion;
 use super::random_number;
 
 /// Most callers that are kept for the next round. Further ones call again.
@@ -95,7 +94,7 @@ impl<S: StateMachine> Roster<S> {
             addresses: nodes.get(id).cloned().unwrap_or_default(),
             incarnation: replica.map_or(self.next_incarnation, Replica::incarnation),
             application: *application,
-            is_forced: self.conf.forces(Occasion::Bootstrap),
+            is_forced: self.conf.is_forced && self.conf.occasion.is_none(),
             configured: nodes.keys().copied().collect(),
             zone: self.conf.zone.clone(),
             holds: match replica {

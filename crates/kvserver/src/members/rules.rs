@@ -189,16 +189,19 @@ fn found(facts: Facts<'_>) -> Step {
     }
     let is_missing = |id: &NodeId| *id != own.id && !empty.iter().any(|node| node.id == *id);
     let missing: Vec<NodeId> = conf.nodes.keys().copied().filter(is_missing).collect();
-    let is_first =
-        |rival: fn(&Introduction) -> bool| !empty.iter().any(|node| node.id < own.id && rival(node));
-    let may_force = own.is_forced && is_first(|node| node.is_forced) && 2 * missing.len() < conf.nodes.len();
+    let is_first = empty.iter().all(|node| node.id > own.id);
+    // A restart of any other node changes the occasion, so it fits one node at most.
+    let occasion = Occasion::Bootstrap(empty.iter().fold(0, |sum, node| sum ^ node.incarnation));
+    let has_rival = empty.iter().any(|node| node.is_forced && (node.id < own.id || !own.is_forced));
+    let may_force = conf.forces(occasion) && !has_rival && 2 * missing.len() < conf.nodes.len();
     match missing.is_empty() {
-        true if is_first(|_| true) && facts.uptime >= LISTENING => Step::Found(founders(facts, &empty)),
+        true if is_first && facts.uptime >= LISTENING => Step::Found(founders(facts, &empty)),
         true => Step::Wait(String::new()),
         false if may_force && facts.uptime >= PATIENCE => Step::Found(founders(facts, &empty)),
         false => Step::Wait(format!(
             "this node has no data, and waits for {}. A new cluster begins when all its nodes can be reached. Only if none of \
-             them has ever had data, and these are to join later: start one of the others with {VOTE_FLAG}=bootstrap",
+             them has ever had data, and these are to join later: once a majority runs, restart this node with \
+             {VOTE_FLAG}={occasion}",
             silence(facts, &missing)
         )),
     }

@@ -11,7 +11,7 @@ use super::facts::{
 };
 use super::gate::Votes;
 use super::occasion::Occasion;
-use super::premise::objection;
+use super::premise::{objection, objection_to_start};
 use super::rules::{Loss, PATIENCE, Service, Step, decide};
 
 const CLUSTER: u64 = 0x1234_5678_9abc_def0;
@@ -113,6 +113,14 @@ fn where_no_node_has_data_a_node_founds_a_cluster_only_with_all_others() {
     let other_conf = Introduction { configured: vec![NodeId(1)], ..empty(1) };
     case(empty(0), [other_conf, empty(2)]).says("Wait", "name the same nodes");
     case(empty(0), [empty(1)]).says("Wait", "waits for node 2");
+    let flagged = |waiting| {
+        case(empty(0), [empty(1)]).with(|it| {
+            it.conf.is_forced = true;
+            it.conf.occasion = Some(Occasion::Bootstrap(waiting));
+        })
+    };
+    flagged(7).says("Wait", "=bootstrap-0000000000000065");
+    flagged(0x65).says("Found", "");
 }
 
 #[test]
@@ -227,7 +235,7 @@ fn a_flag_with_an_occasion_forces_no_other_vote() {
             it.conf.occasion = occasion.map(|text| text.parse::<Occasion>().unwrap());
         })
     };
-    for other in ["bootstrap", "123456789abcdef0-2-8", "7-2-9"] {
+    for other in ["bootstrap-1", "123456789abcdef0-2-8", "7-2-9"] {
         flagged(Some(other)).says("Wait", "--vote-without-data=123456789abcdef0-2-9");
     }
     for occasion in [None, Some("123456789abcdef0-2-9")] {
@@ -319,4 +327,13 @@ fn a_first_node_without_data_waits_for_the_members_that_it_has_heard_of() {
         });
         lone.says("Wait", "node 1 (silent)");
     }
+}
+
+#[test]
+fn a_recovered_node_does_not_begin_beside_a_majority_that_has_no_leader_yet() {
+    let objects = |ids: &[u64]| {
+        let former = case(empty(0), ids.iter().map(|id| member(*id, &[0, 1, 2])));
+        objection_to_start(former.facts(), &[], successor(CLUSTER, 1)).is_some()
+    };
+    assert!(objects(&[1, 2]) && !objects(&[1]));
 }

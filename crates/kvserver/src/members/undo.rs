@@ -70,7 +70,9 @@ pub(crate) fn undo<S: StateMachine, D: Disk>(
 ) -> Result<Undone, RecoverError> {
     let dir = config.dir.clone();
     let kept = kept_path(&dir, cluster);
-    if !has_log(&**disk, &kept.join("wal")) {
+    let is_kept = || has_log(&**disk, &kept.join("wal"));
+    // Opening the directory completes a recovery that was interrupted.
+    if !is_kept() && !has_log(&**disk, &dir.join("wal.old")) {
         return Ok(readmit(&**disk, &dir, cluster)?);
     }
     let locked = match Recoverable::open(config, machine, Arc::clone(disk)) {
@@ -78,6 +80,7 @@ pub(crate) fn undo<S: StateMachine, D: Disk>(
         opened => Some(opened?),
     };
     match locked.as_ref().map(|directory| &directory.survivor) {
+        _ if !is_kept() => Ok(readmit(&**disk, &dir, cluster)?),
         Some(survivor) if survivor.cluster != cluster => Ok(Undone::Nothing),
         Some(survivor) if survivor.members.members().len() > 1 && !ignores_members => {
             Err(RecoverError::Refused(format!(

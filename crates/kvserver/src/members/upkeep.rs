@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use raft_core::core::{Member, Membership, NodeId, Standing};
+use raft_core::core::{FORCED_TERM_GAP, Member, Membership, NodeId, Standing};
 
 use super::facts::{
     DIRECTORIES_SINCE, Data, Facts, Introduction, Peer, is_majority, is_recorded, recorded_place,
@@ -75,6 +75,10 @@ fn directories(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
     let is_listed = |member: &Member| node(member.id).is_some_and(|it| is_recorded(member, it.incarnation));
     let is_promoting =
         members.members().iter().any(|member| member.promote && !member.votes() && is_listed(member));
+    // A node whose log ends before a forced election may yet have to set its files aside.
+    let may_be_overruled = |node: &Introduction| {
+        node.data().is_some_and(|it| it.last.index > 0 && it.last.term + FORCED_TERM_GAP / 2 <= data.term)
+    };
     let mut step = Upkeep::Done;
     for member in members.members().iter().filter(|member| !is_listed(member)) {
         let Some(new) = node(member.id) else { continue };
@@ -84,8 +88,9 @@ fn directories(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
         learner.promote |= member.votes();
         let mut next = members.clone();
         next.set(learner);
-        let keeps_majority =
-            is_majority(&next, |id| node(id).is_some_and(|it| data.counts(it) && it.can_vote()));
+        let keeps_majority = is_majority(&next, |id| {
+            node(id).is_some_and(|it| data.counts(it) && it.can_vote() && !may_be_overruled(it))
+        });
         let is_too_old = new.application.max(FIRST_APPLICATION_VERSION) < lowest_version(members);
         if is_too_old || !keeps_majority || member.votes() && is_promoting {
             continue;

@@ -74,7 +74,7 @@ struct NodeArguments {
     join_from: Option<u64>,
     /// Let the node vote at once if it has no data: for a new cluster that begins without some of
     /// its nodes, or after most nodes have lost their data. In the second case acknowledged writes
-    /// may be lost. OCCASION is `bootstrap`, or what the waiting node shows in `kvctl status`.
+    /// may be lost. OCCASION is what the waiting node shows in `kvctl status`.
     /// Without it the flag acts at every start, also years later
     #[arg(long, requires = "id", value_name = "OCCASION", require_equals = true)]
     vote_without_data: Option<Option<node::Occasion>>,
@@ -130,6 +130,7 @@ enum Command {
     /// Without --force it only shows what the directory of the node holds. Writes that only the
     /// lost nodes had are lost. The node gets the addresses that the conf file has for it.
     /// It asks the other members first, and refuses while a leader or a majority answers.
+    /// --undo needs no --force, because it deletes nothing.
     Recover(recover::Arguments),
     /// Print every key of a conf file with its default and what it is for
     Reference {

@@ -68,7 +68,8 @@ fn recover(config: &Config, &Arguments { id, force, ignore_members, .. }: &Argum
             "Nothing was changed. Node {id} is the only voter of the cluster {:016x} already.\n",
             survivor.cluster
         ));
-        return Ok(());
+        // With --ignore-members, that lifts the check before the first start.
+        return if force { recovery.run().map(drop).map_err(failed) } else { Ok(()) };
     }
     if recovery.is_shard() {
         show(

@@ -38,7 +38,7 @@ impl Operator {
         let leaders = || processes.iter().filter(|process| process.leads());
         if leaders().any(|one| leaders().any(|other| one.cluster() != other.cluster())) {
             self.keep_one_cluster();
-        } else if let Some((id, text)) = saying("its former cluster has a leader again") {
+        } else if let Some((id, text)) = saying("its former cluster is alive again") {
             self.note(format!("{id} says: {text}"));
             let cluster =
                 text.split_once("--undo ").and_then(|(_, rest)| u64::from_str_radix(&rest[..16], 16).ok());

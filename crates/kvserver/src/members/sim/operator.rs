@@ -51,7 +51,7 @@ impl Operator {
         }
         if operator.habits.chance(0.3) {
             let id = *operator.habits.pick(&nodes);
-            operator.give_flag(id, is_careful.then_some(Occasion::Bootstrap));
+            operator.give_flag(id, is_careful.then_some(Occasion::Bootstrap(1)));
         }
         nodes.iter().for_each(|id| operator.start(*id));
         operator
