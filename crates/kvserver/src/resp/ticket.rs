@@ -404,7 +404,7 @@ impl Ticket {
                 self.slot = Some(slot);
                 self.turn_to(owner);
             }
-            (None, KvError::NotAppended { .. }) => {
+            (None, KvError::NotAppended { reason, .. }) => {
                 let Some((routes, shard)) = self.door.routes().zip(self.lease.shard) else { return Ok(()) };
                 if shard <= routes.map.last_id && !routes.map.shards.contains_key(&shard) {
                     if self.state != State::Free && self.writes() {
@@ -412,7 +412,7 @@ impl Ticket {
                     }
                     self.state = State::Free;
                     self.turn_to(self.slot.and_then(|slot| routes.owner(slot)));
-                } else if self.purpose == Purpose::Wait && !self.is_accepted && lacks_leader(error) {
+                } else if self.purpose == Purpose::Wait && !self.is_accepted && *reason == Refusal::NoLeader {
                     // That shard has been silent for a whole timeout.
                     return Err(error.clone());
                 }
@@ -442,10 +442,6 @@ impl Drop for Ticket {
         self.door.blocked.unregister(self.number);
         self.door.metrics.tickets.add(-1);
     }
-}
-
-fn lacks_leader(error: &KvError) -> bool {
-    matches!(error, KvError::NotAppended { reason: Refusal::NoLeader | Refusal::LeaderUnreachable, .. })
 }
 
 fn unknown(reason: &str) -> KvError {

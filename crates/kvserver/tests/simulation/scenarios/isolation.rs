@@ -33,9 +33,9 @@ const CHANGE_SHARED: [&str; 8] = [
     "script|flush",
 ];
 
-fn three_shards(nodes: u64, body: impl Fn(&Cluster) + Sync) {
-    scenario(Layout { shards: 3, nodes, ..Layout::default() }, |cluster| {
-        (1..3).for_each(|shard| cluster.move_slot(KEYS[shard], shard).unwrap());
+fn with_shards(shards: usize, nodes: u64, body: impl Fn(&Cluster) + Sync) {
+    scenario(Layout { shards, nodes, settings: "tick_ms=50".to_owned(), ..Layout::default() }, |cluster| {
+        (1..shards).for_each(|shard| cluster.move_slot(KEYS[shard], shard).unwrap());
         cluster.await_moves();
         time::sleep(Duration::from_secs(1));
         body(cluster);
@@ -102,7 +102,7 @@ fn arguments_by_key_specs(row: &[Value]) -> String {
 
 #[test]
 fn every_command_is_answered_at_once_with_each_other_shard_down() {
-    three_shards(1, |cluster| {
+    with_shards(3, 1, |cluster| {
         let nodes = cluster.machines();
         let table = nodes[0].connect().call("COMMAND");
         let rows = table.items().iter().flat_map(|row| [row].into_iter().chain(row.items()[9].items()));
@@ -147,7 +147,7 @@ fn every_command_is_answered_at_once_with_each_other_shard_down() {
 
 #[test]
 fn a_pipeline_goes_on_after_a_request_for_a_dead_shard() {
-    three_shards(1, |cluster| {
+    with_shards(3, 1, |cluster| {
         let mut client = cluster.leader(0).connect();
         cluster.leader(2).crash();
         // The first round waits for the timeout.
@@ -176,7 +176,7 @@ fn a_pipeline_goes_on_after_a_request_for_a_dead_shard() {
 
 #[test]
 fn a_script_loads_without_shard_0_and_stays_when_that_is_back() {
-    three_shards(1, |cluster| {
+    with_shards(3, 1, |cluster| {
         let nodes = cluster.machines();
         let mut client = nodes[1].connect();
         client.call("GET {a}");
@@ -205,7 +205,7 @@ fn masters(node: &Arc<Machine>) -> BTreeSet<String> {
 
 #[test]
 fn cluster_slots_stays_whole_and_follows_failovers_also_without_shard_0() {
-    three_shards(3, |cluster| {
+    with_shards(3, 3, |cluster| {
         let node = &cluster.followers(1)[0];
         let fail_over = |limit| {
             let former = cluster.leader(2);
@@ -227,7 +227,7 @@ fn cluster_slots_stays_whole_and_follows_failovers_also_without_shard_0() {
 
 #[test]
 fn requests_wait_for_the_election_of_another_shard() {
-    three_shards(3, |cluster| {
+    with_shards(2, 3, |cluster| {
         let mut client = cluster.leader(0).connect();
         for count in 1..=2 {
             let leader = cluster.leader(1);
@@ -235,16 +235,14 @@ fn requests_wait_for_the_election_of_another_shard() {
             assert_eq!(client.call("INCR {b}"), Value::Integer(count));
             cluster.boot(&leader);
             // An earlier election does not count towards the timeout.
-            time::sleep(Duration::from_secs(5));
+            time::sleep(Duration::from_secs(3));
         }
     });
 }
 
 #[test]
 fn messages_come_again_after_the_log_of_their_shard_has_gone_back() {
-    scenario(Layout { shards: 2, ..Layout::default() }, |cluster| {
-        cluster.move_slot("a", 1).unwrap();
-        cluster.await_moves();
+    with_shards(2, 3, |cluster| {
         let exchange = |count| {
             let mut subscriber = cluster.members(0)[0].connect();
             subscriber.call("SUBSCRIBE news");
@@ -257,8 +255,23 @@ fn messages_come_again_after_the_log_of_their_shard_has_gone_back() {
         cluster.leader(1).kill();
         followers[1].kill();
         cluster.recover(&followers[0]).unwrap();
-        await_service(&cluster.members(0)[0], "a", SETTLE_TIME);
+        await_service(&cluster.members(0)[0], KEYS[1], SETTLE_TIME);
         time::sleep(Duration::from_secs(1));
         exchange(1);
+    });
+}
+
+#[test]
+fn a_shard_without_a_majority_counts_as_down() {
+    with_shards(2, 3, |cluster| {
+        let node = cluster.leader(0);
+        let mut client = node.connect();
+        client.call("INCR {b}");
+        let followers = cluster.followers(1);
+        followers.iter().for_each(|machine| machine.freeze());
+        assert!(is_unavailable(&client.call("INCR {b}")));
+        assert_eq!(call_within(AT_ONCE, &mut client, "GET {b}").error_code(), Some("CLUSTERDOWN"));
+        followers.iter().for_each(|machine| machine.thaw());
+        await_service(&node, KEYS[1], Duration::from_secs(3));
     });
 }
