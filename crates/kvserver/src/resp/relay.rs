@@ -84,8 +84,8 @@ impl Door {
         if !is_accepted {
             return Ok(delivered.unwrap_or(after));
         }
-        if cluster != 0 && ![0, cluster].contains(&response.cluster) {
-            // The shard was recovered or replaced, so its log may have gone back.
+        if until < after || (cluster != 0 && ![0, cluster].contains(&response.cluster)) {
+            // The log of the shard has gone back, or is another one.
             *delivered = Some(until);
             self.deliver(lease, vec![(until, Notice::Gap)]);
             return Ok(until);

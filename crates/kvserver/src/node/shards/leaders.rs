@@ -37,6 +37,10 @@ const PAUSE: Duration = Duration::from_millis(10);
 const PROBE_PERIOD: Duration = Duration::from_millis(50);
 const IDLE_PERIOD: Duration = Duration::from_millis(500);
 
+/// After so long the probes slow down, because all nodes may ask the one survivor of a shard.
+const LONG_OUTAGE: Duration = Duration::from_secs(30);
+const SLOW_PROBE_PERIOD: Duration = Duration::from_millis(400);
+
 #[derive(Default)]
 pub(in crate::node) struct Remotes(Spin<BTreeMap<ShardId, Arc<Remote>>>);
 
@@ -92,6 +96,14 @@ impl Known {
 
     pub(super) fn is_down(&self) -> bool {
         matches!(self.breaker, Breaker::Down(_))
+    }
+
+    fn needs_probe(&self) -> bool {
+        match self.breaker {
+            Breaker::Up => self.wants_probe,
+            Breaker::Down(since) if time::now() > since + LONG_OUTAGE => !self.is_younger(SLOW_PROBE_PERIOD),
+            Breaker::Suspect(_) | Breaker::Down(_) => true,
+        }
     }
 
     /// Notes the result of a survey that has begun at `began`.
@@ -187,9 +199,11 @@ impl Node {
         places.sort_unstable();
         places.dedup();
         let fits = |it: &Description| {
-            it.ownership
-                .as_ref()
-                .is_some_and(|it| (it.cluster, it.shard) == (routes.own.cluster, shard) && it.is_active())
+            it.ownership.as_ref().is_some_and(|it| {
+                (it.cluster, it.shard) == (routes.own.cluster, shard)
+                    && it.is_active()
+                    && !routes.map.disowns(it)
+            })
         };
         let began = time::now();
         let description = self.describe_nodes(&places, fits).ok().map(Arc::new);
@@ -301,7 +315,7 @@ pub(in crate::node) fn probe_shards(node: &Arc<Node>) {
         let mut due = Vec::new();
         node.remotes.0.lock(|all| {
             for (shard, remote) in all {
-                if remote.known.lock(|known| known.breaker != Breaker::Up || known.wants_probe) {
+                if remote.known.lock(|known| known.needs_probe()) {
                     due.push((*shard, Arc::clone(remote)));
                 }
             }

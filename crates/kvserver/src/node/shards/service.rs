@@ -107,7 +107,12 @@ impl KvRelay for ShardsService {
         let relay = &self.0.group.store.notices.relay;
         let cluster = self.0.group.replica.get().map_or(0, |replica| replica.cluster());
         let RelayRequest { after, wants_changes, reader, interest, .. } = request;
-        let Answer { notices, until, version } = if [0, cluster].contains(&request.cluster) {
+        // A leader that a majority confirms has every entry that a reader can have seen.
+        let has_gone_back = after > relay.published()
+            && after > self.0.group.replica().status().last_log_index
+            && self.0.group.confirm(deadline(cx), command::ReadMode::Quorum).is_ok();
+        let Answer { notices, until, version } = if [0, cluster].contains(&request.cluster) && !has_gone_back
+        {
             relay.read(&Question { after, wants_changes, reader, interest }, end)
         } else {
             Answer { until: relay.published(), ..Answer::default() }

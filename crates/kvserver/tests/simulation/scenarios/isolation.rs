@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fiber_rpc::{Channel, ChannelConfig};
 use fiber_runtime::time;
+use kvserver::service::proto::{KvRelayClient, RelayRequest};
 
 use super::scenario;
 use crate::client::{Client, Value};
@@ -258,6 +260,11 @@ fn messages_come_again_after_the_log_of_their_shard_has_gone_back() {
         await_service(&cluster.members(0)[0], KEYS[1], SETTLE_TIME);
         time::sleep(Duration::from_secs(1));
         exchange(1);
+
+        // With an old disk the cluster ID stays, and only the reader's index shows it.
+        let relay = KvRelayClient::new(Channel::new(followers[0].rpc_address(), ChannelConfig::lan()));
+        let request = RelayRequest { after: 10_000, ..RelayRequest::default() };
+        assert!(relay.fetch(&request, time::now() + SETTLE_TIME).unwrap().until < request.after);
     });
 }
 
