@@ -180,8 +180,12 @@ fn check_own(draft: &Draft<'_>, own: &Ownership, frozen_at: u64) -> std::result:
 
 /// Returns the [`Vitals`]. It changes nothing, but only the executor has the limit on memory.
 fn vitals(draft: &mut Draft<'_>, _: Words<'_>) -> Result {
-    let aborted = ownership(draft)?.moving(Phase::Thawed).map(|last| last.slots.clone());
-    Ok(Reply::Bulk(slots::encode(&Vitals { memory: draft.memory(), clock: draft.now(), aborted })))
+    let own = ownership(draft)?;
+    let tried = own.moving(Phase::Thawed).or(own.moving(Phase::Released));
+    let lowest_tried = tried.and_then(|last| last.slots.iter().next());
+    let aborted = own.moving(Phase::Thawed).map(|last| last.slots.clone());
+    let vitals = Vitals { memory: draft.memory(), clock: draft.now(), aborted, lowest_tried };
+    Ok(Reply::Bulk(slots::encode(&vitals)))
 }
 
 /// Returns the [`Sizes`](slots::Sizes) of some slots.

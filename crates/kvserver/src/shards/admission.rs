@@ -12,7 +12,7 @@ use super::driver::record;
 use super::{Shards, command, is_unknown};
 use crate::command::Program;
 use crate::slots::limits::{Vitals, check_clocks, portion};
-use crate::slots::{Move, ShardId, Sizes, Slots};
+use crate::slots::{Map, Move, ShardId, Sizes, Slots};
 
 /// The source or the target of a move. Of a leader that runs 0.3.0, nothing is known or checked.
 #[derive(Default)]
@@ -23,12 +23,12 @@ struct Party {
 }
 
 impl Shards<'_> {
-    /// Returns the portion of a move that may start now. All of the move must fit: some portions of
-    /// it would only fill the target.
+    /// Returns the portion of a move that may start now. All of the move must fit, once the target
+    /// has given away what it is to give: some portions of it would only fill the target.
     ///
     /// # Errors
     /// Why it is not admitted.
-    pub(super) fn admit(self, wanted: &Move) -> Result<Move, String> {
+    pub(super) fn admit(self, wanted: &Move, map: &Map) -> Result<Move, String> {
         let began = time::now();
         let target = self.party(wanted.to, began)?;
         let source = self.party(wanted.from, began)?;
@@ -38,8 +38,14 @@ impl Shards<'_> {
             check_clocks(&format!("shard {}", wanted.from), wanted.to, 0.clamp(least, most))?;
         }
         let sizes = self.sizes(wanted.from, &wanted.slots, self.deadline())?.unwrap_or_default();
-        target.vitals.memory.check_room(wanted.to, sizes.values().sum())?;
-        let slots = portion(&wanted.slots, &sizes, &source.vitals, target.vitals.memory);
+        let listed = &map.shards[&wanted.to];
+        let leaving = listed.slots.without(&listed.goal);
+        let freed = if leaving.is_empty() { None } else { self.sizes(wanted.to, &leaving, self.deadline())? };
+        let memory = target.vitals.memory;
+        let eventual = memory.without(freed.unwrap_or_default().values().sum());
+        eventual.check_room(wanted.to, sizes.values().sum())?;
+        let slots = portion(&wanted.slots, &sizes, &source.vitals, memory);
+        memory.check_room(wanted.to, slots.iter().filter_map(|slot| sizes.get(&slot)).sum())?;
         Ok(Move { slots, ..*wanted })
     }
 

@@ -97,7 +97,7 @@ impl Shards<'_> {
     fn do_task(self, task: &Task, known: &Map, failures: usize) -> Result<(), String> {
         match task {
             Task::Start(wanted) => {
-                let new = &self.admit(wanted)?;
+                let new = &self.admit(wanted, known)?;
                 for shard in [new.from, new.to] {
                     self.copy_shared(shard, self.deadline())?;
                     let served = self.call(shard, command("shardslots", []), self.deadline())?;

@@ -111,9 +111,9 @@ impl<'a> Mirror<'a> {
     pub(super) fn add_deadlines(&mut self, pin: &Pin) -> Result<(), String> {
         for (database, key) in std::mem::take(&mut self.large).into_keys() {
             match pin.item(database, &key).map(|item| item.deadline) {
-                None => self.outbox.add(&Effect::Remove { database, key })?,
+                None => self.outbox.add_unlimited(&Effect::Remove { database, key })?,
                 Some(0) => {}
-                Some(deadline) => self.outbox.add(&Effect::Expire { database, key, deadline })?,
+                Some(deadline) => self.outbox.add_unlimited(&Effect::Expire { database, key, deadline })?,
             }
         }
         Ok(())

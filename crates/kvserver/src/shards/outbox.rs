@@ -82,6 +82,12 @@ impl<'a> Outbox<'a> {
 
     /// Adds an effect. If the batch is full, it is sent first.
     pub(super) fn add(&mut self, effect: &Effect) -> Result<(), String> {
+        self.add_unlimited(effect)?;
+        if self.is_last_batch && !self.pace.takes(self.unsent, 2) { Err(TOO_BUSY.to_owned()) } else { Ok(()) }
+    }
+
+    /// The same without the limit of the last batch, for effects that no retry would make fewer.
+    pub(super) fn add_unlimited(&mut self, effect: &Effect) -> Result<(), String> {
         // In two entries, a renamed value would need its memory twice.
         let ends_rename = self.ends_with_copy && matches!(effect, Effect::Remove { .. });
         if (self.part.len() >= PART_BYTES.get() || self.part_records >= PART_RECORDS) && !ends_rename {
@@ -100,7 +106,7 @@ impl<'a> Outbox<'a> {
         self.ends_with_copy = matches!(effect, Effect::Copy { .. });
         self.unsent.add(load);
         self.added.add(load);
-        if self.is_last_batch && !self.pace.takes(self.unsent, 2) { Err(TOO_BUSY.to_owned()) } else { Ok(()) }
+        Ok(())
     }
 
     /// Sends all that was added.

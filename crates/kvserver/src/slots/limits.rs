@@ -36,9 +36,16 @@ pub(crate) struct Vitals {
     pub(crate) clock: u64,
     /// The slots of its last move, if it was the source and the move was aborted.
     pub(crate) aborted: Option<Slots>,
+    /// The lowest slot of its last move, if it was the source, however the move has ended.
+    pub(crate) lowest_tried: Option<u16>,
 }
 
 impl Memory {
+    /// What it will be when keys with so many bytes have left.
+    pub(crate) fn without(self, bytes: u64) -> Memory {
+        Memory { used: self.used.saturating_sub(bytes), ..self }
+    }
+
     /// Checks that `shard` can take `bytes`, and keeps a tenth of its limit for its clients.
     pub(crate) fn check_room(self, shard: ShardId, bytes: u64) -> Result<(), String> {
         let room = (self.limit - self.limit / 10).saturating_sub(self.used);
@@ -82,12 +89,13 @@ pub(crate) fn check_clocks(shard: &str, other: ShardId, ahead_ms: i64) -> Result
 
 /// Chooses the slots of the next move among those that are `wanted`: at least one.
 pub(crate) fn portion(wanted: &Slots, sizes: &Sizes, source: &Vitals, target: Memory) -> Slots {
-    // Writers may have outrun the last move. Half as many slots have fewer of them, and a single
-    // slot must not hold up the others.
+    // Writers may have outrun the last move, and half as many slots have fewer of them. Otherwise
+    // moves go round from high slots to low ones, so that hot slots do not hold up the others.
     let aborted = source.aborted.as_ref().map(|slots| slots.within(wanted)).unwrap_or_default();
+    let below: Slots = wanted.iter().take_while(|slot| Some(*slot) < source.lowest_tried).collect();
     let (choice, most_slots) = match aborted.len() {
-        1 if wanted.len() > 1 => (wanted.without(&aborted), MOVE_SLOTS),
-        0 | 1 => (wanted.clone(), MOVE_SLOTS),
+        0 | 1 if below.is_empty() => (wanted.clone(), MOVE_SLOTS),
+        0 | 1 => (below, MOVE_SLOTS),
         count => (aborted, count / 2),
     };
     let mut most_bytes = MOVE_BYTES.max(source.memory.used / 16);
@@ -118,7 +126,9 @@ mod tests {
     use super::*;
 
     fn chosen(wanted: &str, sizes: &[(u16, u64)], aborted: &str, limit: u64) -> String {
-        let source = Vitals { aborted: aborted.parse().ok(), ..Vitals::default() };
+        let aborted: Slots = aborted.parse().unwrap();
+        let lowest_tried = aborted.iter().next();
+        let source = Vitals { aborted: Some(aborted), lowest_tried, ..Vitals::default() };
         let sizes = sizes.iter().copied().collect();
         portion(&wanted.parse().unwrap(), &sizes, &source, Memory { used: 0, limit }).to_string()
     }
@@ -134,6 +144,7 @@ mod tests {
     fn after_an_abort_half_of_the_slots_are_tried_and_at_last_the_others() {
         assert_eq!(chosen("0-9", &[], "2-9", 0), "6-9");
         assert_eq!(chosen("0-9", &[], "9", 0), "0-8");
+        assert_eq!(chosen("0-9", &[], "8", 0), "0-7");
         assert_eq!(chosen("9", &[], "9", 0), "9");
     }
 

@@ -78,6 +78,6 @@ impl Node {
 fn check_room(shard: &Listed, planned: &[Planned]) -> Result<(), String> {
     let arriving = planned.iter().filter(|it| it.to == shard.id).map(|it| it.bytes).sum();
     let leaving: u64 = planned.iter().filter(|it| it.from == shard.id).map(|it| it.bytes).sum();
-    let used = shard.used_memory.unwrap_or(0).saturating_sub(leaving + shard.imported_bytes);
-    Memory { used, limit: shard.max_memory.unwrap_or(0) }.check_room(shard.id, arriving)
+    let memory = Memory { used: shard.used_memory.unwrap_or(0), limit: shard.max_memory.unwrap_or(0) };
+    memory.without(leaving + shard.imported_bytes).check_room(shard.id, arriving)
 }

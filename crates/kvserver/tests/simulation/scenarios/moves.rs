@@ -112,6 +112,20 @@ fn a_move_that_does_not_fit_waits_for_room_and_holds_up_no_other() {
 }
 
 #[test]
+fn shards_exchange_slots_that_fit_only_in_turns() {
+    two_shards("max_memory=1MiB", |cluster, [mut client, _]| {
+        timed_move(cluster, "c", 1);
+        ["a", "b", "c", "d"].iter().for_each(|tag| fill(&mut client, tag, 8));
+        for (tags, to) in [(["a", "d"], 1), (["b", "c"], 0)] {
+            let slots = tags.map(|tag| slot(tag).to_string()).join(",");
+            cluster.change_shards(&json!({ "Move": [slots, to] })).unwrap();
+        }
+        cluster.await_moves();
+        assert_eq!(client.call("DBSIZE").number(), 32);
+    });
+}
+
+#[test]
 fn an_import_gives_way_to_the_clients_of_its_target() {
     for policy in ["noeviction", "allkeys-lru"] {
         two_shards("max_memory=1MiB", |cluster, [mut source, mut target]| {
