@@ -163,13 +163,18 @@ fn read(mut file: &File, mut take: impl FnMut(Record) -> Result<(), String>) -> 
 /// not count.
 ///
 /// # Errors
-/// It does not answer.
+/// It does not answer, or does not serve the chosen slots.
 pub(super) fn is_empty(clerk: &BlockingClerk, chosen: Option<Slots>) -> Result<bool, ClerkError> {
     let extent = if chosen.is_some() { Extent::Partial } else { Extent::Whole };
     clerk.run(move |clerk| {
         let mut records = Records::new();
+        let mut unserved = Slots::default();
         let result = clerk.dump_of(extent, |part| {
             records.add(part, |record| match record {
+                Record::Lacked(lacked) => {
+                    unserved = lacked.within(chosen.as_ref().unwrap_or(&lacked));
+                    if unserved.is_empty() { Ok(()) } else { Err(io::ErrorKind::Interrupted.into()) }
+                }
                 // One is enough.
                 Record::Key { .. } if record.is_among(chosen.as_ref()) => {
                     Err(io::ErrorKind::Interrupted.into())
@@ -179,6 +184,9 @@ pub(super) fn is_empty(clerk: &BlockingClerk, chosen: Option<Slots>) -> Result<b
         });
         match result {
             Err(DumpError::Clerk(error)) => Err(error),
+            _ if !unserved.is_empty() => Err(ClerkError::Invalid {
+                message: format!("no shard serves slots {unserved}: `kvctl shard list` says why"),
+            }),
             // A part that cannot be read has keys.
             Err(DumpError::Write(_)) => Ok(false),
             Ok(()) => Ok(true),

@@ -34,11 +34,19 @@ pub(crate) struct Witness {
     pub(crate) nodes: Vec<String>,
 }
 
+impl Witness {
+    /// Whether both speak for one cluster. Copies of its directories have its incarnation, too.
+    pub(crate) fn is_same(&self, other: &Witness) -> bool {
+        (self.own.shard, self.own.incarnation) == (other.own.shard, other.own.incarnation)
+            && self.nodes.iter().any(|node| other.nodes.contains(node))
+    }
+}
+
 /// What the leader of shard 0 has gathered while its map did not change.
 #[derive(Debug, Default)]
 pub(crate) struct Facts {
     pub(crate) map: Map,
-    /// One for each incarnation that has answered. The first is the auditor itself.
+    /// One for each cluster that has answered. The first is the auditor itself.
     pub(crate) witnesses: Vec<Witness>,
     /// The shards at whose addresses the leader of a cluster without shards has answered.
     pub(crate) emptied: BTreeSet<ShardId>,
@@ -138,7 +146,9 @@ impl Facts {
         for id in self.staying() {
             let all = self.witnesses.iter().filter(|it| it.own.shard == id);
             let waiting: Vec<_> = all.clone().filter(|it| it.own.is_suspended()).collect();
-            let recognised = all.filter(|it| self.map.recognises(&it.own)).max_by_key(|it| it.own.gained);
+            let recognised = all
+                .filter(|it| self.map.recognises(&it.own))
+                .max_by_key(|it| (it.own.gained, self.map.shards[&id].nodes.contains(&it.leader)));
             match (recognised, &waiting[..]) {
                 (Some(witness), _) | (None, &[witness]) => drop(chosen.insert(id, witness)),
                 (None, []) if self.emptied.contains(&id) => verdict.note(Empty, id),

@@ -47,7 +47,9 @@ impl Breach {
                  keep clients away from them. If the data is lost, run {}",
                 last_resort(shard)
             ),
-            BreachKind::Silent => format!("a repair waits, because {}", silence(shard)),
+            BreachKind::Silent => {
+                format!("a repair waits, because {}. Send such commands to shard 0", silence(shard))
+            }
             BreachKind::Outdated => {
                 format!("a repair waits until all nodes of shard {shard} run 0.4.0 or later")
             }

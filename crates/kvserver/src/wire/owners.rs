@@ -43,6 +43,8 @@ pub(crate) struct Testimony {
     pub(crate) leader: Option<String>,
     pub(crate) nodes: Vec<String>,
     pub(crate) map: Option<Map>,
+    /// The shards that have called it from new addresses. They may not know that of shard 0.
+    pub(crate) visitors: Vec<Visitor>,
     /// What the last audit has found.
     pub(crate) breaches: Vec<Breach>,
     pub(crate) password_proof: Option<Vec<u8>>,

@@ -104,7 +104,8 @@ impl<'a> Auditor<'a> {
             self.breaches.0.keys().filter(|it| matches!(it.0, BreachKind::Recovered | BreachKind::Differs));
         let is_confirmed = causes.all(|key| self.breaches.has_lasted(key, CONFIRM_TIME));
         let is_due = |action: &&Action<'_>| match action {
-            Action::Fence(_) | Action::Relocate(_) => true,
+            Action::Relocate(_) => true,
+            Action::Fence(it) => self.breaches.has_lasted(&(BreachKind::Fenced, it.own.shard), BUSY_PERIOD),
             Action::Suspend(_) | Action::Decide(..) | Action::Revise(_) => is_confirmed,
             Action::Align(it) => {
                 let repair = facts.map.shards[&it.own.shard].repair.as_ref();
@@ -136,10 +137,12 @@ impl Node {
         let answers = self.inquire_at(&self.hearsay.places(map), own, inquiry(), deadline);
         let auditor = self.testimony(&inquiry()).into_witness().filter(|it| it.rank == map.rank())?;
         let mut facts = Facts { map: Map::clone(map), witnesses: vec![auditor], ..Facts::default() };
-        let identity = |it: &Witness| (it.own.shard, it.own.incarnation);
         for (expected, answer) in answers.into_iter().filter(|(_, answer)| answer.leader.is_some()) {
+            if answer.own.as_ref().is_some_and(|it| it.shard != FIRST_SHARD) {
+                answer.visitors.iter().for_each(|visitor| self.hearsay.note_visit(visitor.clone()));
+            }
             match answer.into_witness() {
-                Some(new) if facts.witnesses.iter().any(|it| identity(it) == identity(&new)) => {}
+                Some(new) if facts.witnesses.iter().any(|it| it.is_same(&new)) => {}
                 Some(new) => facts.witnesses.push(new),
                 None => facts.emptied.extend([expected]),
             }

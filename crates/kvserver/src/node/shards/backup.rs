@@ -34,7 +34,7 @@ type Begun = Result<(Slots, Parts), String>;
 
 impl Node {
     /// Returns a backup with every write that was acknowledged before the call. Each attempt may
-    /// take `patience`, and none begins after that time.
+    /// take `patience`, and the first that begins after that time is the last.
     ///
     /// # Errors
     /// Why it cannot begin.
@@ -50,8 +50,7 @@ impl Node {
             let missing = served().fold(Slots::all(), |left, slots| left.without(slots));
             gap.take_if(|(earlier, _)| *earlier != missing);
             let (_, since) = gap.get_or_insert_with(|| (missing.clone(), began));
-            let is_enough =
-                missing.is_empty() || (extent == Extent::Partial && time::now() >= *since + GAP_TIME);
+            let is_enough = missing.is_empty() || (extent == Extent::Partial && began >= *since + GAP_TIME);
             if is_enough && Slots::all().without(&missing).is_divided_among(served()) {
                 return Ok(Box::new(Joined::new(
                     dumps.into_iter().flatten().map(|(_, parts)| parts),
@@ -59,7 +58,7 @@ impl Node {
                 )));
             }
             let problem = dumps.into_iter().find_map(Result::err);
-            if time::now() + PAUSE >= end || self.is_stopping() {
+            if began >= end || self.is_stopping() {
                 let breach = || self.breaches(&routes.map).into_iter().next().map(|breach| breach.message);
                 let problem =
                     problem.or_else(breach).unwrap_or_else(|| "a move of slots does not end".to_owned());

@@ -12,8 +12,8 @@ use fiber_runtime::time;
 use raft_core::replica::Replica;
 
 use super::ShardsService;
-use crate::command::ReadMode;
 use crate::command::since::REPAIRS_SINCE;
+use crate::command::{ReadMode, random};
 use crate::node::Node;
 use crate::shards::at_once;
 use crate::slots::{
@@ -53,7 +53,7 @@ impl Hearsay {
         drop(self.breaches.lock(|own| std::mem::replace(own, breaches)));
     }
 
-    fn note_visit(&self, visitor: Visitor) {
+    pub(super) fn note_visit(&self, visitor: Visitor) {
         let now = time::now();
         self.visitors.lock(|all| {
             all.retain(|_, at| now < *at + VISIT_TIME);
@@ -66,9 +66,12 @@ impl Hearsay {
     /// The peer ports at which shards may answer: first those of `map`, then those of visitors.
     pub(super) fn places(&self, map: &Map) -> Vec<(ShardId, String)> {
         let listed = map.shards.iter().flat_map(|(id, it)| it.nodes.iter().map(|place| (*id, place.clone())));
-        let visitors = self.visitors.lock(|all| all.clone());
-        let recent = visitors.into_iter().filter(|(_, at)| time::now() < *at + VISIT_TIME);
-        listed.chain(recent.map(|(it, _)| (it.shard, it.place))).collect()
+        listed.chain(self.recent_visitors().map(|it| (it.shard, it.place))).collect()
+    }
+
+    fn recent_visitors(&self) -> impl Iterator<Item = Visitor> {
+        let all = self.visitors.lock(|all| all.clone());
+        all.into_iter().filter(|(_, at)| time::now() < *at + VISIT_TIME).map(|(visitor, _)| visitor)
     }
 }
 
@@ -104,6 +107,7 @@ impl Node {
             nodes: self.members_now().into_iter().map(|it| it.rpc).filter(|it| !it.is_empty()).collect(),
             map: routes.as_deref().filter(has_news).map(|it| Map::clone(&it.map)),
             breaches: self.hearsay.breaches.lock(|all| all.clone()),
+            visitors: self.hearsay.recent_visitors().collect(),
             password_proof: inquiry.nonce.map(|nonce| self.password_proof(&nonce)),
         }
     }
@@ -141,16 +145,24 @@ impl Node {
         // The followers of shard 0 get the breaches from their own leader.
         let places =
             self.hearsay.places(map).into_iter().filter(|(id, _)| *id != own.shard || *id == FIRST_SHARD);
-        let (first, rest): (Vec<_>, Vec<_>) = places.partition(|(id, _)| asks_all || usual.contains(&id));
-        let mut answers = Vec::new();
-        for places in [first, rest] {
+        let (first, mut rest): (Vec<_>, Vec<_>) = places.partition(|(id, _)| asks_all || usual.contains(&id));
+        let ask = |places: &[(ShardId, String)]| {
             let inquiry = Inquiry { map_after: Some(map.rank()), ..Inquiry::default() };
-            let found = self.inquire_at(&places, own, inquiry, time::now() + ANSWER_TIME);
-            answers.extend(found.into_iter().map(|(_, answer)| answer));
-            if answers.iter().any(|answer| is_informed(answer, own)) {
-                break;
+            let found = self.inquire_at(places, own, inquiry, time::now() + ANSWER_TIME);
+            Vec::from_iter(found.into_iter().map(|(_, answer)| answer))
+        };
+        let mut answers = ask(&first);
+        let informed = answers.iter().filter(|it| is_informed(it, own)).filter_map(|it| it.own.as_ref());
+        match informed.map(|it| it.shard).min() {
+            Some(lowest) if [lowest, own.shard].contains(&FIRST_SHARD) || rest.is_empty() => rest.clear(),
+            // Without shard 0, former shards could vouch for each other for ever.
+            Some(_) => {
+                let further = rest[random::below(rest.len())].0;
+                rest.retain(|(id, _)| *id == further);
             }
+            None => {}
         }
+        answers.extend(ask(&rest));
         answers
     }
 

@@ -119,6 +119,7 @@ impl Node {
 }
 
 /// Records members and leaders in the map while this node leads a shard, until it stops.
+/// A map that has gone back is left alone: changes would make it look newer than its copies.
 pub(in crate::node) fn record_members(node: &Arc<Node>) {
     let mut next_survey = time::now();
     while !node.is_stopping() {
@@ -126,7 +127,7 @@ pub(in crate::node) fn record_members(node: &Arc<Node>) {
             node.group.stop.tick(SURVEY_PERIOD / 2);
             continue;
         };
-        let leads = node.group.leads() && routes.own.is_active();
+        let leads = node.group.leads() && routes.own.is_active() && node.group.permits.is_newest(&routes.map);
         let reported = if leads { node.report_lineup(&routes) } else { Ok(()) };
         node.group.failures.note(Job::ShardLineup, &reported);
         if time::now() >= next_survey {

@@ -139,6 +139,14 @@ impl Node {
         };
         let mut report = self.report_on(&map?, true);
         report.warnings.extend(check_clocks("the new shard", routes.own.shard, offset).err());
+        if let (Wish::GiveUp(id) | Wish::Replace(id, _), Some(open)) = (wish, &report.moving)
+            && open.to == *id
+        {
+            report.warnings.push(format!(
+                "slots {} were moving to shard {id}: if it had taken them over, its writes to them are lost",
+                open.slots
+            ));
+        }
         report.warnings.extend(new.into_iter().flat_map(|new| new.warnings));
         Ok(report)
     }

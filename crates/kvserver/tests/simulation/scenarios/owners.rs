@@ -235,3 +235,32 @@ fn a_new_shard_needs_the_same_password_and_another_name() {
         }
     });
 }
+
+#[test]
+fn a_copy_of_a_living_shard_is_fenced() {
+    scenario(single_nodes(2), |cluster| {
+        let original = cluster.leader(1);
+        move_key(cluster, "key", 1);
+        let copy = Arc::new(Machine::new(2, 0));
+        copy.insert_disk(original.disk().fork());
+        start_alone(&copy, RPC_PORT, "cluster=shard1");
+        await_breach(cluster, "fenced");
+        assert_eq!(original.connect().call("INCR key"), Value::Integer(1));
+        let is_refused = || copy.connect().call("GET key").error_code().is_some();
+        within(SETTLE_TIME, || is_refused().then_some(()).ok_or("the copy serves".to_owned()));
+    });
+}
+
+#[test]
+fn two_replacements_find_each_other_through_a_third_shard() {
+    scenario(single_nodes(3), |cluster| {
+        move_key(cluster, "key", 1);
+        let new = [3, 4].map(|number| Arc::new(Machine::new(number, 0)));
+        (0..2).for_each(|shard| cluster.leader(shard).kill());
+        for (shard, machine) in new.iter().enumerate() {
+            let place = start_alone(machine, RPC_PORT, &format!("cluster=new{shard}"));
+            cluster.change_shards_at(2, &json!({ "Replace": [shard, [place]] })).unwrap();
+        }
+        assert_eq!(first_reply(&new[0], "GET key"), Value::Null);
+    });
+}
