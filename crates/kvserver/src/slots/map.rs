@@ -41,7 +41,7 @@ pub(crate) struct Shard {
     pub(crate) name: String,
     /// The peer ports of its members, as `host:port`.
     pub(crate) nodes: Vec<String>,
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) lineup: Lineup,
     pub(crate) slots: Slots,
     pub(crate) goal: Slots,
