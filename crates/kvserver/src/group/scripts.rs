@@ -79,6 +79,7 @@ impl Scripts {
             patience: Patience {
                 until,
                 killed: Arc::clone(&killed),
+                is_reader: context.presence.is_none(),
                 budget: draft.budget().cloned().unwrap_or_default(),
             },
             reach: Reach::Within(Route::of(program, false)).into(),

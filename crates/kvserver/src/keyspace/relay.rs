@@ -101,9 +101,13 @@ impl Relay {
         let encoded: Vec<_> =
             notices.iter().map(|(index, notice)| (*index, encode(notice, &author))).collect();
         self.kept.lock(|kept| {
-            kept.bytes += encoded.iter().map(|(_, notice)| notice.len() + 32).sum::<usize>();
+            let added: usize = encoded.iter().map(|(_, notice)| notice.len() + 32).sum();
+            kept.bytes += added;
             kept.notices.extend(encoded);
-            while kept.bytes > KEPT_BYTES.get().min(self.budget.share())
+            // No reader has had a chance to get the new ones.
+            let limit = KEPT_BYTES.get().min(self.budget.share() + added);
+            while added > 0
+                && kept.bytes > limit
                 && let Some((index, notice)) = kept.notices.pop_front()
             {
                 (kept.lost, kept.bytes) = (index, kept.bytes - notice.len() - 32);

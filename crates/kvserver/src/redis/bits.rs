@@ -3,7 +3,8 @@
 use super::spec::*;
 use super::strings::{patch, window};
 use super::{
-    Draft, Reply, Result, SYNTAX, Words, count, delete, flag, long_string, number, put_as, wrong_type,
+    Draft, Reply, Result, SYNTAX, Words, count, delete, flag, long_string, look_up_all, number, put_as,
+    wrong_type,
 };
 use crate::command::CommandError;
 use crate::keyspace::contents::Item;
@@ -149,7 +150,7 @@ fn bitop(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
         _ => return Err(SYNTAX),
     };
     let is_not = words.is(1, "not");
-    let sources = words.tail(3).iter().map(|key| long_string(draft, key)).collect::<Result<Vec<_>>>()?;
+    let sources = look_up_all(draft, words.tail(3), |key| long_string(draft, key), |(_, length)| *length)?;
     let length = sources.iter().map(|(_, length)| *length).max().unwrap_or(0);
     if length == 0 {
         delete(draft, words.get(2));

@@ -325,6 +325,27 @@ fn long_string(draft: &Draft<'_>, key: &Bytes) -> Result<(Value, usize)> {
     Ok((value, length))
 }
 
+/// Looks up many keys and [holds](Draft::hold) what it finds, because the store returns a copy of a
+/// short value. `bytes` is the length of a value.
+fn look_up_all<T>(
+    draft: &Draft<'_>,
+    keys: &[Bytes],
+    find: impl Fn(&Bytes) -> Result<T>,
+    bytes: impl Fn(&T) -> usize,
+) -> Result<Vec<T>> {
+    const COPIED_BYTES: usize = 1 << 10;
+    let mut found = Vec::with_capacity(keys.len());
+    for key in keys {
+        draft.pass_key();
+        let value = find(key)?;
+        if !draft.hold(size_of::<T>() + bytes(&value).min(COPIED_BYTES)) {
+            return Err("ERR the command was stopped".into());
+        }
+        found.push(value);
+    }
+    Ok(found)
+}
+
 /// Sets a key to a string, if the lengths are within the limits.
 fn put(draft: &mut Draft<'_>, key: &Bytes, value: &Bytes, deadline: u64) -> Result<()> {
     draft.check(key, value.len())?;

@@ -7,7 +7,7 @@ use super::collections::{
     self, at_least, change, fields, find, open, positive, replies, sample, sorted, store,
 };
 use super::spec::*;
-use super::{Draft, Reply, Result, SYNTAX, Words, count, flag};
+use super::{Draft, Reply, Result, SYNTAX, Words, count, flag, look_up_all};
 use crate::command::since::TYPES_SINCE;
 use crate::value::{Collection, Kind, parse_integer};
 
@@ -49,7 +49,7 @@ fn set(draft: &Draft<'_>, words: Words<'_>) -> Result<Collection> {
 }
 
 fn sets(draft: &Draft<'_>, keys: &[Bytes]) -> Result<Vec<Collection>> {
-    keys.iter().inspect(|_| draft.pass_key()).map(|key| find(draft, key, Kind::Set)).collect()
+    look_up_all(draft, keys, |key| find(draft, key, Kind::Set), Collection::bytes)
 }
 
 fn add(draft: &mut Draft<'_>, words: Words<'_>) -> Result {

@@ -6,7 +6,7 @@ use super::expiry::Deadline;
 use super::spec::*;
 use super::{
     AsWords, Draft, Failure, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, delete, expire_at,
-    flag, long_string, note_new, number, optional, put_as, string, wrong_arguments, wrong_type,
+    flag, long_string, look_up_all, note_new, number, optional, put_as, string, wrong_arguments, wrong_type,
 };
 use crate::command::CommandError;
 use crate::command::effect::Effect;
@@ -268,11 +268,8 @@ pub(super) fn window(draft: &Draft<'_>, key: &Bytes, part: std::ops::Range<usize
 }
 
 fn mget(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let value = |key| {
-        draft.pass_key();
-        optional(string(draft, key).ok().flatten().map(|(value, _)| value))
-    };
-    Ok(Reply::Array(words.tail(1).iter().map(value).collect()))
+    let value = |key: &Bytes| Ok(optional(string(draft, key).ok().flatten().map(|(value, _)| value)));
+    look_up_all(draft, words.tail(1), value, Reply::bytes).map(Reply::Array)
 }
 
 fn mset(draft: &mut Draft<'_>, words: Words<'_>) -> Result {

@@ -13,7 +13,7 @@ use crate::budget::{Part, SMALL_BYTES, Scratch};
 /// The error that a script gets when it is stopped.
 const STOPPED: &str = "the script was stopped";
 
-/// Memory of one virtual machine, unless half of the budget is less. A script that needs more gets
+/// Memory of one virtual machine, unless the budget allows less. A script that needs more gets
 /// an error.
 pub(super) const MEMORY_BYTES: usize = 256 << 20;
 
@@ -70,7 +70,9 @@ pub(super) fn begin(lua: &Lua, patience: &Patience) {
     PATIENCE.set(Some(patience.clone()));
     BASE.set(lua.used_memory());
     GROWTH.set(0);
-    LIMIT.set(MEMORY_BYTES.min(BASE.get() + patience.budget.limit() / 2));
+    // A machine can reach its limit between two charges, so the limits of all fit into the budget.
+    let room = if patience.is_reader { patience.budget.share() } else { patience.budget.limit() / 2 };
+    LIMIT.set(MEMORY_BYTES.min(BASE.get() + room));
     lua.set_memory_limit(LIMIT.get()).expect("the virtual machine has had a limit before");
 }
 

@@ -91,6 +91,8 @@ pub(crate) struct Patience {
     /// They are stopped when this is set.
     pub(crate) killed: Arc<AtomicBool>,
     pub(crate) budget: Arc<Budget>,
+    /// They run beside the executor, as a few others may.
+    pub(crate) is_reader: bool,
 }
 
 impl Patience {

@@ -25,7 +25,12 @@ fn eval_within(time: Duration, text: &str) -> Reply {
     begin_program();
     let (digest, text) = (digest(text.as_bytes()), Bytes::from(text.to_owned()));
     let code = Code::Script { digest: &digest, text: &text };
-    let patience = Patience { until: Instant::now() + time, killed: Arc::default(), budget: Arc::default() };
+    let patience = Patience {
+        until: Instant::now() + time,
+        killed: Arc::default(),
+        budget: Arc::default(),
+        is_reader: false,
+    };
     run(&patience, &Invocation { name: "test", code, keys: &[], arguments: &[] }, &mut Echo)
 }
 

@@ -13,7 +13,7 @@ use super::proto::{self, ExecuteRequest, KvProgramClient};
 use super::requests::Options;
 use super::ticks::Reading;
 use super::{TRANSFER, is_refusal};
-use crate::budget::{Budget, Part, Scratch};
+use crate::budget::{Budget, Part, SMALL_BYTES, Scratch};
 use crate::command::program::{decode_answers, encode_programs};
 use crate::command::stop::OVER_BUDGET;
 use crate::command::{KvError, Origin, Program, ReadMode, Refusal, Reply};
@@ -188,6 +188,7 @@ fn call<C: Caller + Clone>(
     let mut parts = KvProgramClient::new(caller.clone()).run(&request, deadline + TRANSFER)?;
     let mut answers = Vec::new();
     let mut scratch = Scratch::default();
+    let mut executed = None;
     let mut trailer = String::new();
     loop {
         while let Some(writing) = writing
@@ -206,13 +207,15 @@ fn call<C: Caller + Clone>(
         let Some(part) = parts.recv()? else { break };
         answers.extend_from_slice(&part.answers);
         trailer = part.leader;
-        let fits = budget.is_none_or(|budget| scratch.set(budget, Part::Replies, answers.capacity()));
-        // A write is executed, so its reply cannot be refused any more.
-        if !fits && writing.is_none() {
+        let Some(budget) = budget.filter(|_| answers.len() >= SMALL_BYTES) else { continue };
+        if writing.is_some() {
+            // A write is executed, so its reply cannot be refused any more.
+            executed.get_or_insert_with(|| budget.charge(Part::Replies)).set(answers.capacity());
+        } else if !scratch.set(budget, Part::Replies, answers.capacity()) {
             drop((parts, answers, scratch));
             if programs.len() > 1 {
                 // The large reply may be that of a later program.
-                return call(caller, &programs[..1], options, budget, None);
+                return call(caller, &programs[..1], options, Some(budget), None);
             }
             let refusal = KvError::Invalid { message: format!("the command {OVER_BUDGET}") };
             return Ok(Answered { answers: vec![Err(refusal)], ..Answered::default() });

@@ -6,7 +6,7 @@ use crate::redis::algebra::{Operation, Scoring, intersection};
 use crate::redis::collections::{find, pairs, replies, sorted, store};
 use crate::redis::number::{self, parse_double};
 use crate::redis::sets;
-use crate::redis::{Draft, Options, Reply, Result, SYNTAX, Words, count};
+use crate::redis::{Draft, Options, Reply, Result, SYNTAX, Words, count, look_up_all};
 use crate::value::{Collection, Kind, record};
 
 /// Reads `numkeys key...` from `place` on.
@@ -19,14 +19,7 @@ fn sources(draft: &Draft<'_>, words: Words<'_>, place: usize) -> Result<Vec<Coll
         .into());
     };
     let source = |key: &Bytes| find(draft, key, Kind::SortedSet).or_else(|_| find(draft, key, Kind::Set));
-    words
-        .tail(place + 1)
-        .get(..keys)
-        .ok_or(SYNTAX)?
-        .iter()
-        .inspect(|_| draft.pass_key())
-        .map(source)
-        .collect()
+    look_up_all(draft, words.tail(place + 1).get(..keys).ok_or(SYNTAX)?, source, Collection::bytes)
 }
 
 /// The sources of a command, with its options.

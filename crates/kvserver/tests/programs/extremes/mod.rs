@@ -211,6 +211,9 @@ fn no_extreme_request_ends_a_node_or_its_restart_or_its_catch_up() {
         assert!(line.starts_with('-') && line.contains("memory"), "{script}: {line}");
     }
     assert!(attempt(&nodes, b"LCS string string\r\n").starts_with("-ERR"));
+    // The store copies a short value for each lookup.
+    cmd("SET").arg("s").arg("x".repeat(1000)).exec(&mut client).unwrap();
+    attempt(&nodes, &cmd("MGET").arg(vec!["s"; 120_000]).get_packed_command());
     for command in ["GET string\r\n", "HGETALL hash\r\n", "DUMP list\r\n"] {
         attempt(&nodes, format!("MULTI\r\n{}EXEC\r\n", command.repeat(2000)).as_bytes());
     }

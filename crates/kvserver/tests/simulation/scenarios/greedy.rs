@@ -167,7 +167,9 @@ fn tracked_keys_beyond_their_share_are_invalidated() {
 fn a_command_that_does_not_fit_is_refused_and_changes_nothing() {
     beside_ordinary_clients(|scene| {
         scene.client.call("SADD set a b");
+        scene.client.call(&format!("SET short {}", "x".repeat(1000)));
         for commands in [
+            format!("BITOP OR set {}", "short ".repeat(10_000)),
             "SRANDMEMBER set -10000000".to_owned(),
             format!("MGET {}", "page ".repeat(100)),
             format!("MULTI\nDEL set\n{}EXEC", "GET page\n".repeat(100)),
