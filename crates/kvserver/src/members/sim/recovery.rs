@@ -19,7 +19,7 @@ impl Operator {
         let cluster = result.ok();
         if cluster.is_some() && self.habits.chance(0.5) {
             let before = self.machines[&id].disk.paths();
-            let again = self.run_recover(id, true).ok();
+            let again = self.run_recover(id, ignores_members).ok();
             if again != cluster || self.machines[&id].disk.paths() != before {
                 lock(&self.world.oracle).fail(format!("a second recovery has changed node {id}"));
             }
@@ -56,7 +56,10 @@ impl Operator {
         let directory = Recoverable::open(self.world.replica_config(id), Journal::default(), disk)?;
         let world = Arc::clone(&self.world);
         let ask = move |_: NodeId, place: &str| world.ask(id, place);
-        if !ignores_members && let Some(objection) = directory.check(&machine.conf)(ask) {
+        if !ignores_members
+            && !directory.is_only_voter(&machine.conf)
+            && let Some(objection) = directory.check(&machine.conf)(ask)
+        {
             return Err(RecoverError::Refused(objection));
         }
         recover(directory, &machine.conf, ignores_members)
