@@ -66,26 +66,32 @@ pub(super) fn spans(packed: &[u8]) -> impl Iterator<Item = (Range<usize>, Record
 
 /// Returns the place of the bytes of the record that has a field.
 pub(super) fn find(packed: &[u8], field: &[u8]) -> Option<Range<usize>> {
-    let last = field.last().copied().unwrap_or(0);
-    let mut start = 0;
+    let mut records = Records(packed);
     loop {
-        // Short records are passed without decoding them if their length or last byte differs.
-        while let Some(&[head @ ..0x80, second]) = packed.get(start..start + 2) {
-            let own = usize::from(head >> 1);
-            let (field_end, value) =
-                if head & 1 == 1 { (start + 2 + own, second) } else { (start + 1 + own, 0) };
-            if value >= 0x80 || (own == field.len() && (own == 0 || packed.get(field_end - 1) == Some(&last)))
-            {
-                break;
-            }
-            start = field_end + usize::from(value);
+        records.0 = skip_others(records.0, field);
+        let start = packed.len() - records.0.len();
+        let (own, _) = records.next()?;
+        if own.last() == field.last() && own == field {
+            return Some(start..packed.len() - records.0.len());
         }
-        let (span, (own, _)) = spans(packed.get(start..)?).next()?;
-        if own == field {
-            return Some(start..start + span.end);
-        }
-        start += span.end;
     }
+}
+
+/// Skips short records with a value, as long as their field ends in two other bytes than
+/// `field`. That is cheaper than decoding them.
+#[inline]
+fn skip_others<'a>(mut packed: &'a [u8], field: &[u8]) -> &'a [u8] {
+    let Some(last) = field.last_chunk::<2>() else { return packed };
+    // Any short record fits into so many bytes, which spares all other checks of bounds.
+    while let Some(window) = packed.first_chunk::<192>() {
+        let lengths = u16::from_le_bytes([window[0], window[1]]);
+        let field_end = 2 + usize::from((lengths >> 1) & 0x3f);
+        if lengths & 0x8081 != 1 || window[field_end - 2..field_end] == *last {
+            break;
+        }
+        packed = &packed[field_end + usize::from((lengths >> 8) & 0x7f)..];
+    }
+    packed
 }
 
 /// Returns the place of the bytes of the records with these ranks.
