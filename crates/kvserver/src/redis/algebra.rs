@@ -4,7 +4,7 @@
 //! |---|---|
 //! | union | the sum of all lengths |
 //! | intersection | the shortest length, for each set |
-//! | difference | for each set, the shorter of its length and that of the first |
+//! | difference | for each set, about the shorter of its length and that of the first |
 //!
 //! A result is incomplete if the draft is stopped.
 
@@ -21,8 +21,9 @@ const MEMBER_WORK: usize = CHANGE_WORK;
 /// The memory for a member in a vector or a hash table, with their spare places.
 const MEMBER_BYTES: usize = 40;
 
-/// A lookup in a collection takes about as long as so many steps of a walk.
-const LOOKUP_STEPS: usize = 8;
+/// A difference walks a set if the first one is so many times as long. In the other sets it looks
+/// up the members of the first, which takes no memory.
+const WALKED_RATIO: usize = 4;
 
 /// How sets are combined.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -64,9 +65,10 @@ impl Operation {
             Operation::Intersection => {
                 intersection(draft, sets, scoring).take_while(|_| draft.hold(MEMBER_BYTES)).collect()
             }
-            Operation::Difference => {
-                difference(draft, sets).map(|(member, value)| (member, scoring.score(0, value))).collect()
-            }
+            Operation::Difference => difference(draft, sets)
+                .take_while(|_| draft.hold(MEMBER_BYTES))
+                .map(|(member, value)| (member, scoring.score(0, value)))
+                .collect(),
         }
     }
 }
@@ -114,22 +116,20 @@ pub(super) fn intersection<'a, S: Scoring>(
 
 fn difference<'a>(draft: &Draft<'_>, sets: &'a [Collection]) -> impl Iterator<Item = Record<'a>> {
     let first = &sets[0];
-    let mut left = HashSet::default();
-    if affords(draft, 2 * first.len()) && draft.hold(2 * MEMBER_BYTES * first.len()) {
-        left.extend(walk(draft, first).map(|(member, _)| member));
-    }
-    for set in &sets[1..] {
-        if set.len() < LOOKUP_STEPS * left.len() {
-            for (member, _) in walk(draft, set) {
-                left.remove(member);
+    let (walked, probed): (Vec<&Collection>, Vec<&Collection>) =
+        sets[1..].iter().partition(|set| set.len() * WALKED_RATIO < first.len());
+    let mut removed = HashSet::default();
+    if affords(draft, first.len() + walked.iter().map(|set| set.len()).sum::<usize>()) {
+        for (member, _) in walked.into_iter().flat_map(|set| walk(draft, set)) {
+            if !removed.contains(member) && look_up(draft, first, member).is_some() {
+                draft.hold(MEMBER_BYTES);
+                removed.insert(member);
             }
-        } else if draft.affords(0) {
-            // `retain` takes time for the capacity.
-            left.shrink_to(2 * left.len());
-            left.retain(|member| look_up(draft, set, member).is_none());
         }
     }
-    walk(draft, first).filter(move |(member, _)| left.contains(member))
+    walk(draft, first).filter(move |(member, _)| {
+        !removed.contains(member) && probed.iter().all(|set| look_up(draft, set, member).is_none())
+    })
 }
 
 /// Whether a [`walk`] over so many records is within the limit. Stops the draft if it is not.

@@ -62,6 +62,7 @@ fn restore(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     }
     let ttl = u64::try_from(words.integer(2)?).map_err(|_| "ERR Invalid TTL value, must be >= 0")?;
     let deadline = if ttl == 0 || is_absolute { ttl } else { (ttl + draft.time()).min(i64::MAX as u64) };
+    let held = draft.held();
     let total = Cell::new(0);
     let pass = |bytes| {
         total.set(total.get() + bytes);
@@ -74,6 +75,8 @@ fn restore(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
         }
         Value::String(value) => put(draft, key, &value, deadline)?,
         Value::Collection(collection) => {
+            // The edits of the reader are freed by now.
+            draft.set_held(held + collection.bytes());
             store(draft, (key, collection.kind()), collection.iter(), "")?;
             if deadline != 0 {
                 set_deadline(draft, key, deadline);
