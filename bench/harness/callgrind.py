@@ -25,6 +25,7 @@ MARK, MARK_FUNCTION = "PING", "kvserver::redis::*::ping"
 # Few timers, no election beside a slow node, and no wait for a disk.
 SETTINGS = f"""
 workers=1
+max_memory=0
 sync=none
 unsafe_no_sync=on
 tick_ms=500

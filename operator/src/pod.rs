@@ -21,6 +21,10 @@ const USER: u32 = 65532;
 const BASE_MEMORY_BYTES: u64 = 72 << 20;
 const MIN_BUDGET_BYTES: u64 = 128 << 20;
 
+/// The keys that set the budget, or may raise its default.
+const BUDGET_KEYS: [&str; 4] =
+    ["memory_budget", "watch_history_bytes", "max_command_bytes", "max_backlog_bytes"];
+
 /// The template of a shard's StatefulSet.
 pub fn template(cluster: &Cluster<'_>, credentials: &Credentials, shard: ShardId, serves: bool) -> Value {
     let mut labels = cluster.shard_labels(shard);
@@ -110,7 +114,7 @@ fn settings(spec: &Spec) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
     if let Some(limit) = spec.resources.limits.get("memory").and_then(|limit| quantity::bytes(&text(limit))) {
         // With another budget, the node solves the formula for the limit of its cgroup.
-        if !spec.settings.contains_key("memory_budget") {
+        if !BUDGET_KEYS.iter().any(|key| spec.settings.contains_key(*key)) {
             settings.insert("max_memory".to_owned(), max_memory(limit).to_string());
         }
     }
@@ -223,7 +227,7 @@ fn secrets(cluster: &Cluster<'_>) -> Value {
 mod tests {
     use serde_json::json;
 
-    use super::{place, settings};
+    use super::{max_memory, place, settings};
     use crate::objects::typed;
 
     #[test]

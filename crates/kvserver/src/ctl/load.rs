@@ -134,6 +134,7 @@ impl Preflight {
                 let footprint =
                     Footprint { value_bytes: bytes, tree_bytes, has_ttl: !matches!(expiry, Expiry::Never) };
                 counts.record_bytes += footprint.bytes(0, key);
+                counts.index_bytes += footprint.max_index_bytes(key);
             }
         }
     }
@@ -166,15 +167,10 @@ impl Preflight {
                 "nothing is written, because the cluster cannot hold {others}; --skip-others leaves them out"
             ));
         }
-        let shards = shards.iter().map(|(shard, counts)| {
-            (format!(" of shard {}", shard.id), counts.memory_bytes(), shard.max_memory.unwrap_or(0))
-        });
-        let mut all = shards.chain([(String::new(), counts.memory_bytes(), capacity.memory_bytes)]);
-        if let Some((whose, needed, most)) = all.find(|(_, needed, most)| *most > 0 && needed > most) {
-            return Err(format!(
-                "nothing is written: the keys{whose} need {needed} bytes, and max_memory is {most}"
-            ));
+        for (shard, counts) in &shards {
+            check_memory(&format!(" of shard {}", shard.id), counts, shard.max_memory.unwrap_or(0))?;
         }
+        check_memory("", &counts, capacity.memory_bytes)?;
         for code in libraries {
             let first_line =
                 code.split(|byte| *byte == b'\n').next().unwrap_or_default().escape_ascii().to_string();
@@ -277,6 +273,21 @@ impl Loader<'_> {
         self.bytes = 0;
         Ok(())
     }
+}
+
+/// Refuses keys that cannot fit into a `max_memory` of `most`, and warns if they may not. What the
+/// indices take depends on the prefixes that the keys share.
+fn check_memory(whose: &str, counts: &DatabaseCounts, most: u64) -> Result<(), String> {
+    if most == 0 || counts.memory_bytes() <= most {
+        return Ok(());
+    }
+    let needed = format!("{} to {} bytes", counts.record_bytes, counts.memory_bytes());
+    let problem = format!("the keys{whose} need {needed}, and max_memory is {most}");
+    if counts.record_bytes > most {
+        return Err(format!("nothing is written: {problem}"));
+    }
+    super::say(&format!("warning: {problem}. Raise it, or keys may be refused or evicted"));
+    Ok(())
 }
 
 /// Returns why the cluster cannot hold a key, if it cannot.

@@ -22,9 +22,13 @@ pub(super) fn fit_into_container(settings: &mut Settings, container_bytes: u64) 
     let given = (settings.max_memory, settings.later().memory_budget);
     // In a small container the data still gets an eighth, at the cost of the budget.
     let least_data = memory.div_ceil(8);
-    if settings.later().memory_budget == 0 && needed_bytes(settings, least_data) > memory {
+    let left_by = |data: usize| memory.saturating_sub(2 * data + BASE_BYTES);
+    // A given `max_memory` that leaves no usable budget only gets the warning below.
+    let is_usable = settings.max_memory > 0 && left_by(settings.max_memory) >= 4 * MIN_BUDGET_BYTES;
+    let data = if is_usable { settings.max_memory } else { least_data };
+    if settings.later().memory_budget == 0 && needed_bytes(settings, data) > memory {
         let mut later = settings.later().clone();
-        later.memory_budget = memory.saturating_sub(2 * least_data + BASE_BYTES).max(MIN_BUDGET_BYTES);
+        later.memory_budget = left_by(data).max(MIN_BUDGET_BYTES);
         settings.set_later(later);
     }
     if settings.max_memory == 0 {
@@ -87,6 +91,7 @@ mod tests {
     #[test]
     fn what_the_conf_file_sets_stays() {
         assert_eq!(limits(1024, "max_memory=900MiB"), (900, 225));
+        assert_eq!(limits(256, "max_memory=64MiB"), (64, 56));
         assert_eq!(limits(1024, "memory_budget=352MiB"), (300, 352));
         assert_eq!(limits(1024, "container_memory_percent=50"), limits(512, ""));
         assert_eq!(limits(1024, "container_memory_percent=0").0, 0);

@@ -73,12 +73,14 @@ impl Round<'_> {
     /// Evicts for an operation that was stopped when it had added `bytes`. Returns whether it has
     /// evicted keys.
     ///
-    /// A transaction or a script that `is_repeated` may go on growing, and gets half as much again.
+    /// A transaction or a script that `is_repeated` may go on growing, and gets half as much again,
+    /// but at most a quarter of what the limit leaves for other keys.
     pub(super) fn make_room(&mut self, bytes: u64, is_repeated: bool) -> bool {
         if bytes > self.room.limit {
             return false;
         }
-        let wanted = bytes + DatabaseCounts::KEY_BYTES + if is_repeated { bytes / 2 } else { 0 };
+        let more = if is_repeated { (bytes / 2).min((self.room.limit - bytes) / 4) } else { 0 };
+        let wanted = bytes + DatabaseCounts::KEY_BYTES + more;
         let mut has_evicted = false;
         while self.missing_bytes(wanted) > 0 && self.evict(wanted).is_some() {
             has_evicted = true;

@@ -40,15 +40,16 @@ fn the_executor_and_apply_count_what_each_short_effect_allocates() {
 
 #[test]
 fn one_batch_keeps_few_of_the_values_that_it_removes() {
-    for removal in ["DEL key#", "FLUSHDB"] {
+    // A publication is due after 280 values. `DEL` also leaves a tombstone for each.
+    for (removal, most) in [("DEL key#", 600), ("FLUSHDB", 300)] {
         let mut leader = Driver::new();
         let mut follower = KvMachine::new();
-        for number in 0..1000 {
+        for number in 0..320 {
             for line in ["SETRANGE key# 60000 x", removal] {
                 let entry = leader.effects(START, &line.replace('#', &number.to_string()));
                 follower.try_apply(EntryId { term: 1, index: leader.index }, entry).unwrap();
             }
-            assert!(follower.summary().versions < 600, "{removal}: {number}");
+            assert!(follower.summary().versions < most, "{removal}: {number}");
         }
     }
 }
