@@ -23,7 +23,7 @@ const SHAPES: &[(&str, &str, usize)] = &[
     ("one list, elements of 600 bytes", "RPUSH key | =600", 10),
 ];
 
-/// Shapes that take long to fill. `MOON_ALL_SHAPES=1` adds them.
+/// Shapes that take long to fill. `MOON_ALL_SHAPES=1` adds them, and writes more of each.
 #[rustfmt::skip]
 const SLOW_SHAPES: &[(&str, &str, usize)] = &[
     ("counters", "MSET | *10 7", 10),
@@ -115,10 +115,12 @@ struct Memory {
     peak: u64,
 }
 
-/// With `--nocapture` it prints the table of `docs/benchmarks.md`.
+/// With `--nocapture` it prints a table.
 #[test]
 fn used_memory_grows_as_the_resident_size_for_each_shape() {
     let slow = if std::env::var_os("MOON_ALL_SHAPES").is_some() { SLOW_SHAPES } else { &[] };
+    // The copies of a large set that is being changed stop growing only in the larger range.
+    let range = if slow.is_empty() { 2 * MIB..14 * MIB } else { 24 * MIB..72 * MIB };
     let mut missed = Vec::new();
     for &(name, commands, repeats) in SHAPES.iter().chain(slow) {
         let (place, ports) = Place::with_listeners(&format!("{PATIENT}watch_history_bytes=0\n"));
@@ -126,8 +128,8 @@ fn used_memory_grows_as_the_resident_size_for_each_shape() {
         place.wait_until_served();
         let mut writer = Writer::connect(ports.resp);
         // The first keys also fill buffers.
-        let first = writer.fill(commands, repeats, 2 * MIB);
-        let last = writer.fill(commands, repeats, 14 * MIB);
+        let first = writer.fill(commands, repeats, range.start);
+        let last = writer.fill(commands, repeats, range.end);
         let [used, resident] =
             [last.used - first.used, last.resident - first.resident].map(|it| it as f64 / MIB as f64);
         println!("| {name} | {used:.1} | {resident:.1} | {:.2} |", used / resident);
