@@ -305,12 +305,15 @@ fn commands_that_multiply_their_input_or_reach_hidden_keys_are_refused_without_e
     let before = call("XPENDING s group");
     for command in [
         format!("XREADGROUP GROUP group a STREAMS {keys} {ids}"),
-        format!("XREADGROUP GROUP group {long} STREAMS s >"),
         "SORT_RO list BY weigh*->field ALPHA".to_owned(),
     ] {
         assert!(matches!(call(&command), Reply::Error(_)), "{command:.40}");
         assert_eq!(call("XPENDING s group"), before);
     }
+    // Each pending entry records the name of its consumer, so only a few fit into one write.
+    call(&format!("XREADGROUP GROUP group {long} STREAMS s >"));
+    let Reply::Array(summary) = call("XPENDING s group") else { panic!("no array") };
+    assert!(matches!(summary[0], Reply::Integer(2..20)), "{:?}", summary[0]);
 
     client.call_bytes(&[b"SET", b"\xffmoon\xffusers", b"value"]).unwrap();
     assert!(matches!(client.call(&["SWAPDB", "0", "15"]).unwrap(), Reply::Error(_)));

@@ -80,7 +80,7 @@ impl Leader {
             to: 1,
             slots: [slot(key.as_bytes())].into_iter().collect(),
         }));
-        self.step(&Step::Own { number, parts: 0, checksum: 0, time: 0 });
+        self.step(&Step::Own { number, parts: 0, checksum: 0, time: self.time });
     }
 }
 

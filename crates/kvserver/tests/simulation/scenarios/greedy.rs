@@ -82,12 +82,9 @@ fn send_names(client: &mut Client, command: &str, round: usize) {
 #[test]
 fn the_client_with_the_largest_unfinished_request_is_told_why_it_is_disconnected() {
     beside_ordinary_clients(|scene| {
+        let piece = vec![b'x'; 400_000];
         let mut greedy = scene.overfill("requests", "PING", |client, round| {
-            client.send_bytes(if round == 0 {
-                b"*2\r\n$4\r\nECHO\r\n$8000000\r\n"
-            } else {
-                &[b'x'; 400_000]
-            });
+            client.send_bytes(if round == 0 { b"*2\r\n$4\r\nECHO\r\n$8000000\r\n" } else { &piece });
         });
         let ends = greedy.each_mut().map(|client| client.receive(Duration::ZERO));
         assert!(
