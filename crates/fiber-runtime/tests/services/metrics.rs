@@ -56,7 +56,8 @@ fn parked_and_ready_fibers_are_told_apart() {
             fiber.join().unwrap();
         }
     });
-    assert_eq!(first(&runtime).parked, 10);
+    // The gauge is that of the worker's last look around, which can precede the end of that fiber.
+    wait_for("only the ten to be parked", || first(&runtime).parked == 10);
     for fiber in parked {
         fiber.fiber().unpark();
         fiber.join().unwrap();
