@@ -215,7 +215,8 @@ impl Operator {
             None => "an empty disk".to_owned(),
         };
         lock(&self.world.oracle).was_reckless |= !is_safe;
-        lock(&self.world.oracle).is_rolled_back |= is_rollback;
+        let hides_rollback = self.is_last_witness(id);
+        lock(&self.world.oracle).is_rolled_back |= is_rollback || hides_rollback;
         self.stop(id);
         self.note(format!("gives {id} {what}"));
         let seed = self.rng.draw();
@@ -249,6 +250,16 @@ impl Operator {
         !is_harmless && (!is_noticed || is_majority(&kept.members, |voter| voter == id))
     }
 
+    /// Whether only the directory of this node shows that another node runs on an older copy.
+    fn is_last_witness(&self, id: NodeId) -> bool {
+        let notes = |id: &NodeId| notes_of(&self.machines[id].disk);
+        self.ids().iter().any(|suspect| {
+            let own = notes(suspect);
+            let Some(start) = own.start_of(*suspect) else { return false };
+            self.ids().into_iter().filter(|other| notes(other).is_outdated(&start, &own.earlier)).eq([id])
+        })
+    }
+
     /// Copies the directory of a node, which mostly is stopped for that.
     fn copy_directory(&mut self, id: NodeId) {
         let is_stopped = self.rng.chance(0.7);
@@ -277,6 +288,8 @@ impl Operator {
         let is_safe = self.members_that_can_spare(id).is_some_and(|it| is_majority(&it, |voter| voter != id));
         if is_safe || !self.is_careful {
             lock(&self.world.oracle).was_reckless |= !is_safe;
+            let hides_rollback = self.is_last_witness(id);
+            lock(&self.world.oracle).is_rolled_back |= hides_rollback;
             self.stop(id);
             self.note(format!("loses the machine of {id}"));
             self.machine(id).is_gone = true;
