@@ -99,7 +99,7 @@ fn bitcount(draft: &Draft<'_>, words: Words<'_>) -> Result {
 
 fn count_ones(bytes: &[u8]) -> usize {
     let (words, rest) = bytes.as_chunks();
-    let words = words.iter().map(|word| u64::from_ne_bytes(*word).count_ones());
+    let words = words.iter().map(|word| u64::from_le_bytes(*word).count_ones());
     words.chain(rest.iter().map(|byte| byte.count_ones())).sum::<u32>() as usize
 }
 

@@ -12,7 +12,7 @@ use crate::command::effect::Effect;
 use crate::command::position::{POSITION_BITS, hash};
 use crate::command::program::DATABASES;
 use crate::command::read::MAX_SCAN_KEYS;
-use crate::command::since::TYPES_SINCE;
+use crate::command::since::{EFFECTS_SINCE, TYPES_SINCE};
 use crate::command::{cursor, glob, random};
 use crate::keyspace::contents::Item;
 use crate::keyspace::draft::KEY_WORK;
@@ -62,7 +62,7 @@ pub(super) fn rows() -> Vec<Spec> {
         container("memory").doc("Reports the use of memory."),
         read("memory|usage key [SAMPLES count]", memory_usage).key(2, RO).doc("Returns about how many bytes a key takes."),
         plain("memory|doctor", |_| Ok(Reply::Verbatim { format: *b"txt", text: DIAGNOSIS.into() })).doc("Refers to INFO memory."),
-        local("memory|stats", Local::MemoryStats).doc("Returns the memory of this node, and the parts of its budget.")
+        local("memory|stats", Local::MemoryStats).since(EFFECTS_SINCE).doc("Returns the memory of this node, and the parts of its budget.")
             .differs("It has no figures of the allocator or of single databases."),
         plain("memory|purge", ok).doc("Accepted: it has nothing to do."),
         plain("memory|help", |_| lines(MEMORY_HELP)).flags(ALWAYS).doc("Lists the subcommands."),
