@@ -149,14 +149,15 @@ impl Login {
         // question at a time.
         let _turn = door.backend.knows_users().then(|| door.access.asking.lock());
         let deadline = pipeline.deadline(door).map(|deadline| deadline.min(door.login_deadline()));
-        match deadline.and_then(|deadline| door.newest_users(deadline)) {
-            Ok(newest) => {
-                pipeline.renew();
-                found(newest)
-            }
-            Err(_) if door.backend.knows_users() => None,
-            Err(_) => found(known).map(|login| Login { is_provisional: true, ..login }),
+        if let Ok(newest) = deadline.and_then(|deadline| door.newest_users(deadline)) {
+            pipeline.renew();
+            return found(newest);
         }
+        let login = found(known).filter(|_| !door.backend.knows_users());
+        if login.is_none() {
+            pipeline.fail();
+        }
+        login.map(|login| Login { is_provisional: true, ..login })
     }
 
     /// Whether the client still has to log in.
