@@ -2,8 +2,11 @@
 
 use std::io::IoSlice;
 
+use fiber_runtime::FiberBuilder;
+
 use super::{MAX_READ, Serving};
 use crate::budget::{Account, Charge, Part};
+use crate::front;
 use crate::resp::decode::Batch;
 
 /// The charges of the connection's own fiber. A backlog and a feed have theirs.
@@ -56,6 +59,9 @@ impl Serving<'_> {
             let error = format!("-ERR {reason}: send less at a time, or raise memory_budget\r\n");
             // The connection ends either way.
             let _ = self.stream.try_write_vectored(&[IoSlice::new(error.as_bytes())]);
+            // This fiber is cancelled, and must free its memory at once.
+            let stream = self.stream.share();
+            FiberBuilder::new().name("client-linger").spawn_local(move || front::linger(&stream)).detach();
         }
     }
 }
