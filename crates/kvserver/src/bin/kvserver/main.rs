@@ -75,7 +75,7 @@ struct NodeArguments {
     /// Let the node vote at once if it has no data: for a new cluster that begins without some of
     /// its nodes, or after most nodes have lost their data. In the second case acknowledged writes
     /// may be lost. OCCASION is what the waiting node shows in `kvctl status`.
-    /// Without it the flag acts at every start, also years later
+    /// A bare --vote-without-data acts at every start, also years later
     #[arg(long, requires = "id", value_name = "OCCASION", require_equals = true)]
     vote_without_data: Option<Option<node::Occasion>>,
     #[command(flatten)]
