@@ -1,13 +1,17 @@
 //! What a connection holds of the node's [budget](crate::budget), and its end if it is evicted.
 
-use std::io::IoSlice;
+use std::io::Write as _;
+use std::time::Duration;
 
-use fiber_runtime::FiberBuilder;
+use fiber_runtime::{FiberBuilder, time};
 
 use super::{MAX_READ, Serving};
 use crate::budget::{Account, Charge, Part};
 use crate::front;
 use crate::resp::decode::Batch;
+
+/// How long an evicted client may take to accept its error.
+const ERROR_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The charges of the connection's own fiber. A backlog and a feed have theirs.
 pub(super) struct Memory {
@@ -57,11 +61,15 @@ impl Serving<'_> {
         tracing::warn!(peer = %self.connection.peer, "client disconnected: {reason}");
         if !self.memory.owes_replies && self.backlog.is_none() && self.feeding.is_none() {
             let error = format!("-ERR {reason}: send less at a time, or raise memory_budget\r\n");
-            // The connection ends either way.
-            let _ = self.stream.try_write_vectored(&[IoSlice::new(error.as_bytes())]);
             // This fiber is cancelled, and must free its memory at once.
             let stream = self.stream.share();
-            FiberBuilder::new().name("client-linger").spawn_local(move || front::linger(&stream)).detach();
+            let send = move || {
+                stream.set_write_deadline(Some(time::now() + ERROR_TIMEOUT));
+                if (&stream).write_all(error.as_bytes()).is_ok() {
+                    front::linger(&stream);
+                }
+            };
+            FiberBuilder::new().name("client-linger").spawn_local(send).detach();
         }
     }
 }
