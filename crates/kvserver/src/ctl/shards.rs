@@ -12,7 +12,7 @@ use super::progress::Progress;
 use super::{Failure, OK, Session};
 use crate::clerk::{BlockingClerk, Clerk, ClerkError};
 use crate::slots::limits::mebibytes;
-use crate::slots::{BreachKind, ShardId, Slots, Wish, silence};
+use crate::slots::{BreachKind, Loss, ShardId, Slots, Wish, silence};
 use crate::wire::shards::{Listed, Report};
 
 /// Pause between two looks at the progress.
@@ -140,13 +140,14 @@ pub(super) fn run(session: &Session, action: &ShardCommand) -> Result<u8, Failur
     let sent = wish.clone();
     let mut report = clerk.run(move |clerk| clerk.change_shards(&sent, dry_run))?;
     warn(&report);
+    let first = report.clone();
+    let announce = |last: &Report| losses(&wish, &first, last).iter().for_each(|line| say!("kvctl: {line}"));
     if waits {
-        report = settle(clerk, &wish, report, session.timeout, &|| false)?;
+        report =
+            settle(clerk, &wish, report, session.timeout, &|| false).inspect_err(|_| announce(&first))?;
     }
     show(output, &report);
-    if let Some(slots) = emptied_by(&wish, &report).filter(|slots| !slots.is_empty()) {
-        say!("kvctl: slots {slots} lose their keys: refill them with `kvctl restore FILE --slots {slots}`");
-    }
+    announce(&report);
     if dry_run {
         say!("kvctl: dry run: nothing was changed");
     }
@@ -199,12 +200,36 @@ fn is_granted(wish: &Wish, report: &Report) -> bool {
     }
 }
 
-/// The slots of the shard that a wish gives up.
-fn emptied_by(wish: &Wish, report: &Report) -> Option<Slots> {
-    let (Wish::GiveUp(id) | Wish::Replace(id, _)) = wish else { return None };
-    let waiting = report.shards.iter().find(|it| it.id == *id && !is_granted(wish, report));
-    let loss = report.losses.iter().rfind(|it| it.shard == *id);
-    waiting.map(|it| &it.slots).or(loss.map(|it| &it.slots)).cloned()
+/// Returns lines about what a wish gives up, from its own report and the last one. A repeated wish
+/// must not advise a second restore.
+fn losses(wish: &Wish, first: &Report, last: &Report) -> Vec<String> {
+    let (Wish::GiveUp(id) | Wish::Replace(id, _)) = wish else { return Vec::new() };
+    let Some(shard) = first.shards.iter().find(|it| it.id == *id && !is_granted(wish, first)) else {
+        return vec![format!(
+            "that was done before, and nothing was changed: `losses` in `kvctl shard list --json` has what shard {id} \
+             lost then"
+        )];
+    };
+    let recorded = added_slots(&first.losses, &last.losses);
+    let emptied = if recorded.is_empty() { &shard.slots } else { &recorded };
+    let rolled_back = added_slots(&first.rollbacks, &last.rollbacks);
+    let mut lines = Vec::new();
+    if !rolled_back.is_empty() {
+        lines
+            .push(format!("slots {rolled_back} were moving to a lost shard, and may lack their last writes"));
+    }
+    if !emptied.is_empty() {
+        lines.push(format!(
+            "slots {emptied} lose their keys: refill them with `kvctl restore FILE --slots {emptied}`"
+        ));
+    }
+    lines
+}
+
+/// The slots of the new entries in a list that drops its oldest ones.
+fn added_slots(before: &[Loss], after: &[Loss]) -> Slots {
+    let added = (0..before.len()).find_map(|dropped| after.strip_prefix(&before[dropped..])).unwrap_or(after);
+    added.iter().fold(Slots::default(), |all, loss| all.with(&loss.slots))
 }
 
 /// Waits until the goal is reached. Asks the nodes of all shards in turn when one does not answer,

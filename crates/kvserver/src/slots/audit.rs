@@ -245,6 +245,9 @@ impl Facts {
             let is_owned =
                 matches!(phases(open, chosen), [Some(Phase::Released), _] | [_, Some(Phase::Owned)]);
             map.finish(open, &if is_owned { Decision::Owned(Default::default()) } else { Decision::Aborted });
+            if !is_owned && may_have_served(open, chosen) {
+                map.note_rollback(open);
+            }
             unsound.extend([open.from, open.to]);
         }
         for id in self.map.shards.keys().filter(|id| self.map.has_dropped(**id)) {
@@ -302,4 +305,12 @@ fn phases(open: &Move, chosen: &Chosen<'_>) -> [Option<Phase>; 2] {
         let (last, phase) = chosen.get(&id)?.own.last.as_ref()?;
         (last.number == open.number).then_some(*phase)
     })
+}
+
+/// Whether the target has lost its log or a part of it, and the source may have handed over.
+fn may_have_served(open: &Move, chosen: &Chosen<'_>) -> bool {
+    let is_whole = |id| chosen.get(&id).is_some_and(|it| it.own.is_active());
+    let has_not_frozen =
+        is_whole(open.from) && matches!(phases(open, chosen)[0], None | Some(Phase::Exporting));
+    !is_whole(open.to) && !has_not_frozen
 }

@@ -33,6 +33,9 @@ pub(crate) struct Map {
     /// Oldest first.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) losses: Vec<Loss>,
+    /// Slots that stayed with their source, although a lost target may have served them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) rollbacks: Vec<Loss>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Breach, BreachKind, FIRST_SHARD, Map, Ownership, Shard, ShardId, Slots, Standing};
+use super::{Breach, BreachKind, FIRST_SHARD, Map, Move, Ownership, Shard, ShardId, Slots, Standing};
 
 /// Losses that the map remembers. The oldest one is dropped.
 const MAX_LOSSES: usize = 32;
@@ -25,7 +25,7 @@ pub(crate) struct Repair {
     pub(crate) empty: Slots,
 }
 
-/// Slots that were emptied, and the shard that had their keys.
+/// Slots that have lost data, and the shard that had it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Loss {
     pub(crate) shard: ShardId,
@@ -107,9 +107,12 @@ impl Map {
 
     pub(super) fn note_loss(&mut self, shard: ShardId, slots: Slots) {
         if !slots.is_empty() {
-            self.losses.push(Loss { shard, slots });
-            self.losses.drain(..self.losses.len().saturating_sub(MAX_LOSSES));
+            remember(&mut self.losses, Loss { shard, slots });
         }
+    }
+
+    pub(super) fn note_rollback(&mut self, open: &Move) {
+        remember(&mut self.rollbacks, Loss { shard: open.to, slots: open.slots.clone() });
     }
 
     /// Ends a repair that has led to `own`, unless a later one has begun.
@@ -132,4 +135,9 @@ impl Map {
             Some(Breach::new(kind, *id, slots.clone()))
         })
     }
+}
+
+fn remember(losses: &mut Vec<Loss>, loss: Loss) {
+    losses.push(loss);
+    losses.drain(..losses.len().saturating_sub(MAX_LOSSES));
 }

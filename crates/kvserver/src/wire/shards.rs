@@ -106,6 +106,8 @@ pub(crate) struct Report {
     pub(crate) breaches: Vec<Breach>,
     /// The last slots that were emptied, oldest first.
     pub(crate) losses: Vec<Loss>,
+    /// The last slots that may lack the writes of a lost target, oldest first.
+    pub(crate) rollbacks: Vec<Loss>,
     pub(crate) warnings: Vec<String>,
     #[serde(rename = "move")]
     pub(crate) moving: Option<Progress>,

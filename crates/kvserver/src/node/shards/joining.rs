@@ -139,13 +139,25 @@ impl Node {
     }
 
     /// Has a fenced incarnation wait for the audit again. That needs no shard 0: it may be shard 0.
-    pub(super) fn readmit(&self, routes: &Routes, new: &Candidate, dry_run: bool) -> Result<(), Status> {
+    /// Returns its ID.
+    pub(super) fn readmit(&self, routes: &Routes, new: &Candidate, dry_run: bool) -> Result<ShardId, Status> {
         let fenced = new.description.ownership.as_ref().expect("it is fenced");
-        if routes.map.has_dropped(fenced.shard) {
-            return refuse(was_dropped(fenced.shard));
+        let id = fenced.shard;
+        if routes.map.has_dropped(id) {
+            return refuse(was_dropped(id));
         }
-        self.require_silence(&routes.map, fenced.shard, &routes.own, &new.description.places())?;
-        if dry_run { Ok(()) } else { self.suspend(&new.leader, fenced).map_err(unavailable) }
+        let moved = routes.map.shards.get(&id).map(|shard| fenced.slots.without(&shard.slots));
+        if let Some(moved) = moved.filter(|moved| !moved.is_empty()) {
+            return refuse(format!(
+                "slots {moved} have left shard {id}, so these nodes would drop their keys of them. Move the slots back \
+                 first, or save the keys with `kvserver backup` and use `kvctl restore FILE --slots SLOTS`"
+            ));
+        }
+        self.require_silence(&routes.map, id, &routes.own, &new.description.places())?;
+        if !dry_run {
+            self.suspend(&new.leader, fenced).map_err(unavailable)?;
+        }
+        Ok(id)
     }
 
     /// Gives an empty cluster the id of a lost shard, and this shard's copy of the map. With that

@@ -12,7 +12,7 @@ use crate::command::{Program, Reply, random};
 use crate::node::Node;
 use crate::shards::{at_once, command, terms_until, word};
 use crate::slots::limits::check_clocks;
-use crate::slots::{self, BreachKind, FIRST_SHARD, Map, Routes, ShardId, Standing, Wish};
+use crate::slots::{self, Breach, BreachKind, FIRST_SHARD, Map, Routes, ShardId, Slots, Standing, Wish};
 use crate::wire::shards::{Description, Listed, Progress, Report};
 
 /// Time for one step of a wish.
@@ -91,6 +91,7 @@ impl Node {
             problem: breaches.first().map(|it| &it.message).or(failure).cloned().unwrap_or_default(),
             breaches,
             losses: map.losses.clone(),
+            rollbacks: map.rollbacks.clone(),
             warnings: Vec::new(),
             planned: Vec::new(),
             moving,
@@ -133,7 +134,8 @@ impl Node {
         let map = match (wish, &new) {
             (Wish::Replace(id, _), Some(new)) => self.replace(&routes, *id, new, dry_run).map(unchanged),
             (_, Some(new)) if new.standing() == Standing::Fenced => {
-                self.readmit(&routes, new, dry_run).map(unchanged)
+                let id = self.readmit(&routes, new, dry_run)?;
+                return Ok(with_readmitted(self.report_on(&routes.map, true), id));
             }
             _ => self.set_goal(&routes, wish, new.as_ref(), dry_run),
         };
@@ -159,7 +161,11 @@ impl Node {
         new: Option<&Candidate>,
         dry_run: bool,
     ) -> Result<Map, Status> {
-        if let Wish::GiveUp(shard @ 1..) = wish {
+        if let Wish::GiveUp(shard) = wish {
+            if *shard == FIRST_SHARD {
+                // The refusal must not need an answer of shard 0.
+                Map::clone(&routes.map).give_up(FIRST_SHARD).map_err(Status::invalid_argument)?;
+            }
             let newest = self.with_shards(|shards| shards.change_map(|_| Ok(()))).map_err(unavailable)?;
             self.require_silence(&newest, *shard, &routes.own, &[])?;
             self.require_upgrade(&newest, &routes.own)?;
@@ -250,4 +256,15 @@ impl Node {
         self.await_own_state(deadline);
         Ok(self.report_on(&map, true))
     }
+}
+
+/// Shows that a shard waits for the audit. The last audit has seen it fenced, and would advise the
+/// operator to stop it.
+fn with_readmitted(mut report: Report, id: ShardId) -> Report {
+    let waiting = Breach::new(BreachKind::Recovered, id, Slots::default());
+    report.problem.clone_from(&waiting.message);
+    report.is_settled = false;
+    report.breaches.retain(|breach| breach.shard != id);
+    report.breaches.insert(0, waiting);
+    report
 }

@@ -183,6 +183,8 @@ fn a_shard_that_is_given_up_at_any_step_takes_only_its_own_keys_along() {
         world[0].1.give_up(lost.0.shard).unwrap();
         assert_eq!(repair(&mut world), []);
         assert!(holder == shard || (servers(&world) == [holder as ShardId] && world[0].1.losses.is_empty()));
+        let Map { losses, rollbacks, .. } = &world[0].1;
+        assert!(holder != shard || losses.iter().chain(rollbacks).any(|it| it.slots.contains(SLOT)));
         world.push(lost);
         repair(&mut world);
         assert_eq!(servers(&world), [world[0].1.owner(SLOT).unwrap()]);

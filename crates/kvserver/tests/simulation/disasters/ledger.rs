@@ -2,8 +2,8 @@
 //!
 //! - No slot has two leaders that serve it, and no vanished write comes back.
 //! - A key that a healthy shard has served at each blow loses nothing.
-//! - Another key loses writes only if `shard list` names its slot as emptied, or if the operator
-//!   has recovered a survivor that lacked them.
+//! - Another key loses writes only if `shard list` names its slot as emptied or rolled back, or if
+//!   the operator has recovered a survivor that lacked them.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -32,6 +32,14 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct Ledger<'a> {
     cluster: &'a Cluster,
     accounts: [Spin<Account>; KEYS.len()],
+}
+
+/// What the operator knows of losses since the last check.
+#[derive(Default)]
+pub(super) struct Reasons {
+    pub(super) emptied: Vec<RangeInclusive<u16>>,
+    pub(super) rolled_back: Vec<RangeInclusive<u16>>,
+    pub(super) has_recovered: bool,
 }
 
 /// One key. Its value has the numbers of its writes.
@@ -66,13 +74,15 @@ impl Account {
         self.value = value;
     }
 
-    fn check(&mut self, key: &str, is_emptied: bool, has_recovered: bool) {
+    fn check(&mut self, key: &str, reasons: &Reasons) {
+        let is_among = |ranges: &[RangeInclusive<u16>]| ranges.iter().any(|slots| slots.contains(&slot(key)));
         if self.has_lost_writes {
             assert!(self.is_exposed, "{key} has lost writes, though a healthy shard had it");
-            if is_emptied {
+            if is_among(&reasons.emptied) {
                 tracing::info!(key, "a key is lost with its slot");
             } else {
-                assert!(has_recovered && self.value.starts_with(&self.checked), "{key} is lost in silence");
+                let is_known = reasons.has_recovered || is_among(&reasons.rolled_back);
+                assert!(is_known && self.value.starts_with(&self.checked), "{key} is lost in silence");
                 tracing::info!(key, "a key has lost the writes that a survivor lacked");
             }
         }
@@ -135,18 +145,12 @@ impl Ledger<'_> {
 
     /// Checks that a repaired store serves all keys, and that each loss since the last check has
     /// its reason.
-    pub(super) fn check(
-        &self,
-        operator: &Operator<'_>,
-        emptied: &[RangeInclusive<u16>],
-        has_recovered: bool,
-    ) {
+    pub(super) fn check(&self, operator: &Operator<'_>, reasons: &Reasons) {
         for (key, account) in KEYS.iter().zip(&self.accounts) {
             let reply = operator.ask(&account.lock(|account| account.next_write(key)));
-            let is_emptied = emptied.iter().any(|slots| slots.contains(&slot(key)));
             account.lock(|account| {
                 account.note_reply(key, &reply);
-                account.check(key, is_emptied, has_recovered);
+                account.check(key, reasons);
             });
         }
         assert_eq!(operator.ask("DBSIZE").number(), KEYS.len());

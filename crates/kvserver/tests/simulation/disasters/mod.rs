@@ -23,7 +23,7 @@ use crate::draw::{below, one_in, pause, pick};
 use crate::simulate::{SETTLE_TIME, concurrently, simulate, within};
 use crate::trace::Trace;
 use damage::Damage;
-use ledger::{KEYS, Ledger};
+use ledger::{KEYS, Ledger, Reasons};
 use operator::Operator;
 
 /// The beginnings of the log messages that a long search must reach.
@@ -56,7 +56,10 @@ pub(crate) fn run(seed: u64) -> Trace {
         shrink_limits(random_u64());
         let longest = Duration::from_millis(pick(&[1, 5, 20]));
         let (shards, nodes) = pick(&[(2, 1), (3, 1), (4, 1), (2, 3), (3, 3), (3, 3)]);
-        let settings = format!("tick_ms=50 request_timeout_ms=1500 read_mode={}", pick(&["quorum", "lease"]));
+        let settings = format!(
+            "tick_ms=50 request_timeout_ms=1500 snapshot_log_bytes=64KiB read_mode={}",
+            pick(&["quorum", "lease"])
+        );
         let layout =
             Layout { shards, nodes, latency: longest / 5..=longest, uses_names: one_in(4), settings };
         tracing::info!(?layout, "a run starts");
@@ -71,7 +74,7 @@ pub(crate) fn run(seed: u64) -> Trace {
             episode(&cluster, &operator, &ledger, number);
         }
         operator.gather_keys();
-        ledger.check(&operator, &[], false);
+        ledger.check(&operator, &Reasons::default());
     })
 }
 
@@ -84,8 +87,9 @@ fn episode(cluster: &Cluster, operator: &Operator<'_>, ledger: &Ledger<'_>, numb
     let mut sites = operator.sites();
     // Without any copy of the map, only a backup helps.
     let spared = sites.swap_remove(below(sites.len()));
-    let earlier_losses = operator.losses().len();
-    ledger.check(operator, &[], false);
+    let earlier_losses = operator.slots_of("losses").len();
+    let earlier_rollbacks = operator.slots_of("rollbacks").len();
+    ledger.check(operator, &Reasons::default());
     let blows = if sites.len() > 1 && one_in(3) { 2 } else { 1 };
     let victims = (0..blows).map(|_| sites.swap_remove(below(sites.len())));
     let damages: Vec<_> = victims.map(|site| Damage::draw(cluster, site)).collect();
@@ -109,7 +113,11 @@ fn episode(cluster: &Cluster, operator: &Operator<'_>, ledger: &Ledger<'_>, numb
         _ => ledger.write(part - 2, operator, is_on),
     });
     operator.stop_unlisted(spared);
-    let losses = operator.losses().split_off(earlier_losses);
-    ledger.check(operator, &losses, damages.iter().any(|damage| damage.survivor.is_some()));
+    let reasons = Reasons {
+        emptied: operator.slots_of("losses").split_off(earlier_losses),
+        rolled_back: operator.slots_of("rollbacks").split_off(earlier_rollbacks),
+        has_recovered: damages.iter().any(|damage| damage.survivor.is_some()),
+    };
+    ledger.check(operator, &reasons);
     assert!(operator.ask("ACL USERS").texts().contains(&user.as_str()), "{user} is lost");
 }

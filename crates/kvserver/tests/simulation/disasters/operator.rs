@@ -67,10 +67,10 @@ impl Operator<'_> {
         result
     }
 
-    /// The slots that were emptied so far.
-    pub(super) fn losses(&self) -> Vec<RangeInclusive<u16>> {
+    /// The slots in a list of the report: `losses` or `rollbacks`.
+    pub(super) fn slots_of(&self, list: &str) -> Vec<RangeInclusive<u16>> {
         let report = self.list(self.any_node().shard);
-        let ranges = items(&report["losses"]).flat_map(|loss| loss["slots"].as_str().unwrap().split(','));
+        let ranges = items(&report[list]).flat_map(|loss| loss["slots"].as_str().unwrap().split(','));
         let bounds = ranges.map(|range| range.split_once('-').unwrap_or((range, range)));
         bounds.map(|(first, last)| first.parse().unwrap()..=last.parse().unwrap()).collect()
     }

@@ -154,6 +154,7 @@ fn a_lost_shard_0_is_replaced_with_its_users() {
         assert!(cluster.change_shards_at(1, &replace).unwrap_err().contains("shard 0 is not lost"));
 
         first.kill();
+        assert!(cluster.change_shards_at(1, &json!({ "GiveUp": 0 })).unwrap_err().contains("shard replace"));
         cluster.change_shards_at(1, &replace).unwrap();
         cluster.change_shards_at(1, &replace).unwrap();
         assert_eq!(first_reply(&second, "GET lost"), Value::Null);
@@ -169,6 +170,33 @@ fn a_lost_shard_0_is_replaced_with_its_users() {
         new.kill();
         cluster.change_shards_at(1, &json!({ "Add": [first.rpc_address()] })).unwrap();
         assert_eq!(first_reply(&second, "GET lost").text(), "1");
+    });
+}
+
+#[test]
+fn a_fenced_shard_is_not_taken_back_while_it_would_drop_keys() {
+    scenario(single_nodes(2), |cluster| {
+        let [first, former] = [0, 1].map(|shard| cluster.leader(shard));
+        move_key(cluster, "key", 1);
+        first.connect().call("SET key 1");
+        former.kill();
+        let new = Arc::new(Machine::new(2, 0));
+        cluster
+            .change_shards(&json!({ "Replace": [1, [start_alone(&new, RPC_PORT, "cluster=new")]] }))
+            .unwrap();
+        assert_eq!(first_reply(&first, "GET key"), Value::Null);
+        move_key(cluster, "key", 0);
+        cluster.boot(&former);
+        await_breach(cluster, "fenced");
+        time::sleep(Duration::from_secs(5));
+        let add = json!({ "Add": [former.rpc_address()] });
+        let refusal = cluster.change_shards(&add).unwrap_err();
+        assert!(refusal.contains(&format!("slots {} have left shard 1", slot("key"))), "{refusal}");
+
+        move_key(cluster, "key", 1);
+        new.kill();
+        cluster.change_shards(&add).unwrap();
+        assert_eq!(first_reply(&first, "GET key").text(), "1");
     });
 }
 
