@@ -324,7 +324,7 @@ fn sender_dropped_before_the_end_is_no_end() {
 
 #[test]
 fn caller_that_times_out_ends_the_handler_unless_it_must_run_on() {
-    run(2, || {
+    simulate(|| {
         let (server, seen) = start(ServerLimits::default());
         let channel = channel(&server);
         let error =
