@@ -26,11 +26,16 @@ pub(super) struct Operator<'a> {
     /// The sites whose addresses clients have. Empty nodes are a store of their own, so they get
     /// no clients.
     sites: Spin<BTreeSet<usize>>,
+    given_up: Spin<BTreeSet<u64>>,
 }
 
 impl Operator<'_> {
     pub(super) fn new(cluster: &Cluster) -> Operator<'_> {
-        Operator { cluster, sites: Spin::new((0..cluster.layout.shards).collect()) }
+        Operator {
+            cluster,
+            sites: Spin::new((0..cluster.layout.shards).collect()),
+            given_up: Spin::default(),
+        }
     }
 
     pub(super) fn sites(&self) -> Vec<usize> {
@@ -185,6 +190,7 @@ impl Operator<'_> {
         }
         let (wish, heir) = if id != 0 && one_in(2) {
             tracing::info!(site, "the operator gives up a shard");
+            self.given_up.lock(|all| all.insert(id));
             (json!({ "GiveUp": id }), None)
         } else {
             let heir =
@@ -220,7 +226,7 @@ impl Operator<'_> {
         damage.site
     }
 
-    /// Reopens lost slots, until the report at a site has nothing left to do.
+    /// Follows the report at a site, until it has nothing left to do.
     #[track_caller]
     fn settle(&self, site: usize) {
         within(REPAIR_TIME, || {
@@ -229,6 +235,13 @@ impl Operator<'_> {
             for breach in items(&report["breaches"]).filter(|breach| breach["kind"] == "lost") {
                 tracing::info!(%breach, "the operator reopens slots");
                 self.change(&json!({ "Reopen": breach["slots"] }))?;
+            }
+            // A new shard 0 forgets a command when it finds a newer map, and then asks for it again.
+            for breach in items(&report["breaches"]).filter(|breach| breach["kind"] == "silent") {
+                let id = breach["shard"].as_u64().unwrap();
+                if self.given_up.lock(|all| all.contains(&id)) {
+                    self.change(&json!({ "GiveUp": id }))?;
+                }
             }
             let is_well = report["is_settled"] == true && all_lead(&report);
             if is_well { Ok(()) } else { Err(format!("the store has not come back: {report}")) }
