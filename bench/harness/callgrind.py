@@ -22,6 +22,8 @@ ROOT = Path(__file__).resolve().parents[2]
 TIMEOUT_S = 120
 # callgrind writes its counts to a new file whenever the function of this command begins.
 MARK, MARK_FUNCTION = "PING", "kvserver::redis::*::ping"
+# A node at rest executes little more than a mark.
+MOST_IDLE_INSTRUCTIONS = 40_000
 # Few timers, no election beside a slow node, and no wait for a disk.
 SETTINGS = f"""
 workers=1
@@ -93,6 +95,7 @@ class Node:
 
     def __init__(self, program: Path, conf: Path, number: int, port: int, clock: Clock) -> None:
         self.port = port
+        self.clock = clock
         self.profiles = conf.with_name(f"profile{number}")
         self.log = conf.with_name(f"log{number}")
         self.stream: io.BufferedIOBase | None = None
@@ -141,6 +144,11 @@ class Node:
 
     def leads(self) -> bool:
         return "raft_role:leader" in self.call([["INFO", "raft"]])
+
+    def is_at_rest(self) -> bool:
+        self.take_sample()
+        time.sleep(0.5)
+        return self.take_sample()[0] <= MOST_IDLE_INSTRUCTIONS
 
     def take_sample(self) -> tuple[int, bytes]:
         """Returns the instructions since the last call, and their profile."""
