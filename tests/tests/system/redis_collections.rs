@@ -292,7 +292,8 @@ fn collections_outlive_snapshots_restarts_and_a_replaced_disk() {
 
 #[test]
 fn commands_that_multiply_their_input_or_reach_hidden_keys_are_refused_without_effect() {
-    let cluster = Cluster::start(&Options::nodes(1));
+    // A command is refused when it has filled the budget.
+    let cluster = Cluster::start(&Options::nodes(1).set("memory_budget", "64MiB"));
     let mut client = cluster.client(0);
     let (long, keys, ids) = ("x".repeat(1 << 20), "s ".repeat(5000), "0 ".repeat(5000));
     let mut call = |command: &str| client.call(&command.split_whitespace().collect::<Vec<_>>()).unwrap();
