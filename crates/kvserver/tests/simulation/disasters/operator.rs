@@ -236,7 +236,7 @@ impl Operator<'_> {
                 tracing::info!(%breach, "the operator reopens slots");
                 self.change(&json!({ "Reopen": breach["slots"] }))?;
             }
-            // A new shard 0 forgets a command when it finds a newer map, and then asks for it again.
+            // A new shard 0 forgets a command when it finds a newer map, and asks for it again.
             for breach in items(&report["breaches"]).filter(|breach| breach["kind"] == "silent") {
                 let id = breach["shard"].as_u64().unwrap();
                 if self.given_up.lock(|all| all.contains(&id)) {
