@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -15,6 +15,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::http;
+use crate::ports::is_free;
 use crate::process::{Process, program};
 use crate::proxy::Proxy;
 use crate::resp::Client;
@@ -113,7 +114,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts all nodes and waits for a leader that accepts writes.
+    /// Starts all nodes, and waits until a leader accepts writes and all nodes are ready.
     ///
     /// # Panics
     /// If that does not happen.
@@ -123,6 +124,7 @@ impl Cluster {
             cluster.start_node(node);
         }
         cluster.wait_for_leader();
+        cluster.wait_until_ready();
         cluster
     }
 
@@ -352,6 +354,20 @@ impl Cluster {
         })
     }
 
+    /// Waits until every node that is awake is ready. A leader needs only a majority of them.
+    ///
+    /// # Panics
+    /// When that does not happen in time.
+    #[track_caller]
+    pub fn wait_until_ready(&mut self) {
+        for node in self.awake() {
+            wait_until(format!("the readiness of node {node}"), PATIENCE, || {
+                self.assert_running();
+                matches!(http::get(self.addresses[node].http, "/readyz", PATIENCE), Ok((200, _)))
+            });
+        }
+    }
+
     /// Waits until `node` answers on its HTTP port.
     ///
     /// # Panics
@@ -410,7 +426,7 @@ pub fn free_address() -> SocketAddr {
     for _ in 0..COUNT {
         let offset = NEXT.fetch_add(1, Ordering::Relaxed) % COUNT;
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, FIRST + (start + offset) % COUNT));
-        if TcpListener::bind(address).is_ok() {
+        if is_free(address.port()) {
             return address;
         }
     }

@@ -6,6 +6,7 @@
 //! - [`proxy`]: a TCP proxy with faults on request.
 //! - [`history`], [`models`], [`linearizability`]: the replies that clients got, the allowed ones,
 //!   and the check.
+//! - [`ports`]: whether a port is free.
 //! - [`turn`]: the cap on tests that start nodes.
 //! - [`wait`]: waits for a state, with a deadline.
 #![forbid(unsafe_code)]
@@ -15,6 +16,7 @@ pub mod history;
 pub mod http;
 pub mod linearizability;
 pub mod models;
+pub mod ports;
 pub mod process;
 pub mod proxy;
 pub mod resp;

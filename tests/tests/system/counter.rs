@@ -2,17 +2,17 @@
 //! one is killed.
 
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpStream};
 use std::process::Command;
 
 use moon_tests::cluster::PATIENCE;
+use moon_tests::ports::is_free;
 use moon_tests::process::{Process, program_folder};
 use moon_tests::wait::{wait_for, wait_until};
 
 /// The first of the ports that the processes use: three for clients, and three for each other 10
 /// further on.
 fn free_ports() -> u16 {
-    let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
     let start = std::process::id() as usize % 400;
     let mut candidates = (10_000..18_000).step_by(20).cycle().skip(start).take(400);
     candidates.find(|first| [0u16, 1, 2, 10, 11, 12].iter().all(|next| is_free(first + next))).unwrap()

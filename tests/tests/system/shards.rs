@@ -24,6 +24,7 @@ impl Shards {
         let mut all = Cluster::start_shards(count, &options);
         for cluster in &mut all {
             let leader = cluster.wait_for_leader();
+            cluster.wait_until_ready();
             assert_eq!(call(&mut cluster.client(leader), "FLUSHALL"), "OK");
         }
         Shards(all)

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_rpc::{CallContext, Server, ServerHandle, Status};
+use fiber_runtime::sim::{Host, Sim};
 use fiber_runtime::sync::Mutex;
 use fiber_runtime::{Runtime, time};
 
@@ -102,14 +103,20 @@ fn serve(faults: &[Fault], leader: Option<SocketAddr>) -> (Arc<Fake>, ServerHand
     (fake, server)
 }
 
+/// Only a fault causes a retry, and a stall does not: the tests count the calls.
 fn config(timeout_ms: u64) -> ClerkConfig {
-    ClerkConfig { timeout: Duration::from_millis(timeout_ms), ..ClerkConfig::default() }
+    let timeout = Duration::from_millis(timeout_ms);
+    ClerkConfig { timeout, attempt_timeout: timeout, ..ClerkConfig::default() }
 }
 
 fn in_runtime(test: impl FnOnce() + Send + 'static) {
     let runtime = crate::runtime::start(Runtime::builder().workers(2)).unwrap();
     runtime.block_on(test);
     runtime.stop(Duration::from_secs(5));
+}
+
+fn in_simulation(test: impl FnOnce() + Send + 'static) {
+    Sim::new(1).hooks(false).stack_size(1 << 20).run(move || Host::new("both").spawn(test).join().unwrap());
 }
 
 /// Runs `test` with a clerk of a server with these faults.
@@ -205,7 +212,7 @@ fn a_session_that_was_evicted_between_attempts_leaves_the_outcome_unknown() {
 
 #[test]
 fn an_error_at_the_deadline_says_whether_the_outcome_is_unknown() {
-    in_runtime(|| {
+    in_simulation(|| {
         let (_, server) = serve(&[Fault::Refuse(Refusal::NoLeader); 1_000], None);
         let clerk = Clerk::new(vec![server.local_addr()], config(150)).unwrap();
         assert!(matches!(clerk.put("k", "a"), Err(ClerkError::NotAppended { .. })));
@@ -232,7 +239,7 @@ fn a_write_to_a_cluster_that_does_not_answer_is_not_done() {
 
 #[test]
 fn a_clerk_that_knows_many_nodes_finds_the_one_that_runs_quickly() {
-    fiber_runtime::sim::Sim::new(1).run(|| {
+    Sim::new(1).run(|| {
         let millis = Duration::from_millis;
         let mut attempts = Attempts {
             deadline: time::now() + millis(60_000),

@@ -13,6 +13,8 @@ mod leadership;
 mod leases;
 mod names;
 mod outside;
+#[path = "../../../../tests/src/ports.rs"]
+mod ports;
 mod programs;
 mod requests;
 mod scripts;
@@ -164,9 +166,8 @@ pub(super) fn free_address() -> SocketAddr {
     }
     // Processes that start together have neighbouring ids, and must begin far apart.
     let first = (u64::from(std::process::id()) * 7417 % 12_000) as u16;
-    let mut ports =
-        std::iter::repeat_with(|| 20_000 + (first + NEXT.fetch_add(1, Ordering::Relaxed)) % 12_000);
-    ports.find_map(|port| TcpListener::bind(("127.0.0.1", port)).ok()).unwrap().local_addr().unwrap()
+    let mut all = std::iter::repeat_with(|| 20_000 + (first + NEXT.fetch_add(1, Ordering::Relaxed)) % 12_000);
+    SocketAddr::from(([127, 0, 0, 1], all.find(|port| ports::is_free(*port)).unwrap()))
 }
 
 /// Looks again and again until there is something.

@@ -26,9 +26,7 @@ fn falsify(node: &Path) {
 
 #[test]
 fn a_node_that_differs_repairs_itself_in_its_process() {
-    let free = free_listeners(5);
-    let ports: Vec<u16> = free.iter().map(|listener| listener.local_addr().unwrap().port()).collect();
-    drop(free);
+    let ports = free_ports(5);
     let (resp, http) = (ports[3], ports[4]);
     let nodes: String =
         (0..3).map(|id| format!("node{id}ip=127.0.0.1\nnode{id}port={}\n", ports[id])).collect();
@@ -42,7 +40,10 @@ fn a_node_that_differs_repairs_itself_in_its_process() {
         Guard::start(command.stdout(Stdio::null()).stderr(Stdio::null()))
     };
     let is_logged = |text: &str| std::fs::read_to_string(&log).unwrap().contains(text);
-    let page = |path| TcpStream::connect(("127.0.0.1", http)).map_or(String::new(), |_| http_get(http, path));
+    // The repair closes the listener, and opens it again.
+    let page = |path: &str| {
+        operator::exchange(http, &format!("GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n"))
+    };
     let [_first, _second, third] = ["0", "1", "2"].map(start);
     place.wait_until_served();
     wait_until("a snapshot", || {

@@ -46,7 +46,7 @@ fn a_second_process_on_the_same_directory_is_refused() {
     let place = Place::new(1, "");
     let _first = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
     place.wait_until_served();
-    let other = free_listeners(1)[0].local_addr().unwrap().port();
+    let other = free_ports(1)[0];
     let port = format!("node0port={other}");
     let output = place.kvserver(&["--id", "0", "--set", &port]).output().unwrap();
     assert_eq!(output.status.code(), Some(1));
@@ -104,8 +104,10 @@ fn files_of_a_node_are_for_its_owner_only() {
     }
     let place = Place::new(1, "");
     let mut command = place.kvserver_after("umask 022", &["--id", "0"]);
-    let _node = Guard::start(command.stdout(Stdio::null()).stderr(Stdio::null()));
+    let node = Guard::start(command.stdout(Stdio::null()).stderr(Stdio::null()));
     place.wait_until_served();
+    // A running node renames files.
+    drop(node);
     let mut found = Vec::new();
     modes(&place.data(), &mut found);
     assert!(found.len() > 4, "{found:?}");

@@ -14,7 +14,7 @@ fn succeed(output: &Output) -> String {
 
 /// A Redis server that has loaded a file; `None` if there is no such program.
 fn redis_server(file: &Path, settings: &str) -> Option<(Guard, u16)> {
-    let port = free_listeners(1)[0].local_addr().unwrap().port();
+    let port = free_ports(1)[0];
     let mut command = Command::new("redis-server");
     command.args([
         "--bind",
@@ -225,9 +225,7 @@ fn a_server_that_demands_a_client_certificate_is_imported_by_a_user_that_only_re
     let mut data = rdb(&[&[0xf5], &library, &key("a", "1")]);
     data[..9].copy_from_slice(b"REDIS0010");
     std::fs::write(&file, data).unwrap();
-    let listeners = free_listeners(1);
-    let port = listeners[0].local_addr().unwrap().port();
-    drop(listeners);
+    let port = free_ports(1)[0];
     let settings = format!(
         "--tls-port {port} --tls-cert-file {certificate} --tls-key-file {private} --tls-ca-cert-file {certificate} \
          --user reader on >secret ~* +@read +@connection +info"
@@ -247,7 +245,7 @@ fn a_server_that_demands_a_client_certificate_is_imported_by_a_user_that_only_re
 #[test]
 fn one_node_of_a_redis_cluster_stands_for_all_its_masters() {
     let folders = [0, 1].map(|_| tempfile::tempdir().unwrap());
-    let buses: Vec<u16> = free_listeners(2).iter().map(|bus| bus.local_addr().unwrap().port()).collect();
+    let buses = free_ports(2);
     let start = |node: usize| {
         let settings = format!(
             "--cluster-enabled yes --cluster-port {} --cluster-require-full-coverage no",

@@ -13,9 +13,7 @@ fn reply(port: u16, command: &str) -> String {
 
 #[test]
 fn a_dead_member_is_down_everywhere() {
-    let free = free_listeners(9);
-    let ports: Vec<u16> = free.iter().map(|listener| listener.local_addr().unwrap().port()).collect();
-    drop(free);
+    let ports = free_ports(9);
     let (rpc, resp, http) = (&ports[..3], &ports[3..6], &ports[6..]);
     let keys = |id: usize| {
         let (rpc, resp, http) = (rpc[id], resp[id], http[id]);

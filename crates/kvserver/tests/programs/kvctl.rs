@@ -21,6 +21,7 @@ fn kvctl_replaces_a_node_by_another() {
     one.wait_until_served();
     let _new = Guard::start(&mut both.kvserver(&["--id", "1", "--join"]));
     let address = lines[3].replace("node1port=", "127.0.0.1:");
+    wait_until("node 1 listens", || TcpStream::connect(&address).is_ok());
     let replace = |old: &str, new: &str| {
         both.kvctl(&["member", "replace", old, new, &address, "--timeout-ms", "30000"])
     };
@@ -31,8 +32,11 @@ fn kvctl_replaces_a_node_by_another() {
     assert_fails(&both.kvctl(&["member", "remove", "9"]), 1, "node 9 is no member");
     let output = replace("0", "1");
     assert!(output.status.success(), "{}", text(&output));
-    let members = text(&both.kvctl(&["--json", "member", "list"]));
-    assert!(members.contains("\"id\":1") && !members.contains("\"id\":0"), "{members}");
+    // The list comes from any node, which may lag.
+    wait_until("node 1 is the only member", || {
+        let members = text(&both.kvctl(&["--json", "member", "list"]));
+        members.contains("\"id\":1") && !members.contains("\"id\":0")
+    });
     assert_eq!(text(&both.kvctl(&["get", "ready"])), "yes\n");
     drop(old);
     let status = both.kvctl(&["status"]);

@@ -54,13 +54,16 @@ fn silent_clients_are_probed_by_the_kernel() {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
-            let line = sockets.lines().find(|line| line.contains(&socket)).expect("the socket is open");
-            let (kind, left) = line.split_whitespace().nth(5).unwrap().split_once(':').unwrap();
+            // The file is no snapshot: it can skip a socket while others close.
+            let line = sockets.lines().find(|line| line.contains(&socket));
+            let timer = line.map(|line| line.split_whitespace().nth(5).unwrap().split_once(':').unwrap());
             // 01: the reply is not acknowledged yet.
-            if kind != "01" {
+            if let Some((kind, left)) = timer
+                && kind != "01"
+            {
                 break (kind.to_owned(), u64::from_str_radix(left, 16).unwrap() / 100);
             }
-            assert!(Instant::now() < deadline, "the reply is never acknowledged");
+            assert!(Instant::now() < deadline, "no socket with an acknowledged reply: {line:?}");
             std::thread::sleep(Duration::from_millis(5));
         }
     };

@@ -18,6 +18,8 @@ mod members;
 mod memory;
 mod monitoring;
 mod operator;
+#[path = "../../../../tests/src/ports.rs"]
+mod ports;
 mod prompt;
 mod shards;
 #[path = "../../../../tests/src/turn.rs"]
@@ -39,24 +41,22 @@ struct Place {
     folder: TempDir,
 }
 
-/// Listeners on free ports. The system gives ports from 32768 on to connections, and one may take
+/// Returns free ports. The system gives ports from 32768 on to connections, and one may take
 /// such a port before a node listens there.
-fn free_listeners(count: usize) -> Vec<TcpListener> {
+fn free_ports(count: usize) -> Vec<u16> {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     // Every test with nodes comes here first.
     turn::take_turn();
     let first = std::process::id() as u16 % 1000 * 20;
-    let ports = std::iter::repeat_with(|| 12_000 + (first + NEXT.fetch_add(1, Ordering::Relaxed)) % 20_000);
-    ports.filter_map(|port| TcpListener::bind(("127.0.0.1", port)).ok()).take(count).collect()
+    let all = std::iter::repeat_with(|| 12_000 + (first + NEXT.fetch_add(1, Ordering::Relaxed)) % 20_000);
+    all.filter(|port| ports::is_free(*port)).take(count).collect()
 }
 
 impl Place {
     fn new(nodes: usize, more: &str) -> Place {
         let folder = tempfile::tempdir().unwrap();
-        let free = free_listeners(nodes);
         let mut text = String::new();
-        for (id, listener) in free.iter().enumerate() {
-            let port = listener.local_addr().unwrap().port();
+        for (id, port) in free_ports(nodes).into_iter().enumerate() {
             text += &format!("node{id}ip=127.0.0.1\nnode{id}port={port}\n");
         }
         std::fs::write(folder.path().join("test.conf"), text + more).unwrap();
@@ -73,8 +73,8 @@ impl Place {
 
     /// One node that Redis clients and HTTP clients can talk to, with its three ports.
     fn with_listeners(more: &str) -> (Place, Ports) {
-        let free = free_listeners(3);
-        let [rpc, resp, http] = [0, 1, 2].map(|at| free[at].local_addr().unwrap().port());
+        let free = free_ports(3);
+        let [rpc, resp, http] = [0, 1, 2].map(|at| free[at]);
         let place = Place::new(1, &format!("node0resp={resp}\nnode0http={http}\n{more}"));
         let conf = std::fs::read_to_string(place.conf()).unwrap();
         let conf: Vec<&str> = conf.lines().filter(|line| !line.starts_with("node0port=")).collect();
@@ -249,6 +249,8 @@ fn a_service_manager_is_told_when_the_node_serves_lives_and_stops() {
     node.signal("TERM");
     let last = std::iter::repeat_with(message).find(|message| message != "WATCHDOG=1");
     assert_eq!(last.as_deref(), Some("STOPPING=1"));
+    // A socket that nobody reads fills up, and blocks its sender.
+    drop(socket);
     assert!(node.wait_for_end().success());
 }
 
@@ -381,6 +383,7 @@ fn a_service_reads_its_settings_again() {
         first == *b"+"
     };
     assert!(is_right("one"));
+    wait_until("the first lines", || std::fs::read_to_string(&log).unwrap().contains("listening"));
     std::fs::rename(&log, &moved).unwrap();
     write("warn", "two");
     node.signal("HUP");

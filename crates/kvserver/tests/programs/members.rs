@@ -103,9 +103,11 @@ fn no_write_fails_while_all_members_change() {
     let ((by_clerk, clerk_pause), clerk) = clerk.join().unwrap();
     println!("longest pause: {redis_pause:?} for the Redis client, {clerk_pause:?} for the clerk");
     drop(nodes[0].take());
-    let members = text(&others.kvctl(&["--json", "member", "list"]));
-    assert!((5..8).all(|id| members.contains(&format!("\"id\":{id},"))), "{members}");
-    assert_eq!(members.matches("\"id\"").count(), 3, "{members}");
+    // The list comes from any node, which may lag.
+    wait_until("the nodes 5 to 7 are the only members", || {
+        let members = text(&others.kvctl(&["--json", "member", "list"]));
+        (5..8).all(|id| members.contains(&format!("\"id\":{id},"))) && members.matches("\"id\"").count() == 3
+    });
     for (key, number) in [("by-redis", by_redis), ("by-clerk", by_clerk)] {
         assert!(number > 0);
         assert_eq!(clerk.get(key).unwrap().as_deref(), Some(number.to_string().as_bytes()), "{key}");

@@ -143,7 +143,7 @@ fn used_memory_grows_as_the_resident_size_for_each_shape() {
 fn the_leader_a_restart_and_a_catch_up_stay_within_the_formula() {
     const MAX_MEMORY: u64 = 12 * MIB;
     const BUDGET: u64 = 32 * MIB;
-    let ports: Vec<u16> = free_listeners(3).iter().map(|it| it.local_addr().unwrap().port()).collect();
+    let ports = free_ports(3);
     let listeners = [0, 1, 2].map(|id| format!("node{id}resp={}\n", ports[id])).concat();
     let limits = format!("max_memory={MAX_MEMORY}\nmemory_budget={BUDGET}\n");
     let place = Place::new(3, &format!("{PATIENT}{listeners}{limits}election_ms=2000\n"));

@@ -6,13 +6,12 @@ use super::*;
 
 /// Returns the metrics of a node with all features that have some, after a write.
 fn metrics() -> String {
-    let [resp, http, collector] = free_listeners(3).try_into().unwrap();
-    let [resp, http] = [resp, http].map(|listener| listener.local_addr().unwrap().port());
+    let [resp, http]: [u16; 2] = free_ports(2).try_into().unwrap();
+    let collector = TcpListener::bind("127.0.0.1:0").unwrap();
     let traces = collector.local_addr().unwrap();
-    let place = Place::new(
-        2,
-        &format!("node0resp={resp}\nnode0http={http}\ntraces_endpoint={traces}\ncluster_port_offset=0\n"),
-    );
+    let more =
+        format!("node0resp={resp}\nnode0http={http}\ntraces_endpoint={traces}\ncluster_port_offset=0\n");
+    let place = Place::new(2, &more);
     let backups = format!("backup_dir={}", place.folder.path().join("backups").display());
     let _nodes = ["0", "1"].map(|id| {
         Guard::start(

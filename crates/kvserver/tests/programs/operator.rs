@@ -90,7 +90,7 @@ fn run(mut rng: Rng) {
 }
 
 /// All that a port answers to a request; less if its node is down or ends.
-fn exchange(port: u16, request: &str) -> String {
+pub(super) fn exchange(port: u16, request: &str) -> String {
     let mut reply = String::new();
     let _ = TcpStream::connect(("127.0.0.1", port)).and_then(|mut stream| {
         stream.set_read_timeout(Some(PATIENCE))?;
@@ -101,7 +101,7 @@ fn exchange(port: u16, request: &str) -> String {
 }
 
 fn free_port() -> u16 {
-    free_listeners(1)[0].local_addr().unwrap().port()
+    free_ports(1)[0]
 }
 
 /// The acts.

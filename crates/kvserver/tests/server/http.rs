@@ -135,17 +135,16 @@ fn mistakes_have_their_statuses_and_end_the_connection() {
 
 #[test]
 fn a_slow_head_is_timed_out_and_a_silent_client_is_left() {
-    let config = Config {
-        request_timeout: Duration::from_millis(200),
-        idle_timeout: Duration::from_millis(200),
-        ..Config::default()
-    };
+    let config = Config { request_timeout: Duration::from_millis(200), ..Config::default() };
     let node = Node::with(Default::default(), config);
     assert_eq!(status(&talk(&node, b"GET /livez HT")), 408);
     assert_eq!(
         status(&talk(&node, b"POST /livez HTTP/1.1\r\nHost: test\r\nContent-Length: 5\r\n\r\nab")),
         408
     );
+    // Another node, because this timeout also runs before the first byte of a request.
+    let config = Config { idle_timeout: Duration::from_millis(200), ..Config::default() };
+    let node = Node::with(Default::default(), config);
     assert_eq!(talk(&node, b""), "");
 }
 

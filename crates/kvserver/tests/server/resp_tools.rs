@@ -107,6 +107,8 @@ fn client_kill_ends_the_connections_that_it_names() {
     assert_eq!(client.call("CLIENT KILL ID 99999"), Value::Integer(0));
     assert_eq!(client.call(&format!("CLIENT KILL ID {id}")), Value::Integer(1));
     assert!(other.is_at_end());
+    // The server lists a connection only after it has accepted it.
+    third.call("PING");
     let address = third.stream.get_ref().local_addr().unwrap();
     assert_eq!(client.call(&format!("CLIENT KILL {address}")), Value::Simple("OK".into()));
     assert!(third.is_at_end());

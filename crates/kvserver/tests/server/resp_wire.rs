@@ -143,9 +143,11 @@ fn a_pipeline_is_taken_whole_though_its_first_replies_wait() {
     }
     assert!(client.reply() == Value::Bulk(value(32)));
     assert_eq!(client.call("PING"), Value::Simple("PONG".into()), "the connection goes on");
-    let mut metrics = String::new();
-    node.backend.registry.encode(&mut metrics);
-    assert!(metrics.contains("\nkv_client_backlog_bytes 0\n"), "{metrics}");
+    wait_until("the memory is free", || {
+        let mut metrics = String::new();
+        node.backend.registry.encode(&mut metrics);
+        metrics.contains("\nkv_client_backlog_bytes 0\n")
+    });
 }
 
 /// Sends `GET big` and large `SET`s until far more waits than the limits allow, then reads what
@@ -270,9 +272,14 @@ fn a_request_that_does_not_go_on_is_cut_off_and_idle_clients_are_not() {
 
 #[test]
 fn idle_clients_are_disconnected_if_wanted() {
-    let node = with(Config { idle_timeout: Some(Duration::from_millis(100)), ..Config::default() });
-    let mut client = node.client();
-    assert_eq!(client.call("PING"), Value::Simple("PONG".into()));
+    let config = Config { idle_timeout: Some(Duration::from_millis(100)), ..Config::default() };
+    // The request is there before the timeout begins.
+    let (_node, mut client) = Node::after(Default::default(), "", config, Default::default(), |address| {
+        let mut client = Client::connect(address);
+        client.send(&[b"PING"]);
+        client
+    });
+    assert_eq!(client.reply(), Value::Simple("PONG".into()));
     assert!(client.is_at_end());
 }
 

@@ -180,7 +180,7 @@ fn try_row(nodes: &[Capped], client: &mut Connection, row: &requests::Row, write
 
 #[test]
 fn no_extreme_request_ends_a_node_or_its_restart_or_its_catch_up() {
-    let ports: Vec<u16> = free_listeners(3).iter().map(|it| it.local_addr().unwrap().port()).collect();
+    let ports = free_ports(3);
     let listeners = [0, 1, 2].map(|id| format!("node{id}resp={}\n", ports[id])).concat();
     let place = Place::new(3, &(listeners + SETTINGS));
     let start_all = || Vec::from([0, 1, 2].map(|id| Capped::start(&place, id, ports[id])));

@@ -47,6 +47,17 @@ impl Node {
         resp_config: resp::Config,
         http_config: http::Config,
     ) -> Node {
+        Node::after(backend, password, resp_config, http_config, |_| ()).0
+    }
+
+    /// Calls `first` with the address of the Redis listener, before that accepts connections.
+    pub(crate) fn after<T>(
+        backend: Memory,
+        password: &str,
+        resp_config: resp::Config,
+        http_config: http::Config,
+        first: impl FnOnce(SocketAddr) -> T,
+    ) -> (Node, T) {
         let password = Password::new(password);
         // SAFETY: no fiber waits while it uses a thread-local.
         let runtime = unsafe { Runtime::builder().workers(2).name("test").start() }.unwrap();
@@ -62,9 +73,10 @@ impl Node {
         });
         let (resp_address, http_address) = (resp.local_addr().unwrap(), http.local_addr().unwrap());
         let resp_handle = resp.handle();
+        let result = first(resp_address);
         runtime.spawn(move || resp.serve()).detach();
         runtime.spawn(move || http.serve()).detach();
-        Node { backend, resp: resp_address, http: http_address, resp_handle, runtime }
+        (Node { backend, resp: resp_address, http: http_address, resp_handle, runtime }, result)
     }
 
     pub(crate) fn client(&self) -> Client {
