@@ -20,8 +20,11 @@ use crate::spawning::stop_token_of;
 
 /// How long cancelled fibers may take to unwind.
 const GRACE: Duration = Duration::from_secs(1);
-/// How long a worker without fibers may take to end its thread.
-const THREAD_GRACE: Duration = Duration::from_millis(200);
+/// How long the workers may take to end their threads if no fiber is left. After that, their ports
+/// and eventfds are never used again.
+const THREAD_GRACE: Duration = Duration::from_secs(5);
+/// The same if fibers are left. Their workers do not end, so the stop waits for all of this time.
+const LEFTOVER_THREAD_GRACE: Duration = Duration::from_millis(200);
 /// The stopping thread is told of fibers' ends; it looks by itself as often as this.
 const LOOK: Duration = Duration::from_millis(5);
 
@@ -133,7 +136,8 @@ impl Runtime {
         }
         shared.pool.close();
         shared.begin_shutdown();
-        let deadline = Instant::now() + THREAD_GRACE;
+        let grace = if shared.all_ended() { THREAD_GRACE } else { LEFTOVER_THREAD_GRACE };
+        let deadline = Instant::now() + grace;
         let mut all_gone = true;
         for thread in self.threads.iter_mut().filter_map(Option::take) {
             while !thread.is_finished() && Instant::now() < deadline {
