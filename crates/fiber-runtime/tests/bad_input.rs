@@ -206,10 +206,9 @@ fn block_on_inside_a_fiber_parks_it_whatever_runtime_it_is() {
         let runs = Arc::clone(&ran);
         spawn_local(move || runs.store(true, Ordering::Relaxed)).detach();
         let foreign = inner.block_on(|| {
-            time::sleep(Duration::from_millis(1));
+            wait_for("the worker to run another fiber", || ran.load(Ordering::Relaxed));
             20
         });
-        assert!(ran.load(Ordering::Relaxed), "the worker was blocked");
         // Of its own runtime, whose only worker it is on.
         foreign + itself.block_on(|| spawn(|| 22).join().unwrap())
     });
@@ -277,7 +276,9 @@ fn accept_without_descriptors_fails_and_recovers() {
         return;
     }
     limit(libc::RLIMIT_NOFILE, 64);
-    on_fibers(1, || {
+    // The monitor would open and close descriptors of its own.
+    let runtime = common::start(Runtime::builder().workers(1).hog_limit(Duration::ZERO)).unwrap();
+    runtime.block_on(|| {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let mut client = std::net::TcpStream::connect(address).unwrap();

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use common::{PATIENCE, in_millis, on_fibers, runtime};
+use common::{PATIENCE, in_millis, on_fibers, runtime, wait_for};
 use fiber_runtime::fd::{AsyncFd, EventFd, Interest};
 use fiber_runtime::net::{self, Acceptor};
 use fiber_runtime::{Handle, Runtime, pipe, process, signal, spawn, time};
@@ -51,7 +51,9 @@ fn a_descriptor_closed_by_other_code_ends_the_waits_for_it() {
     if run_alone("a_descriptor_closed_by_other_code_ends_the_waits_for_it") {
         return;
     }
-    on_fibers(1, || {
+    // The monitor would open and close descriptors of its own.
+    let runtime = common::start(Runtime::builder().workers(1).hog_limit(Duration::ZERO)).unwrap();
+    runtime.block_on(|| {
         let (one, _other) = std::os::unix::net::UnixStream::pair().unwrap();
         let number: RawFd = one.into_raw_fd();
         // SAFETY: the descriptor is open and owned by no other code; it is leaked below, not closed
@@ -59,7 +61,7 @@ fn a_descriptor_closed_by_other_code_ends_the_waits_for_it() {
         let fd = Arc::new(AsyncFd::new(unsafe { OwnedFd::from_raw_fd(number) }).unwrap());
         let waiting = fd.clone();
         let waiter = spawn(move || waiting.ready(Interest::Read, Some(in_millis(30_000))));
-        time::sleep(Duration::from_millis(5));
+        fiber_runtime::yield_now();
         // SAFETY: what the test is about: a descriptor is closed that another owner has. Nothing
         // else runs in this process.
         drop(unsafe { OwnedFd::from_raw_fd(number) });
@@ -102,7 +104,9 @@ fn hooked_calls_on_closed_and_foreign_descriptors_fail_as_the_kernel_says() {
     if run_alone("hooked_calls_on_closed_and_foreign_descriptors_fail_as_the_kernel_says") {
         return;
     }
-    on_fibers(1, || {
+    // The monitor would open and close descriptors of its own.
+    let runtime = common::start(Runtime::builder().workers(1).hog_limit(Duration::ZERO)).unwrap();
+    runtime.block_on(|| {
         // A stream of std on a file, and on what has been closed behind its back.
         let mut foreign = TcpStream::from(OwnedFd::from(tempfile::tempfile().unwrap()));
         assert_eq!(foreign.read(&mut [0; 8]).unwrap_err().raw_os_error(), NOT_A_SOCKET);
@@ -278,6 +282,7 @@ fn a_server_without_descriptors_waits_and_recovers() {
             .collect();
         // Wait until no more are served.
         let is_served = |client: &TcpStream| matches!(client.peek(&mut [0]), Ok(1));
+        wait_for("twenty connections", || clients.iter().filter(|client| is_served(client)).count() >= 20);
         let (mut count, mut since) = (0, Instant::now());
         while count == 0 || since.elapsed() < Duration::from_millis(300) {
             let now = clients.iter().filter(|client| is_served(client)).count();
@@ -293,7 +298,7 @@ fn a_server_without_descriptors_waits_and_recovers() {
         let after = server.report();
         let pauses = Duration::from_micros(pause_us) * u32::try_from(after.0 - before.0).unwrap();
         assert!(began.elapsed() >= pauses, "{role}: {} attempts without a pause", after.0 - before.0);
-        assert!(after.1 > before.1, "{role}: the other fiber does not run");
+        wait_for("the other fiber to run", || server.report().1 > before.1);
         // Those that are served go, a few at a time, and the others take their places.
         let patience = Instant::now() + PATIENCE;
         while !clients.is_empty() {
@@ -312,7 +317,8 @@ fn everything_that_needs_a_descriptor_says_so_and_works_again_later() {
     if run_alone("everything_that_needs_a_descriptor_says_so_and_works_again_later") {
         return;
     }
-    let runtime = runtime(1);
+    // The monitor would open and close descriptors of its own.
+    let runtime = common::start(Runtime::builder().workers(1).hog_limit(Duration::ZERO)).unwrap();
     runtime.block_on(|| {
         let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let mut hoard = Vec::new();

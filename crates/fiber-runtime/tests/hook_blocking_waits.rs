@@ -81,10 +81,9 @@ fn report_beside_a_neighbour(
 
 /// Runs `body` on another thread, ten milliseconds after this one has begun to wait.
 fn soon<T: Send + 'static>(body: impl FnOnce() -> T + Send + 'static) -> thread::JoinHandle<T> {
-    // SAFETY: takes no argument.
-    let stat = format!("/proc/self/task/{}/stat", unsafe { libc::gettid() });
+    let until_asleep = common::sleep_of_this_thread();
     thread::spawn(move || {
-        wait_for("a thread that waits", || std::fs::read_to_string(&stat).unwrap().contains(") S "));
+        until_asleep();
         thread::sleep(10 * MILLI);
         body()
     })
@@ -315,9 +314,14 @@ fn a_program_without_a_subscriber_is_told_once_on_standard_error() {
 #[cfg(target_arch = "x86_64")]
 #[test]
 fn two_fibers_in_the_initialiser_of_a_thread_local_are_reported_before_it_is_dropped() {
+    static ENTERED: AtomicU32 = AtomicU32::new(0);
     thread_local! {
         static WAITS: String = {
+            ENTERED.fetch_add(1, Ordering::Relaxed);
             thread::sleep(10 * MILLI);
+            while ENTERED.load(Ordering::Relaxed) < 2 {
+                thread::sleep(MILLI);
+            }
             String::from("made")
         };
         static DOES_NOT_WAIT: String = String::from("made");

@@ -104,6 +104,34 @@ fn memory_is_flat_over_many_spawns() {
 }
 
 #[test]
+fn idle_workers_give_back_what_a_burst_left_behind() {
+    const FIBERS: usize = 4000;
+    if !alone("idle_workers_give_back_what_a_burst_left_behind") {
+        return;
+    }
+    let resident = || Holdings::now().resident as usize;
+    let runtime = common::start(Runtime::builder().workers(1).stack_size(128 << 10)).unwrap();
+    let (before, peak) = runtime.block_on(move || {
+        let before = resident();
+        let touch = || {
+            std::hint::black_box([1_u8; 16 << 10]);
+            fiber_runtime::park();
+        };
+        let fibers: Vec<_> = (0..FIBERS).map(|_| fiber_runtime::spawn_local(touch)).collect();
+        // Each time 64 of them start.
+        (0..=FIBERS / 64).for_each(|_| fiber_runtime::yield_now());
+        let peak = resident();
+        fibers.iter().for_each(|fiber| fiber.fiber().unpark());
+        fibers.into_iter().for_each(|fiber| fiber.join().unwrap());
+        (before, peak)
+    });
+    let grown = peak - before;
+    assert!(grown > FIBERS * (16 << 10), "{FIBERS} fibers made {grown} bytes resident");
+    wait_for("half of the memory to be given back", || resident() <= before + grown / 2);
+    drop(runtime);
+}
+
+#[test]
 fn many_workers_carry_many_round_trips() {
     if !alone("many_workers_carry_many_round_trips") {
         return;
@@ -289,6 +317,7 @@ fn runtimes_come_and_go_without_a_trace() {
     let (before, began) = (Holdings::now(), Instant::now());
     (0..runtimes).for_each(one);
     let took = began.elapsed();
+    wait_for("the threads to end", || Holdings::now().threads <= before.threads + 1);
     settle();
     let after = Holdings::now();
     println!("{runtimes} runtimes in {took:.2?}\nbefore {before:?}\nafter  {after:?}");

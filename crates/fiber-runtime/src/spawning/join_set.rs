@@ -17,8 +17,7 @@ use crate::spin::Spin;
 /// use fiber_runtime::{JoinSet, time};
 /// # use std::time::Duration;
 ///
-/// # let runtime = unsafe { fiber_runtime::Runtime::builder().workers(1).start() }.unwrap();
-/// # runtime.block_on(|| {
+/// # fiber_runtime::sim::Sim::new(1).run(|| {
 /// let mut set = JoinSet::new();
 /// for millis in [30, 1] {
 ///     set.spawn(move || { time::sleep(Duration::from_millis(millis)); millis });

@@ -101,15 +101,14 @@ fn deadlines_in_the_past_yield_and_return() {
 
 #[test]
 fn a_timer_that_was_cancelled_does_not_wake_its_fiber_later() {
-    in_runtime(|| {
+    crate::sim::Sim::new(1).run(|| {
         let waiter = spawn(|| {
             let first = park_until(Some(now() + Duration::from_millis(2)));
             let began = now();
             let second = park_until(Some(began + Duration::from_millis(20)));
             (first, second, now() - began)
         });
-        yield_now();
-        yield_now();
+        sleep(Duration::from_millis(1));
         waiter.fiber().unpark();
         let (first, second, took) = waiter.join().unwrap();
         assert_eq!((first, second), (Wake::Unparked, Wake::TimedOut));

@@ -6,7 +6,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use fiber_runtime::{JoinHandle, spawn_local, time};
+use fiber_runtime::{JoinHandle, scope, spawn_local, time, yield_now};
 
 /// A fiber of the calling worker that wakes every millisecond, until this goes.
 pub(crate) struct Ticker {
@@ -20,11 +20,15 @@ impl Ticker {
         let (ticks, over) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(false)));
         let (counted, told) = (ticks.clone(), over.clone());
         let fiber = spawn_local(move || {
+            // The first tick needs no timer, which could be due after that of the caller.
+            yield_now();
             while !told.get() {
-                time::sleep(Duration::from_millis(1));
                 counted.set(counted.get() + 1);
+                time::sleep(Duration::from_millis(1));
             }
         });
+        yield_now();
+        ticks.set(0);
         Ticker { ticks, over, fiber: Some(fiber) }
     }
 
@@ -42,6 +46,18 @@ impl Drop for Ticker {
             fiber.join().unwrap();
         }
     }
+}
+
+/// Asserts that the hooked call `wait` parks its fiber, and cancels it. Its timeout must be long: a
+/// short one can expire before the call parks.
+pub(crate) fn assert_parks<T>(wait: impl FnOnce() -> T) {
+    scope(|scope| {
+        let waiter = scope.spawn_local(|| drop(wait()));
+        // More than once: a call may yield before it waits.
+        (0..3).for_each(|_| yield_now());
+        assert!(!waiter.is_finished(), "the worker was blocked");
+        waiter.cancel();
+    });
 }
 
 /// Runs `body` beside such a fiber, and returns its result and how often the other ran meanwhile.

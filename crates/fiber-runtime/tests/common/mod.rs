@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use fiber_runtime::{Runtime, offload, spawn, spawn_local, yield_now};
+use fiber_runtime::{Handle, Runtime, offload, spawn, spawn_local, spawn_on, yield_now};
 
 /// Far longer than anything here takes: a test that reaches it has hung.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
@@ -121,6 +121,19 @@ pub(crate) fn wait_for(what: &str, mut state: impl FnMut() -> bool) {
         assert!(Instant::now() < deadline, "waited {PATIENCE:?} in vain for: {what}");
         fiber_runtime::time::sleep(Duration::from_micros(200));
     }
+}
+
+/// Returns when the fibers that are running on other workers have suspended. In a fiber.
+pub(crate) fn visit_every_worker() {
+    for worker in 0..Handle::current().workers() {
+        spawn_on(worker, yield_now).join().unwrap();
+    }
+}
+
+/// Returns a function for other threads. It waits until the calling thread sleeps in the kernel.
+pub(crate) fn sleep_of_this_thread() -> impl Fn() + Send {
+    let stat = std::fs::canonicalize("/proc/thread-self/stat").unwrap();
+    move || wait_for("a thread to sleep", || std::fs::read_to_string(&stat).unwrap().contains(") S "))
 }
 
 /// The whole name of `test` in the module `module` (`module_path!()`), as the harness wants it

@@ -223,9 +223,11 @@ fn offloaded_work_is_finished_before_its_cancelled_caller_ends() {
     on_fibers(1, || {
         let (started, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
         let (begun, finished) = (started.clone(), done.clone());
+        let (cancelled, is_cancelled) = std::sync::mpsc::channel();
         let fiber = spawn_local(move || {
             offload(move || {
                 begun.store(true, Ordering::SeqCst);
+                is_cancelled.recv().unwrap();
                 std::thread::sleep(Duration::from_millis(20));
                 finished.store(true, Ordering::SeqCst);
             });
@@ -233,6 +235,7 @@ fn offloaded_work_is_finished_before_its_cancelled_caller_ends() {
         });
         wait_for("the pool", || started.load(Ordering::SeqCst));
         fiber.cancel();
+        cancelled.send(()).unwrap();
         assert!(matches!(fiber.join(), Err(JoinError::Cancelled)));
         assert!(done.load(Ordering::SeqCst));
     });

@@ -144,8 +144,13 @@ fn timers_can_be_put_off_and_brought_forward() {
     assert_eq!(count.load(Ordering::SeqCst), 0);
     assert!(timer.reset(Duration::from_millis(5), true));
     wait_for("the timer brought forward", || count.load(Ordering::SeqCst) == 1);
-    let early = manager.add_timer(Duration::from_millis(30), false, count_up);
-    assert!(early.reset(Duration::from_secs(3600), false));
+    // No timer fires while this fiber has the only worker.
+    let handle = manager.handle();
+    let early = manager.runtime().block_on(move || {
+        let early = handle.add_timer(Duration::from_millis(30), false, count_up);
+        assert!(early.reset(Duration::from_secs(3600), false));
+        early
+    });
     std::thread::sleep(Duration::from_millis(50));
     assert_eq!(count.load(Ordering::SeqCst), 1, "put off");
     assert!(early.cancel());
@@ -158,8 +163,12 @@ fn condition_timers_need_their_condition() {
     let (count, count_up) = counter();
     let (alive, dead) = (Arc::new(()), Arc::new(()));
     manager.add_condition_timer(Duration::from_millis(5), false, Arc::downgrade(&alive), count_up.clone());
-    manager.add_condition_timer(Duration::from_millis(5), false, Arc::downgrade(&dead), count_up);
-    drop(dead);
+    // No timer fires while this fiber has the only worker.
+    let handle = manager.handle();
+    manager.runtime().block_on(move || {
+        handle.add_condition_timer(Duration::from_millis(5), false, Arc::downgrade(&dead), count_up);
+        drop(dead);
+    });
     assert!(manager.stop(PATIENCE).is_clean());
     assert_eq!(count.load(Ordering::SeqCst), 1);
     drop(alive);
@@ -207,10 +216,12 @@ fn timers_of_any_length_can_be_set_and_ended() {
     assert!(timer.reset(Duration::from_millis(1), false));
     wait_for("the timer", || count.load(Ordering::SeqCst) == 1);
     assert!(!timer.cancel());
+    assert!(manager.stop(PATIENCE).is_clean(), "the recurring one ends by itself");
+    let manager = self::manager(1);
     let forgotten = manager.add_timer(Duration::MAX, false, count_up);
     assert!(manager.has_timer());
     let report = manager.stop(Duration::from_millis(20));
-    // The recurring one ends by itself; the other would have kept the manager for a hundred years.
+    // The timer would have kept the manager for a hundred years.
     assert_eq!((report.cancelled, report.leftover.len()), (1, 0), "{report}");
     assert_eq!(count.load(Ordering::SeqCst), 1);
     drop(forgotten);
@@ -277,7 +288,8 @@ fn events_of_closed_and_foreign_descriptors_fire_or_are_refused() {
     let (one, _other) = UnixStream::pair().unwrap();
     manager.add_event(one.as_raw_fd(), Event::Read, count_up).unwrap();
     wait_for("the wait", || manager.pending_events() == 1);
-    std::thread::sleep(Duration::from_millis(5));
+    // The fiber of the event starts before this one ends.
+    manager.runtime().block_on(fiber_runtime::yield_now);
     drop(one);
     wait_for("the event of the closed one", || count.load(Ordering::SeqCst) == 5);
     assert!(manager.stop(PATIENCE).is_clean());

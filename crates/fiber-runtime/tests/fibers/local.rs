@@ -94,8 +94,14 @@ fn values_are_dropped_before_the_fiber_can_be_joined() {
             assert_eq!(DROPPED.load(Ordering::SeqCst), n);
         }
         // Also when the fiber is cancelled, or panics.
-        let parked = spawn(|| WAITS.with(|_| park()));
-        time::sleep(Duration::from_millis(2));
+        let (made, is_made) = fiber_runtime::sync::oneshot::channel();
+        let parked = spawn(|| {
+            WAITS.with(|_| {
+                made.send(()).unwrap();
+                park();
+            })
+        });
+        is_made.recv().unwrap();
         parked.cancel();
         assert!(parked.join().is_err());
         let failed = spawn(|| WAITS.with(|_| panic!("on purpose")));

@@ -93,15 +93,17 @@ fn unwound_after(body: impl FnOnce(&fiber_runtime::Scope<'_, '_>)) -> (std::thre
         }
     }
     let unwound = AtomicUsize::new(0);
+    let started = AtomicUsize::new(0);
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         scope(|scope| {
             for _ in 0..3 {
                 scope.spawn(|| {
                     let _note = Note(&unwound);
+                    started.fetch_add(1, Ordering::SeqCst);
                     time::sleep(Duration::MAX);
                 });
             }
-            time::sleep(Duration::from_millis(1));
+            wait_for("three fibers to start", || started.load(Ordering::SeqCst) == 3);
             body(scope);
         });
     }));
@@ -143,22 +145,23 @@ fn a_cancelled_fiber_leaves_its_scope_only_after_the_children() {
         on_fibers(2, move || {
             let unwound = Arc::new(AtomicUsize::new(0));
             let seen = unwound.clone();
+            let (started, starts) = channel::unbounded();
             let parent = spawn(move || {
                 let outcome = catch_unwind(AssertUnwindSafe(|| {
-                    unwound_into(&seen, waits_in_body);
+                    unwound_into(&seen, &started, waits_in_body);
                 }));
                 let at_the_end = seen.load(Ordering::SeqCst);
                 assert!(outcome.is_err());
                 at_the_end
             });
-            time::sleep(Duration::from_millis(5));
+            assert_eq!(starts.iter().take(2).count(), 2);
             parent.cancel();
             assert_eq!(parent.join().unwrap(), 2, "waits in body: {waits_in_body}");
         });
     }
 }
 
-fn unwound_into(count: &AtomicUsize, waits_in_body: bool) {
+fn unwound_into(count: &AtomicUsize, started: &channel::Sender<()>, waits_in_body: bool) {
     struct Slow<'a>(&'a AtomicUsize);
     impl Drop for Slow<'_> {
         fn drop(&mut self) {
@@ -170,6 +173,7 @@ fn unwound_into(count: &AtomicUsize, waits_in_body: bool) {
         for _ in 0..2 {
             scope.spawn(|| {
                 let _slow = Slow(count);
+                started.send(()).unwrap();
                 park();
             });
         }
@@ -183,12 +187,15 @@ fn unwound_into(count: &AtomicUsize, waits_in_body: bool) {
 fn a_deadline_around_a_scope_cancels_its_fibers() {
     on_fibers(2, || {
         let ended = AtomicUsize::new(0);
+        let started = AtomicBool::new(false);
         let outcome = with_timeout(Duration::from_millis(10), || {
             scope(|scope| {
                 scope.spawn(|| {
+                    started.store(true, Ordering::SeqCst);
                     let _ = catch_unwind(|| time::sleep(Duration::MAX));
                     ended.fetch_add(1, Ordering::SeqCst);
                 });
+                fiber_runtime::shielded(|| wait_for("the start", || started.load(Ordering::SeqCst)));
             });
         });
         assert_eq!((outcome, ended.into_inner()), (Err(Elapsed), 1));

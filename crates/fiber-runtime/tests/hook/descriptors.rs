@@ -154,12 +154,14 @@ fn a_timeout_set_or_changed_after_a_wait_is_seen_by_the_next_and_by_duplicates()
 #[test]
 fn other_commands_of_fcntl_and_ioctl_are_the_kernels() {
     fn check() {
+        // A number that no other test of this process comes upon.
+        const NUMBER: RawFd = 1000;
         let (one, mut other) = UnixStream::pair().unwrap();
         let fd = one.as_raw_fd();
         // SAFETY: commands on descriptors of the test's own, with arguments as they want them.
         unsafe {
-            let duplicate = libc::fcntl(fd, libc::F_DUPFD_CLOEXEC, 100);
-            assert!(duplicate >= 100);
+            let duplicate = libc::fcntl(fd, libc::F_DUPFD_CLOEXEC, NUMBER);
+            assert!(duplicate >= NUMBER);
             assert_eq!(libc::fcntl(duplicate, libc::F_GETFD), libc::FD_CLOEXEC);
             assert_eq!(libc::close(duplicate), 0);
             assert_eq!(libc::fcntl(duplicate, libc::F_GETFD), -1);

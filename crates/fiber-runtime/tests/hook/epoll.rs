@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::common::beside::beside_a_ticker;
+use crate::common::beside::{assert_parks, beside_a_ticker};
 use crate::common::{in_millis, on_fibers, wait_for};
 use fiber_runtime::{no_yield, spawn, spawn_local, time, with_deadline, yield_now};
 use libc::{c_int, epoll_event};
@@ -238,10 +238,9 @@ fn time_passes_for_others_and_the_wait_is_as_long_as_was_asked() {
     on_fibers(1, || {
         let epoll = Epoll::new();
         let began = Instant::now();
-        let (events, ticks) = beside_a_ticker(|| epoll.wait::<1>(30));
-        assert_eq!(events, Ok(vec![]));
+        assert_eq!(epoll.wait::<1>(30), Ok(vec![]));
         assert!(began.elapsed() >= Duration::from_millis(30), "{:?}", began.elapsed());
-        assert!(ticks > 0, "the worker was blocked");
+        assert_parks(|| epoll.wait::<1>(20_000));
         // Less than a millisecond.
         let short = libc::timespec { tv_sec: 0, tv_nsec: 300_000 };
         let mut event = epoll_event { events: 0, u64: 0 };
@@ -390,9 +389,9 @@ fn a_mask_that_lets_a_signal_in_is_honoured_and_one_that_does_not_parks() {
         };
         // SAFETY: the thread outlives the call.
         assert_eq!(unsafe { libc::pthread_kill(thread, libc::SIGUSR2) }, 0);
-        let (outcome, ticks) = beside_a_ticker(|| wait(&blocked, 20));
+        assert_parks(|| wait(&blocked, 20_000));
+        let outcome = wait(&blocked, 20);
         assert_eq!((outcome, SIGNALLED.load(Ordering::SeqCst)), (0, 0), "it is blocked during the wait");
-        assert!(ticks > 0, "the worker was blocked");
         let outcome = wait(&before, 10_000);
         assert_eq!((outcome, SIGNALLED.load(Ordering::SeqCst)), (-libc::EINTR, 1));
         // SAFETY: the set was filled in above.

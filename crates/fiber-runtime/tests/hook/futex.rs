@@ -7,7 +7,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use crate::common::{on_fibers, wait_for};
+use crate::common::{on_fibers, sleep_of_this_thread, wait_for};
 use fiber_runtime::{JoinHandle, spawn_local, spawn_on, time, yield_now};
 
 const MILLI: Duration = Duration::from_millis(1);
@@ -141,13 +141,24 @@ fn a_wake_says_how_many_it_woke_fibers_and_threads_together() {
             woken.fetch_add(1, Ordering::Relaxed);
         }
     };
-    let threads: Vec<_> = (0..3).map(|_| thread::spawn(waiter.clone())).collect();
+    let start = |_| {
+        let (tell, told) = std::sync::mpsc::channel();
+        let waiter = waiter.clone();
+        let thread = thread::spawn(move || {
+            tell.send(sleep_of_this_thread()).unwrap();
+            waiter();
+        });
+        // A blocking receive could put the sender to sleep, on the lock of the channel.
+        wait_for("the thread to wait", || told.try_recv().map(|until_asleep| until_asleep()).is_ok());
+        thread
+    };
+    let threads: Vec<_> = (0..3).map(start).collect();
     let counted = woken.clone();
     on_fibers(2, move || {
         let fibers: Vec<_> = (0..100).map(|at| spawn_on(at % 2, waiter.clone())).collect();
         let parked = || fiber_runtime::Handle::current().metrics().total().parked;
-        wait_for("the fibers to wait", || parked() >= 100);
-        thread::sleep(20 * MILLI);
+        // This fiber counts, too, while it sleeps.
+        wait_for("the fibers to wait", || parked() == 101);
         let mut sum = 0;
         for count in [0, 1, 5, 40] {
             let woke = wake(&word, count);

@@ -7,7 +7,7 @@ use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::ptr;
 use std::time::{Duration, Instant};
 
-use crate::common::on_fibers;
+use crate::common::{on_fibers, sleep_of_this_thread};
 use fiber_runtime::{spawn_local, time, yield_now};
 
 const BAD: Option<i32> = Some(libc::EBADF);
@@ -126,16 +126,18 @@ fn the_time_limit_is_looked_at_after_each_message_only() {
         }
         messages.limit = limit(0);
         assert_eq!(messages.receive(&one), Ok(vec![1]), "no time, one message");
-        // The second one comes long after the limit, and is received.
+        assert_eq!(Messages::new(2, 4).receive(&one), Ok(vec![1, 1]));
+        // The next one comes long after the limit. It is received, and ends the call.
         messages.limit = limit(10);
-        messages.buffers.truncate(3);
+        let until_asleep = sleep_of_this_thread();
+        let start = Instant::now();
         let late = std::thread::spawn(move || {
+            until_asleep();
             std::thread::sleep(Duration::from_millis(40));
             other.send(b"late").unwrap();
             other
         });
-        let start = Instant::now();
-        assert_eq!(messages.receive(&one), Ok(vec![1, 1, 4]));
+        assert_eq!(messages.receive(&one), Ok(vec![4]));
         assert!(start.elapsed() >= Duration::from_millis(39), "{:?}", start.elapsed());
         let left = messages.limit.unwrap();
         assert_eq!((left.tv_sec, left.tv_nsec), (0, 0));
@@ -143,9 +145,9 @@ fn the_time_limit_is_looked_at_after_each_message_only() {
         other.send(b"x").unwrap();
         other.send(b"y").unwrap();
         messages.buffers.truncate(2);
-        messages.limit = limit(900);
+        messages.limit = Some(libc::timespec { tv_sec: 900, tv_nsec: 0 });
         assert_eq!(messages.receive(&one), Ok(vec![1, 1]));
-        assert!((1..900_000_000).contains(&messages.limit.unwrap().tv_nsec), "what is left is written down");
+        assert!((1..900).contains(&messages.limit.unwrap().tv_sec), "what is left is written down");
         messages.limit = limit(1000);
         assert_eq!(messages.receive(&one), Err(Some(libc::EINVAL)), "no such time");
     });

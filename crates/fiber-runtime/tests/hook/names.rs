@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::common::{PATIENCE, on_fibers, runtime, wait_for, while_the_pool_is_stuck};
-use fiber_runtime::{Handle, no_yield, park, shielded, spawn_local, time, with_timeout, yield_now};
+use fiber_runtime::{Handle, no_yield, park, shielded, spawn_local, with_timeout, yield_now};
 
 /// Calls that the pool has done.
 fn offloaded() -> u64 {
@@ -104,7 +104,7 @@ fn a_cancelled_fiber_asks_no_server() {
             let result = unsafe_lookup(c"localhost", 0);
             (result, io::Error::last_os_error().raw_os_error())
         });
-        time::sleep(Duration::from_millis(5));
+        wait_for("a lookup", || offloaded() > 0);
         asking.cancel();
         assert_eq!(asking.join().unwrap(), (libc::EAI_SYSTEM, Some(libc::ECANCELED)));
     });

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::common::beside::beside_a_ticker;
-use crate::common::{exact, in_millis, on_fibers, tcp_pair};
+use crate::common::beside::assert_parks;
+use crate::common::{exact, in_millis, on_fibers, sleep_of_this_thread, tcp_pair};
 use fiber_runtime::{spawn_local, with_deadline, yield_now};
 use libc::{c_int, c_short, pollfd, timespec, timeval};
 
@@ -133,7 +133,11 @@ fn select_writes_back_the_time_that_is_left_and_pselect_does_not() {
         // More microseconds than a second has, and an event after a few milliseconds.
         let mut timeout = timeval { tv_sec: 18, tv_usec: 2 * MILLION };
         let sender = other.try_clone().unwrap();
-        soon(move || { &sender }.write_all(b"x").unwrap());
+        let until_asleep = sleep_of_this_thread();
+        std::thread::spawn(move || {
+            until_asleep();
+            soon(move || { &sender }.write_all(b"x").unwrap());
+        });
         assert_eq!(select(1024, &mut wanted(), Some(&mut timeout)), 1);
         let left = timeout.tv_sec * MILLION + timeout.tv_usec;
         assert!((10 * MILLION..20 * MILLION - 5_000).contains(&left), "{left}");
@@ -157,11 +161,11 @@ fn errors_of_select_are_the_kernels_and_leave_the_sets_alone() {
             let mut sets = wanted;
             assert_eq!(select(number + 9, &mut sets, Some(&mut millis(1))), 0, "all are open");
             drop(closed);
-            let mut timeout = millis(900);
+            let mut timeout = timeval { tv_sec: 900, tv_usec: 0 };
             sets = wanted;
             assert_eq!(select(number + 9, &mut sets, Some(&mut timeout)), -libc::EBADF);
             assert_eq!(sets, wanted);
-            assert!(timeout.tv_usec > 100_000, "{}", timeout.tv_usec);
+            assert!(timeout.tv_sec > 100, "{}", timeout.tv_sec);
         }
         let none = || [Set::of([&one]), Set::none(), Set::none()];
         assert_eq!(select(-1, &mut none(), Some(&mut millis(10))), -libc::EINVAL);
@@ -301,19 +305,18 @@ fn a_fiber_that_polls_lets_others_run_and_takes_its_time() {
         let (third, _fourth) = UnixStream::pair().unwrap();
         let both = || [entry(&one, libc::POLLIN), entry(&third, libc::POLLIN)];
         let sets = || [Set::of([&one, &third]), Set::none(), Set::none()];
-        let twenty = timespec { tv_sec: 0, tv_nsec: 20 * MILLION };
-        let waits: [&dyn Fn() -> c_int; 4] = [
-            &|| poll(&mut both(), 20),
-            &|| ppoll(&mut both(), &twenty),
-            &|| select(1024, &mut sets(), Some(&mut millis(20))),
-            &|| pselect(1024, &mut sets(), &twenty),
+        let time = |ms: i64| timespec { tv_sec: ms / 1000, tv_nsec: ms % 1000 * MILLION };
+        let waits: [&dyn Fn(i64) -> c_int; 4] = [
+            &|ms| poll(&mut both(), ms as c_int),
+            &|ms| ppoll(&mut both(), &time(ms)),
+            &|ms| select(1024, &mut sets(), Some(&mut millis(ms))),
+            &|ms| pselect(1024, &mut sets(), &time(ms)),
         ];
         for (number, wait) in waits.iter().enumerate() {
             let began = Instant::now();
-            let (ready, ticks) = beside_a_ticker(wait);
-            assert_eq!(ready, 0, "{number}");
+            assert_eq!(wait(20), 0, "{number}");
             assert!(began.elapsed() >= Duration::from_millis(20), "{number}: {:?}", began.elapsed());
-            assert!(ticks > 0, "{number}: the worker was blocked");
+            assert_parks(|| wait(20_000));
         }
         // Less than a millisecond.
         let began = Instant::now();
@@ -384,6 +387,9 @@ fn a_fiber_that_unwinds_polls_on_its_thread() {
             let sender = self.0.try_clone().unwrap();
             assert_eq!(poll(&mut fds, 5), 0);
             soon(move || sender.shutdown(std::net::Shutdown::Both).unwrap());
+            assert!(poll(&mut fds, -1) > 0);
+            // The kernel shuts the second end down after the first.
+            assert_eq!(poll(&mut fds[1..], -1), 1);
             self.2.store(poll(&mut fds, -1) as usize, Ordering::Relaxed);
         }
     }
@@ -415,9 +421,9 @@ fn a_mask_that_lets_a_signal_in_is_honoured() {
         unsafe {
             let mut action: libc::sigaction = std::mem::zeroed();
             action.sa_sigaction = count_signal as *const () as usize;
-            assert_eq!(libc::sigaction(libc::SIGUSR2, &raw const action, ptr::null_mut()), 0);
+            assert_eq!(libc::sigaction(libc::SIGWINCH, &raw const action, ptr::null_mut()), 0);
             let (mut blocked, mut before): (libc::sigset_t, libc::sigset_t) = std::mem::zeroed();
-            libc::sigaddset(&raw mut blocked, libc::SIGUSR2);
+            libc::sigaddset(&raw mut blocked, libc::SIGWINCH);
             libc::pthread_sigmask(libc::SIG_BLOCK, &raw const blocked, &raw mut before);
             let long = timespec { tv_sec: 10, tv_nsec: 0 };
             let short = timespec { tv_sec: 0, tv_nsec: 10 * MILLION };
@@ -433,10 +439,10 @@ fn a_mask_that_lets_a_signal_in_is_honoured() {
             for (round, wait) in
                 [&ppoll as &dyn Fn(&timespec, &libc::sigset_t) -> c_int, &pselect].into_iter().enumerate()
             {
-                libc::pthread_kill(libc::pthread_self(), libc::SIGUSR2);
-                let (ready, ticks) = beside_a_ticker(|| wait(&short, &blocked));
+                libc::pthread_kill(libc::pthread_self(), libc::SIGWINCH);
+                assert_parks(|| wait(&long, &blocked));
+                let ready = wait(&short, &blocked);
                 assert_eq!((ready, SIGNALLED.load(Ordering::SeqCst)), (0, round));
-                assert!(ticks > 0, "the worker was blocked");
                 assert_eq!(
                     (wait(&long, &before), SIGNALLED.load(Ordering::SeqCst)),
                     (-libc::EINTR, round + 1)

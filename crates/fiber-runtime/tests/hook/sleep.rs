@@ -52,6 +52,9 @@ fn disabled_hooks_hold_the_worker_and_work_again_afterwards() {
                 }
             })
         };
+        // A fiber that has started runs before one that a timer wakes.
+        yield_now();
+        ticks.store(0, Ordering::Relaxed);
         hook::disabled(|| {
             assert!(!hook::enabled());
             thread::sleep(Duration::from_millis(5));

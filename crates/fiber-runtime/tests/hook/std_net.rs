@@ -135,7 +135,8 @@ fn connect_timeout_and_refusal_are_reported() {
         let (mut server, _) = listener.accept().unwrap();
         server.write_all(b"!").unwrap();
         client.read_exact(&mut [0]).unwrap();
-        drop(listener);
+        // A closed listener would live on in a child that another test has forked.
+        let address = UdpSocket::bind("127.0.0.2:0").unwrap().local_addr().unwrap();
         let refused = TcpStream::connect_timeout(&address, Duration::from_secs(5)).unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
         assert_eq!(TcpStream::connect(address).unwrap_err().kind(), ErrorKind::ConnectionRefused);
@@ -207,18 +208,10 @@ fn pipes_park_and_files_do_not() {
         assert_eq!(reading.join().unwrap(), 1 << 20);
 
         for timer in [false, true] {
-            // SAFETY: the calls make new descriptors, which no other code owns; the time to expire
-            // lives through its call.
+            // SAFETY: the descriptor is new, and has no other owner.
             let mut file = unsafe {
-                let fd = if timer {
-                    let after = libc::timespec { tv_sec: 0, tv_nsec: 2_000_000 };
-                    let once = libc::itimerspec { it_interval: std::mem::zeroed(), it_value: after };
-                    let fd = libc::timerfd_create(libc::CLOCK_MONOTONIC, 0);
-                    assert_eq!(libc::timerfd_settime(fd, 0, &raw const once, std::ptr::null_mut()), 0);
-                    fd
-                } else {
-                    libc::eventfd(0, 0)
-                };
+                let fd =
+                    if timer { libc::timerfd_create(libc::CLOCK_MONOTONIC, 0) } else { libc::eventfd(0, 0) };
                 std::fs::File::from_raw_fd(fd)
             };
             let mut writing = file.try_clone().unwrap();
@@ -229,7 +222,13 @@ fn pipes_park_and_files_do_not() {
             });
             yield_now();
             assert!(!reading.is_finished());
-            if !timer {
+            if timer {
+                let after = |tv_nsec| libc::timespec { tv_sec: 0, tv_nsec };
+                let once = libc::itimerspec { it_interval: after(0), it_value: after(2_000_000) };
+                let fd = std::os::fd::AsRawFd::as_raw_fd(&writing);
+                // SAFETY: the setting lives through the call.
+                assert_eq!(unsafe { libc::timerfd_settime(fd, 0, &raw const once, std::ptr::null_mut()) }, 0);
+            } else {
                 writing.write_all(&5_u64.to_le_bytes()).unwrap();
             }
             assert_eq!(reading.join().unwrap(), if timer { 1 } else { 5 });

@@ -290,7 +290,9 @@ fn storm(duration: Duration) {
     let state: Arc<Vec<(Mutex<[u64; 2]>, Condvar)>> =
         Arc::new((0..LOCKS).map(|_| (Mutex::new([0; 2]), Condvar::new())).collect());
     let stop = Arc::new(AtomicBool::new(false));
+    let served = Arc::new(AtomicUsize::new(0));
     let work = {
+        let served = served.clone();
         let (state, stop) = (state.clone(), stop.clone());
         move |me: usize, may_sleep: bool| {
             let mut random = me as u64 * 2 + 1;
@@ -313,6 +315,9 @@ fn storm(duration: Duration) {
                 guard[1] += 1;
                 drop(guard);
                 done += 1;
+                if done == 1 {
+                    served.fetch_add(1, Ordering::Relaxed);
+                }
             }
             done
         }
@@ -331,6 +336,7 @@ fn storm(duration: Duration) {
             })
             .collect();
         time::sleep(duration);
+        wait_for("a turn of each fiber and thread", || served.load(Ordering::Relaxed) == 103);
         stop.store(true, Ordering::Relaxed);
         let done = join(fibers);
         assert!(done.iter().all(|done| *done > 0), "all get on: {done:?}");

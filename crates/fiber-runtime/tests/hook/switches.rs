@@ -18,6 +18,9 @@ fn turns_of_others_during_a_sleep() -> u32 {
             yield_now();
         }
     });
+    // A fiber that has started runs before one that a timer wakes.
+    yield_now();
+    turns.set(0);
     std::thread::sleep(Duration::from_millis(5));
     let seen = turns.get();
     ticker.cancel();

@@ -117,7 +117,8 @@ fn a_splice_out_of_an_empty_pipe_or_socket_parks() {
         one.set_nonblocking(true).unwrap();
         assert_eq!(splice(one.as_raw_fd(), full.as_raw_fd(), 9, 0), Err(Some(libc::EAGAIN)));
         // What is in the way of a broken socket stays in the pipe.
-        drop(other);
+        // A closed socket would live on in a child that another test has forked.
+        other.shutdown(std::net::Shutdown::Both).unwrap();
         assert_eq!(splice(sink.as_raw_fd(), one.as_raw_fd(), 9, 0), Err(Some(libc::EPIPE)));
         drop(full);
         let mut sink = sink;

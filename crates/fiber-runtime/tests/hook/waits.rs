@@ -133,7 +133,8 @@ fn any_child_of_a_group_and_stops_are_reported() {
 #[test]
 fn waitid_looks_before_it_takes() {
     on_fibers(1, || {
-        let mut child = Command::new("sh").args(["-c", "sleep 0.05; exit 3"]).spawn().unwrap();
+        let mut child =
+            Command::new("sh").args(["-c", "read line; exit 3"]).stdin(Stdio::piped()).spawn().unwrap();
         let pid = child.id();
         // SAFETY: a structure of zeros is valid.
         let mut info: libc::siginfo_t = unsafe { std::mem::zeroed() };
@@ -145,6 +146,9 @@ fn waitid_looks_before_it_takes() {
         assert_eq!(wait(0).0, -1);
         assert_eq!(errno(), Some(libc::EINVAL));
         assert_eq!(wait(libc::WEXITED | libc::WNOHANG), (0, 0, 0));
+        // The child ends when this fiber waits.
+        let input = child.stdin.take();
+        spawn_local(move || drop(input)).detach();
         assert_eq!(wait(libc::WEXITED | libc::WNOWAIT), (0, pid, 3));
         assert_eq!(wait(libc::WEXITED | libc::WNOWAIT), (0, pid, 3));
         assert_eq!(wait(libc::WEXITED), (0, pid, 3));

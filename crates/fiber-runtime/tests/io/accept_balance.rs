@@ -207,7 +207,7 @@ fn an_acceptor_ends_when_its_fiber_is_cancelled() {
     runtime.block_on(|| {
         let acceptor = Acceptor::new(TcpListener::bind("127.0.0.1:0").unwrap());
         let server = spawn_on(0, move || acceptor.serve(drop));
-        time::sleep(Duration::from_millis(1));
+        fiber_runtime::yield_now();
         server.cancel();
         let error = server.join().unwrap().unwrap_err();
         assert!(fiber_runtime::Cancelled::is_in(&error), "{error}");

@@ -200,10 +200,8 @@ fn connect_tries_every_address_and_reports_refusal() {
     on_fibers(1, || {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let good = listener.local_addr().unwrap();
-        let closed = {
-            let gone = TcpListener::bind("127.0.0.1:0").unwrap();
-            gone.local_addr().unwrap()
-        };
+        // On 127.0.0.1 another test could get the port.
+        let closed = std::net::UdpSocket::bind("127.0.0.2:0").unwrap().local_addr().unwrap();
         let stream = TcpStream::connect(&[closed, good][..]).unwrap();
         assert_eq!(stream.peer_addr().unwrap(), good);
         let refused = TcpStream::connect(closed).unwrap_err();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::common::{PATIENCE, runtime, wait_for};
+use crate::common::{runtime, wait_for};
 use fiber_runtime::diagnostics::{self, Answer, FiberDump, FiberState, RuntimeDump};
 use fiber_runtime::sync::{Mutex, channel};
 use fiber_runtime::{FiberBuilder, Runtime, park, spawn, time};
@@ -26,6 +26,11 @@ fn waits_for(fiber: &FiberDump) -> &'static str {
 /// Dumps until `state` holds of a dump.
 #[track_caller]
 fn dump_until(runtime: &Runtime, what: &str, state: impl Fn(&RuntimeDump) -> bool) -> RuntimeDump {
+    // The first dump of a process reads its debug information, which takes seconds of CPU time.
+    let dump = runtime.dump();
+    if state(&dump) {
+        return dump;
+    }
     let mut last = None;
     wait_for(what, || {
         let dump = runtime.dump();
@@ -76,6 +81,7 @@ fn a_parked_fiber_is_shown_with_what_it_waits_for_and_where() {
 
 #[test]
 fn the_time_of_waiting_grows() {
+    let began = time::now();
     let runtime = runtime(1);
     let waiting = runtime.handle().spawn_with(FiberBuilder::new().name("waiting"), park);
     let waited = |dump: &RuntimeDump| match dump.fiber("waiting").map(|fiber| fiber.state) {
@@ -84,7 +90,7 @@ fn the_time_of_waiting_grows() {
     };
     dump_until(&runtime, "half a tenth of a second to pass", |dump| waited(dump) > Duration::from_millis(50));
     let dump = runtime.dump();
-    assert!(waited(&dump) < PATIENCE, "{dump}");
+    assert!(waited(&dump) <= began.elapsed(), "{dump}");
     waiting.fiber().unpark();
     waiting.join().unwrap();
 }
@@ -95,7 +101,7 @@ fn every_kind_of_wait_has_its_name() {
     let handle = runtime.handle();
     let lock = Arc::new(Mutex::new(()));
     let named = |name: &'static str| FiberBuilder::new().name(name);
-    let sleeper = handle.spawn_with(named("sleeper"), || time::sleep(PATIENCE));
+    let sleeper = handle.spawn_with(named("sleeper"), || time::sleep(Duration::from_secs(3600)));
     let parker = handle.spawn_with(named("parker"), park);
     let held = lock.clone();
     let holder = handle.spawn_with(named("holder"), move || {
@@ -143,10 +149,11 @@ fn a_fiber_can_ask() {
         let children: Vec<_> = (0..10).map(|_| spawn(park)).collect();
         let handle = fiber_runtime::Handle::current();
         let mut dump = handle.dump();
-        wait_for("ten children to park", || {
+        wait_for("ten children to park, and all workers to answer", || {
             dump = handle.dump();
             dump.fibers.iter().filter(|fiber| format!("{}", fiber.state).contains("waits for park")).count()
                 == 10
+                && dump.workers.iter().all(|worker| worker.answer == Answer::Answered)
         });
         for child in children {
             child.fiber().unpark();
@@ -154,7 +161,6 @@ fn a_fiber_can_ask() {
         dump
     });
     assert!(dump.fiber("block_on").is_some(), "{dump}");
-    assert!(dump.workers.iter().all(|worker| worker.answer == Answer::Answered), "{dump}");
 }
 
 #[test]
@@ -224,12 +230,13 @@ fn the_fibers_of_a_stuck_worker_are_shown_too() {
         spins_until(&stopped);
     });
     wait_for("the hog to run", || running.load(Ordering::Relaxed));
-    let dump = runtime.dump();
+    let dump = dump_until(&runtime, "the hog to be in its loop", |dump| {
+        dump.fiber("hog").is_some_and(|hog| functions(hog).contains("spins_until"))
+    });
     stop.store(true, Ordering::Relaxed);
     assert_eq!(dump.workers[0].answer, Answer::Interrupted, "{dump}");
     let hog_dump = dump.fiber("hog").unwrap_or_else(|| panic!("{dump}"));
     assert_eq!(hog_dump.state, FiberState::Running);
-    assert!(functions(hog_dump).contains("spins_until"), "{dump}");
     let parked_dump = dump.fiber("parked").unwrap_or_else(|| panic!("{dump}"));
     assert_eq!(waits_for(parked_dump), "park");
     assert!(functions(parked_dump).contains("park"), "{dump}");

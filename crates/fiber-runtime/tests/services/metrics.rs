@@ -3,7 +3,8 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
-use crate::common::{PATIENCE, runtime, wait_for};
+use crate::common::{PATIENCE, exact, runtime, sleep_of_this_thread, wait_for};
+use fiber_runtime::sim::Sim;
 use fiber_runtime::{Runtime, WorkerMetrics, park, spawn, spawn_local, time, yield_now};
 
 fn first(runtime: &Runtime) -> WorkerMetrics {
@@ -36,18 +37,11 @@ fn parked_and_ready_fibers_are_told_apart() {
     assert_eq!((now.alive, now.ready), (10, 0));
     runtime.block_on(|| {
         let handle = fiber_runtime::Handle::current();
-        let began = Instant::now();
-        let fibers: Vec<_> = (0..5)
-            .map(|_| {
-                spawn_local(move || {
-                    while began.elapsed() < Duration::from_millis(50) {
-                        yield_now();
-                    }
-                })
-            })
-            .collect();
+        // The worker publishes its gauges several times in so many turns of six fibers.
+        const TURNS: usize = 100;
+        let fibers: Vec<_> = (0..5).map(|_| spawn_local(|| (0..TURNS).for_each(|_| yield_now()))).collect();
         let mut most = 0;
-        while began.elapsed() < Duration::from_millis(50) {
+        for _ in 0..TURNS {
             yield_now();
             most = most.max(handle.metrics().workers[0].ready);
         }
@@ -67,37 +61,51 @@ fn parked_and_ready_fibers_are_told_apart() {
 
 #[test]
 fn timers_are_armed_fire_and_are_cancelled() {
-    let runtime = runtime(1);
-    runtime.block_on(|| {
+    let now = Sim::new(1).run(|| {
         let lost = spawn(|| fiber_runtime::park_until(Some(time::now() + PATIENCE)));
-        yield_now();
         for _ in 0..10 {
             time::sleep(Duration::from_micros(100));
         }
         lost.fiber().unpark();
         lost.join().unwrap();
+        // The worker publishes the gauge of pending timers within so many turns.
+        (0..200).for_each(|_| yield_now());
+        fiber_runtime::Handle::current().metrics().workers[0]
     });
-    wait_for("no timer to be pending", || first(&runtime).timers_pending == 0);
-    let now = first(&runtime);
+    assert_eq!(now.timers_pending, 0);
     assert_eq!((now.timers_armed, now.timers, now.timers_cancelled()), (11, 10, 1));
 }
 
 #[test]
 fn a_wake_from_a_thread_is_a_post_and_a_signal() {
+    const CHILD: &str = "FIBER_RUNTIME_METRICS_CHILD";
+    if std::env::var_os(CHILD).is_none() {
+        // Alone in a process: a worker also wakes up to trim the stacks that other tests have used.
+        let test = exact(module_path!(), "a_wake_from_a_thread_is_a_post_and_a_signal");
+        let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+        let output = child.args(["--exact", &test]).env(CHILD, "1").output().unwrap();
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(text.contains("1 passed"), "{text}");
+        return;
+    }
     let runtime = runtime(1);
-    let fiber = runtime.spawn(park);
-    wait_for("it to park", || first(&runtime).parked == 1);
+    let (tell, told) = std::sync::mpsc::channel();
+    let fiber = runtime.spawn(move || {
+        let sleeps = fiber_runtime::Handle::current().metrics().workers[0].sleeps;
+        tell.send((sleeps, sleep_of_this_thread())).unwrap();
+        park();
+    });
+    let (sleeps, until_asleep) = told.recv().unwrap();
+    wait_for("the worker to poll", || first(&runtime).sleeps > sleeps);
+    // The signal of the spawn can end the first poll.
+    until_asleep();
     let before = first(&runtime);
     // A worker that sleeps is woken by a system call, once.
-    wait_for("the worker to sleep and be woken", || {
-        let sleeps = first(&runtime).sleeps;
-        fiber.fiber().unpark();
-        wait_for("the end", || fiber.is_finished());
-        sleeps > 0
-    });
+    fiber.fiber().unpark();
+    fiber.join().unwrap();
     let after = first(&runtime);
     assert_eq!((after.wakes - before.wakes, after.posts - before.posts), (1, 1));
-    assert!(after.signals > before.signals);
+    assert_eq!(after.signals - before.signals, 1);
 }
 
 #[test]

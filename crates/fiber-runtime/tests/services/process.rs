@@ -134,10 +134,12 @@ fn state(pid: u32) -> Option<char> {
 #[test]
 fn a_dropped_child_runs_on_and_is_collected_later() {
     on_fibers(1, || {
-        let child = shell("sleep 0.1").spawn().unwrap();
+        let mut child = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
+        let input = child.stdin.take();
         let pid = child.id().unwrap();
         drop(child);
         assert!(is_alive(pid));
+        drop(input);
         wait_for("the end of the child", || !is_alive(pid));
         // The next start or drop collects it.
         shell("exit 0").status().unwrap();

@@ -102,6 +102,8 @@ fn a_fiber_that_has_not_ended_is_counted_where_it_waits() {
             })
         })
         .collect();
+    // A table reads every stack, and a worker starts few fibers meanwhile.
+    wait_for("all to park", || runtime.metrics().total().parked == 200);
     let mut table = runtime.stack_usage();
     wait_for("all to wait", || {
         // A worker of a busy machine may not answer in time.

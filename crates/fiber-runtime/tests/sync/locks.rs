@@ -206,6 +206,7 @@ fn semaphore_admits_no_more_than_its_permits() {
                 spawn(move || {
                     let _permit = semaphore.acquire();
                     most.fetch_max(inside.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+                    wait_for("four fibers inside", || most.load(Ordering::SeqCst) >= 4);
                     time::sleep(Duration::from_micros(300));
                     inside.fetch_sub(1, Ordering::SeqCst);
                 })

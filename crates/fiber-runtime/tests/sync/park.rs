@@ -74,8 +74,8 @@ fn two_wakes_before_a_park_are_one() {
     for_each_waker(|waker| {
         wake(waker, current());
         wake(waker, current());
-        // The worker becomes idle and empties its inbox, so both wakes have arrived.
-        fiber_runtime::time::sleep(std::time::Duration::from_millis(1));
+        // A fiber from another worker comes after both wakes, through the same inbox.
+        spawn_on(1, || spawn_on(0, || ()).join().unwrap()).join().unwrap();
         park();
         assert_eq!(park_until(Some(in_millis(5))), Wake::TimedOut);
     });

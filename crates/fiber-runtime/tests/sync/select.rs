@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::common::{in_millis, on_fibers, runtime, wait_for};
+use crate::common::{in_millis, on_fibers, runtime, visit_every_worker, wait_for};
 use fiber_runtime::sync::channel::{
     RecvError, SendError, SendTimeoutError, TryRecvError, TrySendError, bounded, unbounded,
 };
 use fiber_runtime::sync::select::{self, Operation, Order, Selectable};
 use fiber_runtime::sync::{Notify, Spin, broadcast, oneshot, watch};
-use fiber_runtime::{select, spawn, spawn_local, time, yield_now};
+use fiber_runtime::{select, spawn, spawn_local, yield_now};
 
 fn panic_instead(of: &str) -> i32 {
     panic!("{of}")
@@ -66,7 +66,8 @@ fn a_waiting_select_is_woken_by_each_kind_of_arm() {
             let acts = spawn(move || {
                 let keep = (values, full, state, radio);
                 let (mut reply, mut end) = (Some(reply), Some(end));
-                time::sleep(Duration::from_millis(1));
+                // `notify_all` wakes only a select that already waits.
+                visit_every_worker();
                 match kind {
                     0 => keep.0.send(5).unwrap(),
                     1 => assert_eq!(keep.1.recv(), Ok(0)),

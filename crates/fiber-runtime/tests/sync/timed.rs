@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::thread;
 
 use crate::common::{in_millis, on_fibers, runtime};
+use fiber_runtime::sim::Sim;
 use fiber_runtime::sync::{Condvar, Mutex, RwLock, Semaphore};
 use fiber_runtime::{spawn_local, time, yield_now};
 
@@ -79,14 +80,14 @@ fn mutex_turn_of_one_whose_deadline_has_passed_is_not_lost() {
 
 #[test]
 fn readers_behind_a_writer_that_gave_up_get_in() {
-    on_fibers(1, || {
+    Sim::new(1).run(|| {
         let lock = Arc::new(RwLock::new(5));
         let reading = lock.read();
         let writer = {
             let lock = Arc::clone(&lock);
             spawn_local(move || lock.write_until(in_millis(20)).is_none())
         };
-        yield_now();
+        time::sleep_until(in_millis(1));
         assert!(lock.try_read().is_none(), "a reader does not overtake the writer");
         assert_eq!(lock.read_until(in_millis(20_000)).map(|value| *value), Some(5));
         assert!(writer.join().unwrap());
@@ -97,14 +98,14 @@ fn readers_behind_a_writer_that_gave_up_get_in() {
 
 #[test]
 fn small_requests_behind_a_large_one_that_gave_up_get_in() {
-    on_fibers(1, || {
+    Sim::new(1).run(|| {
         let semaphore = Arc::new(Semaphore::new(2));
         let held = semaphore.acquire();
         let large = {
             let semaphore = Arc::clone(&semaphore);
             spawn_local(move || semaphore.acquire_many_until(2, in_millis(20)).is_none())
         };
-        yield_now();
+        time::sleep_until(in_millis(1));
         assert!(semaphore.try_acquire_many_owned(1).is_none(), "a small request does not overtake");
         let small = semaphore.acquire_many_owned_until(1, in_millis(20_000));
         assert!(small.is_some());

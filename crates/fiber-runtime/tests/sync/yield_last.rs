@@ -56,10 +56,12 @@ fn it_ends_although_others_are_always_ready() {
             })
             .collect();
         yield_now();
+        let began = Instant::now();
         yield_last();
+        assert!(began.elapsed() >= Duration::from_micros(100), "the others go first for 0.1 ms");
         over.set(true);
         for fiber in busy {
-            assert!(fiber.join().unwrap() > 10, "the others had many turns meanwhile");
+            assert!(fiber.join().unwrap() > 1, "the others had turns meanwhile");
         }
     });
 }

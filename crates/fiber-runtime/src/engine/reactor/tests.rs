@@ -199,9 +199,8 @@ fn closing_wakes_waiters_on_every_worker() {
         while waiting.load(Ordering::SeqCst) < 3 {
             yield_now();
         }
-        // A little later all three are in the kernel; one that is not yet finds the new generation
-        // or the closed number.
-        time::sleep(Duration::from_millis(20));
+        // A worker runs another fiber only when its waiter is parked.
+        (0..3).for_each(|worker| spawn_on(worker, yield_now).join().unwrap());
         closing(fd);
         drop(left);
         for waiter in waiters {

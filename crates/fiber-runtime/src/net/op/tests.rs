@@ -63,7 +63,12 @@ fn receive(fd: RawFd, buffer: &mut [u8], count: &Count) -> Result<usize, Stop> {
 /// Waits until the worker has taken what events there are, with `fd` registered for reading before.
 fn let_events_arrive(fd: RawFd) {
     let _ = wait(fd, Interest::Read, Some(time::now() + Duration::from_millis(1)));
-    time::sleep(Duration::from_millis(5));
+    // A worker that is late for a timer does not poll.
+    let polls = || crate::Handle::current().metrics().total().polls;
+    let before = polls();
+    while polls() == before {
+        time::sleep(Duration::from_millis(5));
+    }
 }
 
 #[test]

@@ -35,18 +35,53 @@ fn a_simulated_fiber_waits_for_a_lock_in_virtual_time() {
     }
 }
 
+/// Whether the thread outside the simulation has released its lock.
+static IS_RELEASED: AtomicBool = AtomicBool::new(false);
+
+/// Runs `body`, and holds its thread up after 10 ms until [`IS_RELEASED`]. A simulation waits 20 ms
+/// for a thread outside, and a busy machine may not run that thread so soon.
+fn in_step_with_the_release<T>(body: impl FnOnce() -> T) -> T {
+    extern "C" fn hold_up(_: i32) {
+        while !IS_RELEASED.load(Ordering::Acquire) {
+            std::hint::spin_loop();
+        }
+    }
+
+    let mut timer = std::ptr::null_mut();
+    // SAFETY: zeroes are valid for both structures, which live through the calls. The handler only
+    // reads an atomic, and no other test has this signal.
+    unsafe {
+        libc::signal(libc::SIGVTALRM, hold_up as *const () as libc::sighandler_t);
+        let mut event: libc::sigevent = std::mem::zeroed();
+        event.sigev_notify = libc::SIGEV_THREAD_ID;
+        event.sigev_signo = libc::SIGVTALRM;
+        event.sigev_notify_thread_id = libc::gettid();
+        assert_eq!(libc::timer_create(libc::CLOCK_MONOTONIC, &raw mut event, &raw mut timer), 0);
+        let mut once: libc::itimerspec = std::mem::zeroed();
+        once.it_value.tv_nsec = 10_000_000;
+        assert_eq!(libc::timer_settime(timer, 0, &raw const once, std::ptr::null_mut()), 0);
+    }
+    let result = body();
+    // SAFETY: the timer was created above.
+    assert_eq!(unsafe { libc::timer_delete(timer) }, 0);
+    result
+}
+
 #[test]
 fn a_simulated_fiber_that_wants_a_lock_of_a_thread_outside_waits_for_it_as_if_nothing_was() {
     let run = |hold: bool| {
-        let lock = Arc::new(Mutex::new(()));
+        // A new address each time: a thread remembers the locks for which it has waited in vain.
+        let lock = &*Box::leak(Box::new(Mutex::new(())));
+        IS_RELEASED.store(false, Ordering::Release);
         let held = Arc::new(Barrier::new(2));
         let outsider = {
-            let (lock, held) = (lock.clone(), held.clone());
+            let held = held.clone();
             thread::spawn(move || {
                 let guard = hold.then(|| lock.lock().unwrap());
                 held.wait();
                 thread::sleep(5 * MILLI);
                 drop(guard);
+                IS_RELEASED.store(true, Ordering::Release);
             })
         };
         held.wait();
@@ -54,9 +89,9 @@ fn a_simulated_fiber_that_wants_a_lock_of_a_thread_outside_waits_for_it_as_if_no
             let order = Arc::new(Mutex::new(Vec::new()));
             let fibers: Vec<_> = (0..10)
                 .map(|at| {
-                    let (lock, order) = (lock.clone(), order.clone());
+                    let order = order.clone();
                     spawn(move || {
-                        drop(lock.lock().unwrap());
+                        drop(in_step_with_the_release(|| lock.lock().unwrap()));
                         time::sleep(at * MILLI / 3);
                         order.lock().unwrap().push(at);
                         (0..5).for_each(|_| yield_now());
