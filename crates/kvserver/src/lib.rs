@@ -14,6 +14,8 @@ mod value;
 
 mod slots;
 
+mod table;
+
 mod keyspace;
 
 mod redis;
@@ -69,6 +71,20 @@ mod per_thread;
 mod runtime;
 
 mod stop;
+
+mod contain;
+
+mod hazards;
+
+mod password;
+
+mod peers;
+
+mod secret;
+
+mod text;
+
+mod throttle;
 
 mod stream;
 

@@ -2,48 +2,28 @@
 //!
 //! | where | result |
 //! |---|---|
-//! | in a command's function, see [`contain`] | The client gets an error. The node goes on. |
+//! | in a command's function, see `contain` | The client gets an error. The node goes on. |
 //! | on any other fiber or thread of the node | The process exits with [`EXIT_STATUS`]. |
 //! | anywhere in a simulation | The simulation fails. |
 //!
 //! The panic hook decides, before anything unwinds. So no `join` or `catch_unwind` can hide a
 //! panic, and no destructor works on broken state. A cancellation unwinds without the hook.
 
-use std::any::Any;
-use std::cell::Cell;
-use std::panic::{self, AssertUnwindSafe, PanicHookInfo};
+use std::panic::{self, PanicHookInfo};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 use std::{process, thread};
 
+use fiber_runtime::FiberBuilder;
 use fiber_runtime::sim::is_simulated;
-use fiber_runtime::{FiberBuilder, fiber_local};
+
+use crate::contain::{is_contained, message};
 
 /// The status of any Rust program whose main thread panics.
 pub(crate) const EXIT_STATUS: i32 = 101;
 
 /// Time limit for logging a panic. Then the process exits without the line.
 const REPORT_TIME: Duration = Duration::from_secs(5);
-
-fiber_local! {
-    /// Not a thread-local, because a long command lets other fibers run.
-    static IS_IN_COMMAND: Cell<bool> = Cell::new(false);
-}
-
-/// Runs a command's function. Returns `None` if it panics; the caller then undoes its changes.
-#[inline]
-pub(crate) fn contain<T>(function: impl FnOnce() -> T) -> Option<T> {
-    IS_IN_COMMAND.with(|is_in_command| {
-        let outer = is_in_command.replace(true);
-        let result = panic::catch_unwind(AssertUnwindSafe(function));
-        is_in_command.set(outer);
-        match result {
-            Ok(value) => Some(value),
-            Err(payload) if message(&*payload).is_some() && !is_simulated() => None,
-            Err(payload) => panic::resume_unwind(payload),
-        }
-    })
-}
 
 /// While this guard exists, a panic of the node ends the process.
 pub(crate) struct ExitOnPanic {
@@ -60,7 +40,7 @@ impl ExitOnPanic {
             if !thread::current().name().is_some_and(is_thread_of_node) {
                 return print(info);
             }
-            if IS_IN_COMMAND.try_with(Cell::get) == Ok(true) && message(info.payload()).is_some() {
+            if is_contained(info.payload()) {
                 tracing::error!(cause = cause(info), "a command panicked");
                 return print(info);
             }
@@ -104,19 +84,8 @@ pub(crate) fn fail_simulation_on_panic() {
     });
 }
 
-/// The text of a panic. A cancellation has none.
-fn message(payload: &(dyn Any + Send)) -> Option<&str> {
-    payload.downcast_ref::<String>().map(String::as_str).or(payload.downcast_ref().copied())
-}
-
 /// The message of a panic, and its place in the source.
 fn cause(info: &PanicHookInfo<'_>) -> String {
     let text = message(info.payload()).unwrap_or("no message");
     info.location().map_or_else(|| text.to_owned(), |location| format!("{text}, at {location}"))
-}
-
-/// A fault on purpose: a command with this word panics when its function has done its work.
-#[cfg(test)]
-pub(crate) fn provoke(word: &[u8]) {
-    assert!(word != b"PANIC!", "provoked by a test");
 }

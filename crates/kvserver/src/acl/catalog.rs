@@ -1,6 +1,6 @@
-//! What the rules of users name: rows of the catalog of commands, and sets of them.
+//! What the rules of users name: rows of the table of commands, and sets of them.
 
-use crate::redis::{self, MAX_ROWS};
+use crate::table::{self, MAX_ROWS};
 
 pub(super) const UNKNOWN: &str = "Unknown command or category name in ACL";
 
@@ -17,9 +17,9 @@ pub(super) enum Named {
 /// # Errors
 /// Redis' text for a name that stands for nothing.
 pub(super) fn find(name: &str) -> Result<Named, &'static str> {
-    let mut rows = redis::rows().iter().filter(|row| !row.has(redis::spec::INTERNAL));
+    let mut rows = table::signatures().iter().filter(|row| !row.has(table::flags::INTERNAL));
     if let Some(category) = name.strip_prefix('@') {
-        redis::spec::category(category).ok_or(UNKNOWN)?;
+        table::flags::category(category).ok_or(UNKNOWN)?;
         return Ok(Named::Rows(rows.filter(|row| row.is_in(category)).map(|row| row.id).collect()));
     }
     let mut parts = name.splitn(2, '|');

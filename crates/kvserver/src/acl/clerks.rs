@@ -165,8 +165,8 @@ impl Rights {
 mod tests {
     use super::*;
     use crate::command::{Choice, Test};
-    use crate::config::Password;
     use crate::keyspace::{RESERVED_DATABASE, USERS};
+    use crate::password::Password;
 
     fn rights(rules: &str) -> Rights {
         let rules: Vec<Vec<u8>> = format!("on >pw {rules}").split(' ').map(Vec::from).collect();

@@ -31,8 +31,8 @@ use fiber_runtime::sync::Spin;
 pub(crate) use user::{Denied, User, hash};
 
 use crate::command::codec::{DecodeError, Reader, put_bytes, put_varint};
-use crate::config::Password;
 use crate::date::unix_time;
+use crate::password::Password;
 
 /// The user of connections that have not logged in.
 pub(crate) const DEFAULT: &[u8] = b"default";

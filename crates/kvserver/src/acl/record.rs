@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::Directory;
 use crate::command::{Call, KvError, Program, Reply, Watched};
-use crate::config::Password;
 use crate::keyspace::{RESERVED_DATABASE, USERS};
+use crate::password::Password;
 
 /// How often a change is tried while others change the users, too.
 const TRIES: usize = 1000;

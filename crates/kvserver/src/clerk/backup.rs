@@ -5,7 +5,7 @@ use fiber_runtime::time;
 
 use super::{Clerk, ClerkError};
 use crate::command::backend::Capacity;
-use crate::keyspace::dump::Extent;
+use crate::wire::Extent;
 use crate::wire::proto::{DumpRequest, KvBackupClient, KvClient, StatusRequest};
 use crate::wire::shards::{self, Listed};
 use crate::wire::{DUMP_TIME, Tagged, is_refusal};

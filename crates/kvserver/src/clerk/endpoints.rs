@@ -18,8 +18,8 @@ use serde::de::DeserializeOwned;
 
 use super::{ClerkError, Credentials, classify, is_refusal};
 use crate::command::{Health, KvError, Program, ReadMode, Refusal, Request, Response};
-use crate::redis::Route;
 use crate::slots::{FIRST_SHARD, Map, ShardId, Slots};
+use crate::table::Route;
 use crate::wire::programs::ProgramAnswer;
 use crate::wire::proto::{KvClient, StatusRequest};
 use crate::wire::requests::{self, Answers, Failure, Options};

@@ -62,8 +62,8 @@ use crate::command::{
     CommandError, Health, KvError, NodeStatus, Outcome, Read, ReadMode, ReadOutcome, Refusal, Request,
     Response, ScanPage, Write,
 };
-use crate::redis::Route;
 use crate::slots::ShardId;
+use crate::table::Route;
 pub use crate::wire::login::Credentials;
 use endpoints::{Attempt, Endpoints};
 use sessions::Sessions;
@@ -150,7 +150,7 @@ impl Clerk {
     }
 
     /// As [`Clerk::new`]; with `tls`, connections are encrypted.
-    /// [`Config::client_tls`](crate::config::Config::client_tls) makes it from a conf file.
+    /// `kvserver::config::Config::client_tls` makes it from a conf file.
     ///
     /// # Errors
     /// None at present.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use fiber_runtime::sync::Spin;
 
 use crate::command::Session;
-use crate::config::secret::random_bytes;
+use crate::secret::random_bytes;
 use crate::slots::ShardId;
 
 /// Sessions that no write uses now.

@@ -28,7 +28,7 @@ use crate::command::write::MAX_VALUE_BYTES;
 use crate::command::{
     Call, Choice, Compare, KvError, Limits, Outcome, Program, Relation, Reply, Test, Write,
 };
-use crate::redis;
+use crate::table;
 use crate::wire::programs::Failure;
 
 /// One operation of a [`Transaction`] or a batch. Each gives a [`Reply`].
@@ -216,7 +216,7 @@ impl Clerk {
         // What no node takes, whatever its settings.
         let most = Limits { value_bytes: MAX_VALUE_BYTES, command_bytes: usize::MAX, ..Limits::default() };
         program.check(&most).map_err(|error| ClerkError::Invalid { message: error.to_string() })?;
-        let reply = if redis::only_reads(&program) {
+        let reply = if table::only_reads(&program) {
             self.ask(&program)?
         } else {
             let Program::Choice(choice) = program else { unreachable!("it was made here") };

@@ -12,8 +12,8 @@ use fiber_runtime::sync::Spin;
 use super::endpoints::Attempt;
 use super::{Attempts, Clerk, ClerkError, unexpected};
 use crate::command::{Command, CommandError, KvError, Outcome, Request, Response, Session, Write};
-use crate::redis::{CROSS_SLOT, Route};
 use crate::slots::{Elsewhere, FIRST_SHARD, ShardId, slot};
+use crate::table::{CROSS_SLOT, Route};
 
 /// Most slots whose keys one [`Write::Delete`] removes at a time.
 const PARALLEL_SLOTS: usize = 32;

@@ -40,6 +40,8 @@ pub(crate) mod events;
 
 pub(crate) mod random;
 
+pub(crate) mod reserved;
+
 pub(crate) mod stop;
 
 pub(crate) mod cursor;

@@ -8,18 +8,16 @@
 
 pub(crate) mod endpoint;
 
-pub(crate) mod file;
+mod file;
 
 mod mistakes;
 
 mod nodes;
 
-mod password;
+mod credentials;
 
 #[doc(hidden)]
 pub mod redis;
-
-pub(crate) mod secret;
 
 pub mod settings;
 
@@ -44,11 +42,12 @@ use std::path::{Path, PathBuf};
 use fiber_rpc::tls::Plaintext;
 
 use crate::logging;
+use crate::text;
 
+pub use crate::password::Password;
+pub use crate::secret::ClusterSecret;
 pub(crate) use nodes::is_place;
 pub use nodes::{Advertised, MAX_NODE_ID, NodeAddresses, look_up};
-pub use password::Password;
-pub use secret::ClusterSecret;
 pub use settings::{
     LaterSettings, LeaseUse, LogFormat, Settings, SyncMode, local_cluster, node_lines, reference,
     reference_for,
@@ -347,7 +346,7 @@ impl Config {
 fn read_file(path: &Path) -> Result<String, ConfigError> {
     let bytes =
         std::fs::read(path).map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
-    Ok(file::decode(&bytes).into_owned())
+    Ok(text::decode(&bytes).into_owned())
 }
 
 /// What a value means that was written in a file, a variable or a flag.

@@ -10,8 +10,6 @@ use fiber_rpc::tls::Plaintext;
 
 use super::endpoint::Endpoint;
 use super::nodes::Advertised;
-use super::password::Password;
-use super::secret::{self, ClusterSecret};
 use super::share::Share;
 use super::shown::Shown as _;
 use super::tls::TlsClients;
@@ -20,6 +18,9 @@ use crate::command::Limits;
 use crate::command::program::MAX_COMMAND_KEYS;
 use crate::command::write::MAX_KEY_BYTES;
 use crate::logging;
+use crate::password::Password;
+use crate::secret::{self, ClusterSecret};
+use crate::text::is_none;
 
 /// When the log is synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -356,11 +357,6 @@ fn path(text: &str) -> Result<PathBuf, String> {
     let home = std::env::home_dir().filter(|home| home.is_absolute());
     let home = home.ok_or_else(|| format!("{text}: this process has no home directory"))?;
     Ok(home.join(rest.trim_start_matches('/')))
-}
-
-/// Whether a value says that there is none. A file with such a name is written `./none`.
-pub(super) fn is_none(text: &str) -> bool {
-    ["", "none", "null", "off", "no", "false", "disabled"].iter().any(|word| word.eq_ignore_ascii_case(text))
 }
 
 /// As [`path`], or none.

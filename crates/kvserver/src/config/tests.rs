@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::settings::{KEYS, Key};
 use super::*;
+use crate::text;
 
 const NODES: &str = "node0ip=127.0.0.1\nnode0port=1000\n";
 
@@ -413,7 +414,7 @@ fn files_are_read_as_editors_save_them() {
         ("Windows", text.replace('\n', "\r\n").into_bytes()),
         ("old Mac", text.replace('\n', "\r").into_bytes()),
     ] {
-        let config = parse(&file::decode(&bytes)).unwrap_or_else(|error| panic!("{name}: {error}"));
+        let config = parse(&text::decode(&bytes)).unwrap_or_else(|error| panic!("{name}: {error}"));
         assert_eq!((config.nodes.len(), &*config.settings.cluster), (1, "größe"), "{name}");
     }
 }
@@ -422,10 +423,10 @@ fn files_are_read_as_editors_save_them() {
 fn other_encodings_are_read_in_comments_and_refused_in_values() {
     // "größe" in Latin-1, "大小" in GBK.
     let comments = [b"# gr\xf6\xdfe\n", NODES.as_bytes(), b"tick_ms=20 # \xb4\xf3\xd0\xa1\n"].concat();
-    let config = parse(&file::decode(&comments)).unwrap();
+    let config = parse(&text::decode(&comments)).unwrap();
     assert_eq!(config.settings.tick_ms, Duration::from_millis(20));
     let value = [NODES.as_bytes(), b"cluster=gr\xf6\xdfe\n"].concat();
-    assert_error(&file::decode(&value), "t.conf:3: cluster: is not UTF-8 text; save the file as UTF-8");
+    assert_error(&text::decode(&value), "t.conf:3: cluster: is not UTF-8 text; save the file as UTF-8");
 }
 
 #[test]

@@ -11,12 +11,13 @@ use super::load::{Expiry, Loaded, Preflight, Size};
 use super::progress::Progress;
 use crate::clerk::{BlockingClerk, Clerk, ClerkError, DumpError};
 use crate::command::Limits;
-use crate::keyspace::dump::{Extent, lacked_slots};
+use crate::keyspace::dump::lacked_slots;
 use crate::keyspace::reserved::{self, FUNCTION, LIBRARY};
 use crate::keyspace::{Totals, USERS, is_hidden};
 use crate::resp::decode::{self, Arguments, Batch, Decoder};
 use crate::slots::{Slots, slot};
 use crate::value::{self, Collection, Kind, Value};
+use crate::wire::Extent;
 
 /// Bytes that are read from the file at a time.
 const READ_BYTES: usize = 1 << 20;

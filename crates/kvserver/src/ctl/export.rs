@@ -7,8 +7,8 @@ use std::path::Path;
 use super::backup::{Record, Records, receive};
 use super::files;
 use crate::clerk::{BlockingClerk, Clerk, DumpError};
-use crate::keyspace::dump::Extent;
 use crate::rdb::Writer;
+use crate::wire::Extent;
 
 /// Writes all keys and functions to a new file, and returns how many keys there are. Users are no
 /// part of such files.

@@ -43,8 +43,8 @@ use std::time::Duration;
 use crate::acl::record;
 use crate::clerk::{BlockingClerk, Clerk, ClerkConfig, ClerkError, Lifetime, Watch};
 use crate::command::{KvError, Limits, Program, Reply};
-use crate::keyspace::dump::Extent;
 use crate::slots::Slots;
+use crate::wire::Extent;
 use bytes::Bytes;
 use clap::CommandFactory as _;
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::clerk::{Operation, Transaction};
 use crate::command::{Relation, Test};
-use crate::config::file::from_utf16;
+use crate::text::from_utf16;
 
 /// Help for the operations.
 pub(super) const OPERATIONS: &str = "Operations, one a line:\n  \

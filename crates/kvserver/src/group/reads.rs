@@ -18,8 +18,8 @@ use crate::budget::{Budget, Part, SMALL_BYTES, Scratch};
 use crate::command::backend::answer_bytes;
 use crate::command::stop::{OVER_BUDGET, Stop};
 use crate::command::{KvError, Program, Read, ReadOutcome, Refusal, Request, Response};
+use crate::contain::contain;
 use crate::keyspace::{Draft, View};
-use crate::panics::contain;
 use crate::redis::WRONG_TYPE;
 
 impl Group {

@@ -16,10 +16,11 @@ use crate::command::since::RESERVED_SINCE;
 use crate::command::stop::Stop;
 use crate::command::{KvError, Program, Refusal, Reply};
 use crate::config::Password;
+use crate::hazards::Hazards;
 use crate::keyspace::{Draft, RESERVED_DATABASE, USERS};
 use crate::redis::monitor::Monitors;
 use crate::redis::session::{FindPermit, Listener, Session, Surroundings};
-use crate::redis::{self, Hazards, Reach, Route};
+use crate::redis::{self, Reach, Route};
 use crate::script::{self, Patience};
 
 /// Batches whose scripts only read, at a time. Others wait.

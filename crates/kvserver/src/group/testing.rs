@@ -91,7 +91,8 @@ impl Network {
             election_timeout,
             write_time: Duration::MAX,
         };
-        let scripts = Scripts::new(Arc::default(), Arc::new(crate::redis::Hazards::new(&Default::default())));
+        let scripts =
+            Scripts::new(Arc::default(), Arc::new(crate::hazards::Hazards::new(&Default::default())));
         let group = Group::start(group, Machine { id, started, ahead_ms }, scripts);
         let disk = Arc::clone(&self.machines.lock().unwrap()[id.0 as usize].0);
         let prepared = Replica::prepare(origin, config, KvMachine::behind(group.store.clone()), disk);

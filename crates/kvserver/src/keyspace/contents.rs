@@ -164,7 +164,7 @@ pub(crate) struct Contents {
     pub(crate) census: Census,
     pub(crate) hashes: Hashes,
     /// Tests make the state differ: the next entry is not applied.
-    #[cfg(test)]
+    #[cfg(feature = "sim")]
     pub(crate) skips_entry: std::sync::atomic::AtomicBool,
     /// [`Summary::next_deadline`], for a quick look.
     next_deadline: AtomicU64,
@@ -198,7 +198,7 @@ impl Contents {
             arrivals: Arrivals::default(),
             census: Census::default(),
             hashes: Hashes::default(),
-            #[cfg(test)]
+            #[cfg(feature = "sim")]
             skips_entry: Default::default(),
             next_deadline: AtomicU64::new(u64::MAX),
             memory_bytes: AtomicU64::new(0),
@@ -352,7 +352,7 @@ impl Store {
         self.view().contents.hashes.newest()
     }
 
-    #[cfg(test)]
+    #[cfg(feature = "sim")]
     pub(crate) fn skip_next_entry(&self) {
         self.view().contents.skips_entry.store(true, Ordering::Relaxed);
     }

@@ -13,8 +13,7 @@
 //! version 1, and Redis takes it, too.
 
 use std::collections::VecDeque;
-use std::fs::File;
-use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::io::{self, Read, Seek, SeekFrom};
 
 use bytes::Bytes;
 
@@ -38,14 +37,6 @@ const TITLE: &str = "kvserver backup ";
 
 /// How the text of the first command of a partial backup begins.
 const LACKS: &str = "kvserver backup lacks slots ";
-
-/// Which slots a backup of shards must have.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Extent {
-    Whole,
-    /// Those that are served.
-    Partial,
-}
 
 /// Returns the slots that a backup lacks, if that is what the text of an `ECHO` says.
 pub(crate) fn lacked_slots(text: &[u8]) -> Option<Slots> {
@@ -113,8 +104,8 @@ impl Totals {
     ///
     /// # Errors
     /// The file cannot be read.
-    pub(crate) fn of_file(mut file: &File) -> io::Result<Option<Totals>> {
-        let length = file.metadata()?.len();
+    pub(crate) fn of_file(mut file: impl Read + Seek) -> io::Result<Option<Totals>> {
+        let length = file.seek(SeekFrom::End(0))?;
         let mut end = Vec::new();
         file.seek(SeekFrom::Start(length.saturating_sub(LAST_COMMAND)))?;
         file.read_to_end(&mut end)?;
@@ -138,7 +129,7 @@ impl Totals {
     ///
     /// # Errors
     /// The file cannot be read, or is no complete backup.
-    pub(crate) fn verify(file: &File) -> io::Result<Totals> {
+    pub(crate) fn verify(file: impl Read + Seek) -> io::Result<Totals> {
         Totals::of_file(file)?.ok_or_else(|| io::Error::other("the file does not contain what was written"))
     }
 }

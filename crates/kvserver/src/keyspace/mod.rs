@@ -41,8 +41,6 @@ pub(crate) mod draft;
 
 mod pending;
 
-pub(crate) mod reserved;
-
 pub(crate) mod removals;
 
 pub(crate) mod departed;
@@ -74,6 +72,7 @@ pub use contents::{Pin, Store, Summary, View};
 pub(crate) use draft::{Bounds, Draft};
 pub(crate) use dump::{Dump, Totals};
 pub(crate) use pending::Pending;
-pub(crate) use reserved::{RESERVED, RESERVED_DATABASE, USERS, is_hidden};
 pub use sessions::{MAX_SESSION_BYTES, MAX_SESSIONS};
 pub(crate) use usage::Usage;
+
+pub(crate) use crate::command::reserved::{self, RESERVED_DATABASE, USERS, is_hidden};

@@ -17,8 +17,6 @@ mod file;
 
 mod filter;
 
-mod throttle;
-
 #[cfg(test)]
 mod tests;
 
@@ -34,7 +32,6 @@ use tracing_subscriber::{EnvFilter, reload};
 pub(crate) use escape::{escaped, is_control};
 use file::LogFile;
 pub(crate) use filter::filter;
-pub(crate) use throttle::Throttle;
 pub(crate) use writer::write_error;
 pub use writer::{Guard, LineQueue, dropped_lines};
 

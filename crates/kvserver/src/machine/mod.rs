@@ -225,7 +225,7 @@ impl KvMachine {
             self.contents.hashes.note(index - 1, self.state_hash());
         }
         self.index = index;
-        #[cfg(test)]
+        #[cfg(feature = "sim")]
         if self.contents.skips_entry.swap(false, Ordering::Relaxed) {
             return Outcome::Done { revision: index };
         }

@@ -34,8 +34,9 @@ use crate::command::{BackupStatus, NodeStatus, Role};
 use crate::date::unix_time;
 use crate::durable::{self, NewFile};
 use crate::keyspace::Totals;
-use crate::keyspace::dump::{Extent, Parts};
+use crate::keyspace::dump::Parts;
 use crate::slots::FIRST_SHARD;
+use crate::wire::Extent;
 
 /// Pauses between two looks at the members.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);

@@ -134,11 +134,12 @@ use crate::command::{
 };
 use crate::config::{Config, NodeTls};
 use crate::group::{Group, Scripts};
+use crate::hazards::Hazards;
 use crate::keyspace::RESERVED_DATABASE;
 use crate::machine::KvMachine;
 use crate::members::Roster;
 use crate::metrics::{Counter, Registry};
-use crate::redis::Hazards;
+use crate::peers::ticks::{Reading, TickClock};
 use crate::redis::monitor::Monitors;
 use crate::service::{ExecuteOptions, Forwarding};
 use crate::shards::{KnownScripts, Port};
@@ -146,7 +147,6 @@ use crate::slots::FIRST_SHARD;
 use crate::traces::Traces;
 use crate::wire::programs::ProgramAnswer;
 use crate::wire::requests::Answer;
-use crate::wire::ticks::{Reading, TickClock};
 use surroundings::Surroundings;
 
 /// The size of a frame without the answers, at most.

@@ -20,12 +20,14 @@ use crate::command::{
     Choice, CommandError, KvError, Limits, NodeStatus, Origin, Program, Refusal, Request, Write,
 };
 use crate::group::{Answer, Operation};
+use crate::hazards::Hazards;
 use crate::keyspace::receipts::Ticket;
+use crate::peers::forward::{Writing, forward};
 use crate::redis::blocking::{GIVE_BACK, PRESENCE};
-use crate::redis::{self, Hazard, Hazards, Needs};
+use crate::redis::{self, Hazard, Needs};
 use crate::service::ExecuteOptions;
 use crate::wire::Tagged;
-use crate::wire::programs::{self, Failure, Writing};
+use crate::wire::programs::{Failure, ORIGIN};
 use crate::wire::proto::{KvClient, StatusRequest};
 use crate::wire::requests::{self, Options};
 
@@ -79,7 +81,7 @@ pub(crate) trait Routed: Operation {
         batch
     }
 
-    /// Has another node execute the first of them. See [`programs::forward`] for the number.
+    /// Has another node execute the first of them. See [`forward`] for the number.
     fn send<C: Caller + Clone>(
         caller: &C,
         batch: &[Self],
@@ -127,7 +129,7 @@ impl Routed for Request {
         origin: Origin,
         _: Option<&Writing<'_, Answer<Request>>>,
     ) -> Result<(Vec<Answer<Request>>, u64), Failure> {
-        match requests::execute(&Tagged::on(caller.clone(), programs::ORIGIN, Some(origin)), batch, options) {
+        match requests::execute(&Tagged::on(caller.clone(), ORIGIN, Some(origin)), batch, options) {
             Ok(answers) => Ok((answers.answers, 0)),
             Err(requests::Failure::BadReply(reason)) => Err(Failure::Unknown(reason)),
             Err(requests::Failure::Call(CallError::Remote(status)))
@@ -171,7 +173,7 @@ impl Routed for Program {
         origin: Origin,
         writing: Option<&Writing<'_, Answer<Program>>>,
     ) -> Result<(Vec<Answer<Program>>, u64), Failure> {
-        programs::forward(caller, batch, options, budget, origin, writing)
+        forward(caller, batch, options, budget, origin, writing)
     }
 }
 

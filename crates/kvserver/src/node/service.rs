@@ -17,15 +17,16 @@ use crate::command::{KeyPage, KvError, Program, Refusal, Request};
 use crate::config::ClusterSecret;
 use crate::group::{Answer, Group};
 use crate::keyspace::Pin;
-use crate::keyspace::dump::{Extent, Parts};
+use crate::keyspace::dump::Parts;
 use crate::metrics::{Counter, Histogram, Registry};
+use crate::peers::ticks::TickClock;
 use crate::redis::{CROSS_SLOT, Route};
 use crate::service::{ExecuteOptions, Forwarding, Host, KvService};
 use crate::shards::Port;
 use crate::slots::{Elsewhere, Ownership, ShardId};
 use crate::traces::Traces;
+use crate::wire::Extent;
 use crate::wire::proto::{self, ChangeMemberRequest, MemberEntry, TransferRequest};
-use crate::wire::ticks::TickClock;
 
 impl KvService {
     /// The service of `node`, to be given to a server.

@@ -4,13 +4,13 @@ use bytes::Bytes;
 
 use super::spec::*;
 use super::strings::{patch, window};
-use super::{AsWords, Draft, Options, Reply, Result, SYNTAX, Words, long_string, number};
+use super::{Draft, Options, Reply, Result, SYNTAX, Words, long_string, number};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     family("bitmap", "bitmap", 2, [
         write("bitfield key [GET encoding offset|OVERFLOW (WRAP|SAT|FAIL)|SET encoding offset value|INCRBY encoding offset increment]...", bitfield)
-            .key(1, RW | ACCESS | UPDATE).narrowed(bitfield_uses).flags(DENYOOM)
+            .key(1, RW | ACCESS | UPDATE).narrowed(Narrowing::Bitfield).flags(DENYOOM)
             .doc("Reads and changes integers of any width in a string."),
         read("bitfield_ro key [GET encoding offset]...", bitfield_ro).key(1, RO | ACCESS).flags(FAST)
             .doc("Reads integers of any width in a string."),
@@ -112,12 +112,6 @@ impl Field {
         };
         Some(number as i64)
     }
-}
-
-/// A `BITFIELD` that only has `GET`s needs no right to write.
-fn bitfield_uses(words: &dyn AsWords) -> Option<u8> {
-    let reads = |place| words.word(place).eq_ignore_ascii_case(b"get") && place + 2 < words.count();
-    (2..words.count()).step_by(3).all(reads).then_some(RO | ACCESS)
 }
 
 fn parse(words: Words<'_>) -> Result<Vec<(Field, Action, Overflow)>> {

@@ -9,15 +9,15 @@ use super::collections::{metered, replies, sorted, store};
 use super::number::{NOT_A_FLOAT, parse_double};
 use super::sorted_sets::{Addition, set};
 use super::spec::*;
-use super::{AsWords, Draft, Options, Reply, Result, SYNTAX, Words, count};
+use super::{Draft, Options, Reply, Result, SYNTAX, Words, count};
 use crate::command::since::TYPES_SINCE;
 use crate::value::{Collection, Kind, record};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     let gets = |line, run| read(line, run).key(1, RO | ACCESS);
-    let stores = |line, run, from, find: fn(&dyn AsWords) -> Range<usize>| write(line, run).key(1, RO | ACCESS).flags(DENYOOM)
-        .found_keys(("STORE", from), find, OW | UPDATE).found_keys(("STOREDIST", from), |_| 0..0, OW | UPDATE);
+    let stores = |line, run, from| write(line, run).key(1, RO | ACCESS).flags(DENYOOM)
+        .found_keys(("STORE", from), KeySearch::GeoDestination(from), OW | UPDATE).found_keys(("STOREDIST", from), KeySearch::Nothing, OW | UPDATE);
     family("geo", "geo", TYPES_SINCE, [
         write("geoadd key [NX|XX] [CH] (longitude latitude member)...", add).key(1, RW | UPDATE).flags(DENYOOM).doc("Adds or moves places."),
         gets("geopos key [member...]", |draft, words| describe(draft, words, Reply::NullArray, Point::reply)).doc("Returns the coordinates of places."),
@@ -27,9 +27,9 @@ pub(super) fn rows() -> Vec<Spec> {
             .arity(-7).doc("Returns the places in a circle or a box."),
         write("geosearchstore destination source (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius unit|BYBOX width height unit) [ASC|DESC] [COUNT count [ANY]] [STOREDIST]", |draft, words| keep(draft, words, Form::SearchStore))
             .arity(-8).key(1, OW | UPDATE).key(2, RO | ACCESS).flags(DENYOOM).doc("Stores the result of GEOSEARCH."),
-        stores("georadius key longitude latitude radius unit [option...]", |draft, words| keep(draft, words, Form::Point), 6, |words| destination(words, 6))
+        stores("georadius key longitude latitude radius unit [option...]", |draft, words| keep(draft, words, Form::Point), 6)
             .doc("As GEOSEARCH around a point, with STORE and STOREDIST."),
-        stores("georadiusbymember key member radius unit [option...]", |draft, words| keep(draft, words, Form::Member), 5, |words| destination(words, 5))
+        stores("georadiusbymember key member radius unit [option...]", |draft, words| keep(draft, words, Form::Member), 5)
             .doc("As GEOSEARCH around a place, with STORE and STOREDIST."),
         gets("georadius_ro key longitude latitude radius unit [option...]", |draft, words| show(draft, words, Form::Point))
             .doc("As GEOSEARCH around a point."),
@@ -44,19 +44,6 @@ const BITS: u32 = 26;
 /// The limit of the Web Mercator projection, and the radius of the earth in metres, as in Redis.
 const MAX_LATITUDE: f64 = 85.051_128_78;
 const EARTH: f64 = 6_372_797.560_856;
-
-/// The place of the key after the last `STORE` or `STOREDIST`.
-fn destination(words: &dyn AsWords, mut place: usize) -> Range<usize> {
-    let mut found = 0..0;
-    while place + 1 < words.count() {
-        if [&b"store"[..], b"storedist"].iter().any(|name| words.word(place).eq_ignore_ascii_case(name)) {
-            place += 1;
-            found = place..place + 1;
-        }
-        place += 1;
-    }
-    found
-}
 
 #[derive(Clone, Copy, Default)]
 struct Point {

@@ -1,17 +1,11 @@
-//! `Hazards`: counts the requests that shards refuse or execute differently. A cluster without
-//! shards counts them, too, so its operator can check before `kvctl shard enable`.
+//! `Hazard`: what shards refuse or execute differently.
 //!
-//! The counts follow from [`Route`] and from the checks of the commands, which also decide.
-
-use std::collections::BTreeMap;
-use std::sync::Arc;
+//! It follows from [`Route`] and from the checks of the commands, which also decide.
 
 use bytes::Bytes;
-use fiber_runtime::sync::Spin;
 
 use super::{Route, Spec, find, name_of_program, sort};
 use crate::command::Program;
-use crate::metrics::{Counter, Registry};
 use crate::slots::slot;
 
 /// What shards do to a request.
@@ -27,7 +21,7 @@ pub(crate) enum Hazard {
 
 impl Hazard {
     /// The value of the label `effect`, and the same for people.
-    fn texts(self) -> (&'static str, &'static str) {
+    pub(crate) fn texts(self) -> (&'static str, &'static str) {
         match self {
             Hazard::Refused => ("refused", "shards refuse it"),
             Hazard::UndeclaredKey => (
@@ -42,7 +36,7 @@ impl Hazard {
     }
 
     /// That of a program as its client has sent it. See [`Route::of`] for `is_whole`.
-    fn of_program(program: &Program, is_whole: bool) -> Option<Hazard> {
+    pub(crate) fn of_program(program: &Program, is_whole: bool) -> Option<Hazard> {
         if program.calls().iter().any(|call| is_refused_in_shard(&call.words)) {
             return Some(Hazard::Refused);
         }
@@ -112,66 +106,4 @@ fn slot_of_pattern(pattern: &[u8]) -> Option<u16> {
     let prefix = pattern.split(|byte| b"*?[\\".contains(byte)).next()?;
     let tag_end = prefix.iter().skip_while(|byte| **byte != b'{').position(|byte| *byte == b'}')?;
     (tag_end > 1).then(|| slot(prefix))
-}
-
-/// The counters of one node.
-pub(crate) struct Hazards {
-    registry: Registry,
-    /// All but [`Hazard::NotAtomic`].
-    breaking: Arc<Counter>,
-    /// The names are those of rows, so they are few.
-    by_command: Spin<BTreeMap<(Hazard, &'static str), Arc<Counter>>>,
-}
-
-impl Hazards {
-    pub(crate) fn new(registry: &Registry) -> Hazards {
-        let help = "Commands, transactions and scripts that fail or miss keys with shards, or would do so.";
-        let breaking = registry.counter("kv_cross_slot_commands_total", help, &[]);
-        let hazards = Hazards { registry: registry.clone(), breaking, by_command: Spin::default() };
-        // A metric without a series would look like an older release.
-        hazards.counter("mset", Hazard::NotAtomic);
-        hazards
-    }
-
-    fn counter(&self, command: &'static str, hazard: Hazard) -> Arc<Counter> {
-        self.by_command.lock(|all| all.get(&(hazard, command)).cloned()).unwrap_or_else(|| {
-            let help = "Requests over several slots, by what shards do to them or would do.";
-            let labels = [("command", command), ("effect", hazard.texts().0)];
-            let counter = self.registry.counter("kv_multi_slot_requests_total", help, &labels);
-            self.by_command.lock(|all| all.insert((hazard, command), Arc::clone(&counter)));
-            counter
-        })
-    }
-
-    pub(crate) fn count(&self, command: &'static str, hazard: Hazard) {
-        self.counter(command, hazard).increment();
-        if hazard != Hazard::NotAtomic {
-            self.breaking.increment();
-        }
-    }
-
-    /// Counts a program of a client, if it has a hazard. See [`Route::of`] for `is_whole`.
-    pub(crate) fn note_program(&self, program: &Program, is_whole: bool) {
-        if let Some(hazard) = Hazard::of_program(program, is_whole) {
-            self.count(name_of_program(program), hazard);
-        }
-    }
-
-    /// Counts what the scripts of a program have done. Their client may get no error, so a shard
-    /// logs the first case of each kind.
-    pub(crate) fn note_scripts(&self, program: &Program, hazard: Hazard, is_shard: bool) {
-        let command = name_of_program(program);
-        if is_shard && self.counter(command, hazard).get() == 0 {
-            tracing::warn!(command, "{}: give its keys one hash tag", hazard.texts().1);
-        }
-        self.count(command, hazard);
-    }
-
-    /// What was counted, in words, and how often.
-    pub(crate) fn summary(&self) -> Vec<(String, u64)> {
-        let all = self.by_command.lock(|all| all.clone());
-        let lines =
-            all.iter().map(|((hazard, command), it)| (format!("{command}: {}", hazard.texts().1), it.get()));
-        lines.filter(|(_, count)| *count > 0).collect()
-    }
 }

@@ -1,9 +1,9 @@
 //! `COMMAND`: describes the rows to clients.
 
-use super::key_specs::{KeySpec, Places, use_names};
 use super::spec::*;
 use super::{MAX_ROWS, Reply, Result, SYNTAX, Words, commands, count, find, syntax, tips};
 use crate::command::glob;
+use crate::table::keys::{KeySpec, Places, use_names};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {

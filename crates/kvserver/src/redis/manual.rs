@@ -1,8 +1,9 @@
-//! `docs/redis-commands.md`, made from the rows of the commands.
+//! `docs/redis-commands.md` and the table of signatures, made from the rows of the commands.
 
 use std::fmt::Write as _;
 
-use super::{Spec, commands};
+use super::{Spec, commands, rows};
+use crate::table::Signature;
 
 /// What stands before the tables.
 const INTRODUCTION: &str = "\
@@ -55,17 +56,47 @@ fn row(text: &mut String, spec: &Spec) {
     writeln!(text, "| `{usage}` | {} | {} |", spec.summary, spec.difference).expect(WRITES);
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// What stands before the signatures.
+const TABLE_HEAD: &str = "\
+//! Made from the rows of the commands. Run: MOON_WRITE_DOCS=1 cargo test -p kvserver --lib manual
 
-    #[test]
-    fn the_manual_is_that_of_the_table() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/redis-commands.md");
-        if std::env::var_os("MOON_WRITE_DOCS").is_some() {
-            std::fs::write(path, manual()).unwrap();
-        }
-        let written = std::fs::read_to_string(path).unwrap_or_default();
-        assert!(written == manual(), "run: MOON_WRITE_DOCS=1 cargo test -p kvserver --lib manual");
+use super::Signature;
+use super::keys::{KeySearch::*, KeySpec, Narrowing::*, Places::*};
+use crate::command::events::Topic::*;
+
+pub(super) static SIGNATURES: &[Signature] = &[
+";
+
+/// A line of the table. It has no IDs, so a new command changes no other line.
+fn table_line(row: &Spec) -> String {
+    let Signature { name, arity, flags, categories, since, key_specs, channels, inner, .. } = row.signature;
+    let mut fields = format!(
+        "name: {name:?}, arity: {arity}, flags: {flags:#x}, categories: {categories:#x}, since: {since}"
+    );
+    fields.extend(row.can_write.then_some(", can_write: true"));
+    fields.extend((!key_specs.is_empty()).then(|| format!(", key_specs: &{key_specs:?}")));
+    fields.extend(channels.map(|_| format!(", channels: {channels:?}")));
+    fields.extend(inner.map(|_| format!(", inner: {inner:?}")));
+    format!("    Signature {{ {fields}, ..Signature::EMPTY }},\n")
+}
+
+#[track_caller]
+fn assert_written(path: &str, text: &str) {
+    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
+    if std::env::var_os("MOON_WRITE_DOCS").is_some() {
+        std::fs::write(&path, text).unwrap();
     }
+    let written = std::fs::read_to_string(path).unwrap_or_default();
+    assert!(written == text, "run: MOON_WRITE_DOCS=1 cargo test -p kvserver --lib manual");
+}
+
+#[test]
+fn the_manual_is_that_of_the_rows() {
+    assert_written("../../docs/redis-commands.md", &manual());
+}
+
+#[test]
+fn the_table_is_that_of_the_rows() {
+    let lines: String = rows().iter().map(table_line).collect();
+    assert_written("src/table/generated/mod.rs", &format!("{TABLE_HEAD}{lines}];\n"));
 }

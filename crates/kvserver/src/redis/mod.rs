@@ -18,12 +18,10 @@ mod catalog;
 mod collections;
 pub(crate) mod give_back;
 mod hazards;
-mod key_specs;
 #[cfg(test)]
 mod manual;
 pub(crate) mod monitor;
 mod programs;
-mod routes;
 pub(crate) mod session;
 mod syntax;
 mod tips;
@@ -66,18 +64,18 @@ use crate::command::effect::Effect;
 use crate::command::program::Reply;
 use crate::command::since::EFFECTS_SINCE;
 use crate::command::stop::Stop;
+use crate::contain::contain;
 use crate::keyspace::contents::Item;
 use crate::keyspace::{Draft, is_hidden};
-use crate::panics::contain;
+pub(crate) use crate::table::{AsWords, CROSS_SLOT, MAX_ROWS, Needs, Route, needs, only_reads, runs_scripts};
 use crate::value::Value;
-pub(crate) use catalog::{MAX_ROWS, command, commands, find, rows};
+pub(crate) use catalog::{command, commands, find, rows};
 pub(crate) use connection::{Client, Local};
 pub(crate) use evaluated::keep_scripts;
 pub(crate) use functions::NOT_FOUND as NO_LIBRARY;
-pub(crate) use hazards::{Hazard, Hazards, Reach};
+pub(crate) use hazards::{Hazard, Reach};
 pub(crate) use number::parse_integer;
-pub(crate) use programs::{Needs, choose, name_of, name_of_program, needs, only_reads, run, runs_scripts};
-pub(crate) use routes::{CROSS_SLOT, Route};
+pub(crate) use programs::{choose, name_of, name_of_program, run};
 pub(crate) use server::{Acl, Cluster, Config, Latency, Sentinel, Slowlog};
 pub(crate) use shards::is_between_shards;
 pub(crate) use sort::first_pattern;
@@ -181,8 +179,8 @@ impl Spec {
             Run::Watch => transactions::watch(draft, Words(words)),
             Run::Local(_) | Run::Exec | Run::Nothing => unreachable!("{} has no function", self.name),
         };
-        #[cfg(test)]
-        words.iter().for_each(|word| crate::panics::provoke(word));
+        #[cfg(feature = "sim")]
+        crate::contain::provoke(words);
         result
     }
 
@@ -211,35 +209,6 @@ pub(crate) fn too_many_arguments(words: &impl AsWords) -> Failure {
     let command = command.to_ascii_uppercase();
     format!("ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try {command} HELP.")
         .into()
-}
-
-/// The words of a request, wherever they are stored.
-pub(crate) trait AsWords {
-    fn count(&self) -> usize;
-    fn word(&self, index: usize) -> &[u8];
-}
-
-impl AsWords for &[Bytes] {
-    fn count(&self) -> usize {
-        self.len()
-    }
-
-    fn word(&self, index: usize) -> &[u8] {
-        &self[index]
-    }
-}
-
-/// The words of a request from a place on.
-pub(crate) struct Behind<'a>(&'a dyn AsWords, pub(crate) usize);
-
-impl AsWords for Behind<'_> {
-    fn count(&self) -> usize {
-        self.0.count() - self.1
-    }
-
-    fn word(&self, index: usize) -> &[u8] {
-        self.0.word(self.1 + index)
-    }
 }
 
 /// The words of a command, as its function gets them. The arity was checked before.

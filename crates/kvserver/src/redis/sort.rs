@@ -1,7 +1,5 @@
 //! `SORT`: the elements of a list, set or sorted set, in the order of themselves or of other keys.
 
-use std::ops::Range;
-
 use bytes::Bytes;
 
 use super::collections::{change, metered, replies, sorted, store};
@@ -12,49 +10,31 @@ use crate::command::since::TYPES_SINCE;
 use crate::keyspace::draft::CHANGE_WORK;
 use crate::keyspace::is_hidden;
 use crate::slots::slot;
+use crate::table::keys::sort_values;
 use crate::value::record::{ordinal, split_deadline};
 use crate::value::{Collection, Kind, Value};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
-    let any = |row: Spec| row.key(1, RO | ACCESS).found_keys(("", 0), |_| 0..0, RO | ACCESS).flags(PATTERNS);
+    let any = |row: Spec| row.key(1, RO | ACCESS).found_keys(("", 0), KeySearch::Nothing, RO | ACCESS).flags(PATTERNS);
     family("generic", "set sortedset list dangerous", TYPES_SINCE, [
         any(write("sort key [BY pattern] [LIMIT offset count] [GET pattern...] [ASC|DESC] [ALPHA] [STORE destination]", sort))
-            .found_keys(("", 0), destination, OW | UPDATE).flags(DENYOOM).doc("Sorts the elements of a collection, and optionally stores them.")
+            .found_keys(("", 0), KeySearch::SortDestination, OW | UPDATE).flags(DENYOOM).doc("Sorts the elements of a collection, and optionally stores them.")
             .differs("`ALPHA` compares bytes, whatever the locale. Patterns need permission for all keys."),
         any(read("sort_ro key [BY pattern] [LIMIT offset count] [GET pattern...] [ASC|DESC] [ALPHA]", sort_only))
             .doc("Sorts the elements of a collection."),
     ])
 }
 
-/// The places of the values of the options with these names.
-fn values<'a>(words: &'a dyn AsWords, names: &'a [&str]) -> impl Iterator<Item = usize> + 'a {
-    let is = move |place: usize, names: &[&str]| {
-        names.iter().any(|it| words.word(place).eq_ignore_ascii_case(it.as_bytes()))
-    };
-    let within = move |place: &usize| place + 1 < words.count();
-    let next = move |place: &usize| {
-        let length =
-            if is(*place, &["limit"]) { 3 } else { 1 + usize::from(is(*place, &["by", "get", "store"])) };
-        Some(place + length).filter(within)
-    };
-    std::iter::successors(Some(2).filter(within), next)
-        .filter(move |place| is(*place, names))
-        .map(|place| place + 1)
-}
-
-fn destination(words: &dyn AsWords) -> Range<usize> {
-    values(words, &["store"]).last().map_or(0..0, |place| place..place + 1)
-}
-
 /// The place of a pattern that may name any key.
 pub(crate) fn first_pattern(words: &dyn AsWords) -> Option<usize> {
-    values(words, &["by", "get"]).find(|place| words.word(*place).contains(&b'*'))
+    sort_values(words, &["by", "get"]).find(|place| words.word(*place).contains(&b'*'))
 }
 
 /// Whether a pattern may name a key of another slot. A hash tag before its star rules that out.
 pub(super) fn has_foreign_pattern(words: &dyn AsWords) -> bool {
-    let mut patterns = values(words, &["get"]).chain(values(words, &["by"]).last()).map(|it| words.word(it));
+    let mut patterns =
+        sort_values(words, &["get"]).chain(sort_values(words, &["by"]).last()).map(|it| words.word(it));
     patterns.any(|pattern| {
         let Some(star) = pattern.iter().position(|byte| *byte == b'*') else { return false };
         [b"0", b"1"].iter().any(|it| slot(&[&pattern[..star], *it].concat()) != slot(words.word(1)))

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use super::expiry::Deadline;
 use super::spec::*;
 use super::{
-    AsWords, Draft, Failure, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, delete, expire_at,
-    flag, long_string, look_up_all, note_new, number, optional, put_as, string, wrong_arguments, wrong_type,
+    Draft, Failure, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, delete, expire_at, flag,
+    long_string, look_up_all, note_new, number, optional, put_as, string, wrong_arguments, wrong_type,
 };
 use crate::command::CommandError;
 use crate::command::effect::Effect;
@@ -19,7 +19,7 @@ pub(super) fn rows() -> Vec<Spec> {
     family("string", "string", 2, [
         read("get key", get).key(1, RO | ACCESS).flags(FAST | LOOKUP).doc("Returns the value of a key."),
         write("set key value [NX|XX|IFEQ expected|IFNE other] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]", set)
-            .key(1, CHANGES).narrowed(set_uses).flags(DENYOOM)
+            .key(1, CHANGES).narrowed(Narrowing::Set).flags(DENYOOM)
             .doc("Sets the value of a key, with optional conditions and TTL.").differs("`IFEQ` as in Valkey 8.1, `IFNE` as in Redis 8.4."),
         write("setnx key value", setnx).key(1, OW | INSERT).flags(DENYOOM | FAST)
             .doc("Sets the value of a key that does not exist."),
@@ -54,7 +54,7 @@ pub(super) fn rows() -> Vec<Spec> {
         write("delifeq key expected", delifeq).key(1, RW | ACCESS | DELETE)
             .doc("Removes a key if it has the expected value.").differs("As in Valkey 9."),
         write("delex key [IFEQ expected|IFNE other]", delex)
-            .key(1, RW | ACCESS | DELETE).narrowed(|words| (words.count() <= 2).then_some(RM | DELETE))
+            .key(1, RW | ACCESS | DELETE).narrowed(Narrowing::Delex)
             .doc("Removes a key, with an optional condition.").differs("As in Redis 8.4."),
     ])
 }
@@ -84,14 +84,6 @@ impl Condition {
 
 fn get(draft: &Draft<'_>, words: Words<'_>) -> Result {
     Ok(optional(string(draft, words.get(1))?.map(|(value, _)| value)))
-}
-
-/// A `SET` whose reply shows nothing of the value needs no right to read.
-fn set_uses(words: &dyn AsWords) -> Option<u8> {
-    let reads = |place| {
-        ["get", "ifeq", "ifne"].iter().any(|it| words.word(place).eq_ignore_ascii_case(it.as_bytes()))
-    };
-    (!(3..words.count()).any(reads)).then_some(OW | UPDATE)
 }
 
 fn set(draft: &mut Draft<'_>, words: Words<'_>) -> Result {

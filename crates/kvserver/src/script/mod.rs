@@ -136,7 +136,7 @@ fn with_engine<T>(body: impl FnOnce(&mut Engine) -> Result<T, String>) -> Result
         None => Box::new(Engine::new().map_err(|error| format!("ERR Lua does not start: {error}"))?),
     };
     // The virtual machine panics when it has no room for a further value.
-    let result = crate::panics::contain(|| body(&mut engine)).unwrap_or_else(|| {
+    let result = crate::contain::contain(|| body(&mut engine)).unwrap_or_else(|| {
         meter::stop(Stop::Values);
         Err(String::new())
     });

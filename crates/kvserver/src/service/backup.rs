@@ -8,7 +8,7 @@ use super::gate;
 use super::proto::{self, DumpPart, DumpRequest};
 use super::server::{DEFAULT_DEADLINE, KvService};
 use crate::keyspace::Dump;
-use crate::keyspace::dump::Extent;
+use crate::wire::Extent;
 use crate::wire::shards::{PARTIAL, SHARD};
 use crate::wire::tag;
 

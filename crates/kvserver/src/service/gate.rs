@@ -23,9 +23,9 @@ use crate::acl::Directory;
 use crate::acl::clerks::Rights;
 use crate::command::Call;
 use crate::keyspace::USERS;
-use crate::logging::Throttle;
 use crate::metrics::{Counter, Registry};
 use crate::redis;
+use crate::throttle::Throttle;
 use crate::wire::{is_refusal, login};
 
 /// What a user needs for a method.

@@ -12,10 +12,11 @@ use crate::command::{Backend, KeyPage, KvError, Origin, Program, ReadMode, Reque
 use crate::config::ClusterSecret;
 use crate::group::{Answer, Group, Terms};
 use crate::keyspace::Pin;
-use crate::keyspace::dump::{Extent, Parts};
+use crate::keyspace::dump::Parts;
+use crate::peers::ticks::TickClock;
 use crate::slots::ShardId;
 use crate::traces::Traces;
-use crate::wire::ticks::TickClock;
+use crate::wire::Extent;
 
 /// A node, as far as [`Backend`] does not describe it.
 pub(crate) trait Host: Backend + fmt::Debug {

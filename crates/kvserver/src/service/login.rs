@@ -11,7 +11,7 @@ use fiber_runtime::sync::Spin;
 use super::Host;
 use super::proto::{KvLogin, KvLoginServer, LogInRequest, LogInResponse, Nonce, ProveRequest, ProveResponse};
 use crate::acl::{Directory, hash};
-use crate::config::secret::{MAX_SECRETS, random_bytes};
+use crate::secret::{MAX_SECRETS, random_bytes};
 use crate::wire::login::{Side, Transcript, nonce};
 
 /// Most bytes of a user's name, which a connection keeps.

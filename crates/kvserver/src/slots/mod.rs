@@ -12,7 +12,7 @@
 //!   `repair`: what it changes in them. `permit`: what stops a shard that has missed a repair.
 //! - `balance`: plans the goals. `limits`: whether a move is admitted, and how large it is.
 //!
-//! Both records are JSON in [reserved keys](crate::keyspace::reserved), so logs and snapshots need
+//! Both records are JSON in [reserved keys](crate::command::reserved), so logs and snapshots need
 //! no other format for them.
 
 mod audit;

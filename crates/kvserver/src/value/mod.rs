@@ -33,6 +33,7 @@ mod tests;
 use bytes::Bytes;
 
 pub(crate) use crate::command::edit::Kind;
+pub(crate) use crate::table::parse_integer;
 pub(crate) use allocation::allocation_bytes;
 pub(crate) use builder::Builder;
 pub(crate) use collection::Collection;
@@ -89,18 +90,4 @@ impl Value {
             Value::Collection(collection) => collection.next_expiry(),
         }
     }
-}
-
-/// A decimal 64-bit integer as `i64::to_string` writes it: no plus sign, no leading zeros, no
-/// spaces.
-pub(crate) fn parse_integer(bytes: &[u8]) -> Option<i64> {
-    let digits = bytes.strip_prefix(b"-").unwrap_or(bytes);
-    let is_negative = digits.len() < bytes.len();
-    if !matches!(digits, [b'1'..=b'9', ..]) || digits.len() > 19 {
-        return (bytes == b"0").then_some(0);
-    }
-    let append =
-        |number: u64, digit: &u8| digit.is_ascii_digit().then(|| number * 10 + u64::from(digit - b'0'));
-    let magnitude = digits.iter().try_fold(0, append)?;
-    if is_negative { 0_i64.checked_sub_unsigned(magnitude) } else { i64::try_from(magnitude).ok() }
 }

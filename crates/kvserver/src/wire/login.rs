@@ -24,9 +24,9 @@ use prost::Message;
 use ring::hmac;
 
 use super::proto::{LogInRequest, LogInResponse, Nonce, ProveRequest, ProveResponse};
-use crate::config::secret::random_bytes;
-use crate::config::{ClusterSecret, Password};
-use crate::logging::Throttle;
+use crate::password::Password;
+use crate::secret::{ClusterSecret, random_bytes};
+use crate::throttle::Throttle;
 
 /// The full name of the service.
 pub(crate) const SERVICE: &str = "moon.kv.KvLogin";

@@ -2,11 +2,9 @@
 //! `service` has the serving side.
 
 pub(crate) mod login;
-pub(crate) mod owners;
 pub(crate) mod programs;
 pub(crate) mod requests;
 pub(crate) mod shards;
-pub(crate) mod ticks;
 
 use std::time::{Duration, Instant};
 
@@ -33,6 +31,14 @@ const TRANSFER: Duration = Duration::from_secs(30);
 
 /// Time for a whole dump. The answer to each part is waited for as long as the connection lives.
 pub(crate) const DUMP_TIME: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Which slots a backup of shards must have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Extent {
+    Whole,
+    /// Those that are served.
+    Partial,
+}
 
 /// Adds metadata to calls. Released messages cannot get new fields: they are public and exhaustive.
 #[derive(Clone)]

@@ -1,22 +1,17 @@
 //! Has a node execute programs.
 
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
-use fiber_rpc::intercept::{ClientInterceptor, Intercepted};
-use fiber_rpc::{CallError, Caller, ClientStream, Code, Request};
-use fiber_runtime::sync::Spin;
+use fiber_rpc::typed::TypedReceiver;
+use fiber_rpc::{CallError, Caller, Code, Status};
 use fiber_runtime::time;
 
-use super::proto::{self, ExecuteRequest, KvProgramClient};
+use super::proto::{self, ExecuteRequest, ExecuteResponse, KvProgramClient};
 use super::requests::Options;
-use super::ticks::Reading;
 use super::{TRANSFER, is_refusal};
-use crate::budget::{Budget, Part, SMALL_BYTES, Scratch};
 use crate::command::program::{decode_answers, encode_programs};
-use crate::command::stop::OVER_BUDGET;
-use crate::command::{KvError, Origin, Program, ReadMode, Refusal, Reply};
+use crate::command::{KvError, Program, ReadMode, Refusal, Reply};
 
 /// The reply to one program.
 pub(crate) type ProgramAnswer = Result<Reply, KvError>;
@@ -25,55 +20,14 @@ pub(crate) type ProgramAnswer = Result<Reply, KvError>;
 /// get flat replies, and nodes before 0.3.0 ignore it.
 pub(crate) const TYPED: &str = "typed";
 
-/// Name of the metadata with the [`Origin`] of a batch. The field `leader` of the last part of the
+/// Name of the metadata with the `Origin` of a batch. The field `leader` of the last part of the
 /// answers then has an index that they do not go beyond.
 pub(crate) const ORIGIN: &str = "origin";
 
-/// Name of the metadata with the deadline for the start of a batch, in [ticks](super::ticks). The
+/// Name of the metadata with the deadline for the start of a batch, in ticks of the receiver. The
 /// index in the field `leader` is then followed by a blank and the present ticks. Nodes up to 0.3.0
 /// ignore it.
 pub(crate) const START_BY: &str = "start-by";
-
-/// While the answers to a write do not come, the log is asked at this interval.
-const LOG_PERIOD: Duration = Duration::from_millis(20);
-
-/// How often a write is sent that the receiver refuses as late. Then that refusal is the answer.
-const MAX_SENDS: usize = 3;
-
-/// What a node needs to forward a batch with a write.
-pub(crate) struct Writing<'a, A> {
-    /// The newest reading of the receiver's clock.
-    pub(crate) clock: &'a Spin<Option<Reading>>,
-    /// If no answer has begun by then, the outcome is unknown.
-    pub(crate) give_up: Instant,
-    /// Returns the answers if a log has them. There may be none: then nothing was executed.
-    pub(crate) logged: &'a dyn Fn() -> Option<Vec<A>>,
-}
-
-/// What a call returns.
-#[derive(Default)]
-struct Answered {
-    answers: Vec<ProgramAnswer>,
-    index: u64,
-    reading: Option<Reading>,
-}
-
-#[derive(Clone)]
-struct AsNode {
-    origin: Origin,
-    start_by: Option<u64>,
-}
-
-impl ClientInterceptor for AsNode {
-    fn open(&self, mut request: Request, next: &dyn Caller) -> Result<ClientStream, CallError> {
-        request.options.metadata.push(TYPED, "");
-        request.options.metadata.push(ORIGIN, self.origin.to_string());
-        if let Some(ticks) = self.start_by {
-            request.options.metadata.push(START_BY, ticks.to_string());
-        }
-        next.open(request)
-    }
-}
 
 /// Why there are no answers.
 #[derive(Debug, thiserror::Error)]
@@ -108,50 +62,14 @@ impl From<CallError> for Failure {
             {
                 Failure::Unsupported(format!("this needs a newer release on all nodes: {status}"))
             }
-            _ => super::requests::refusal(&error).map_or_else(Failure::Unknown, Failure::NotStarted),
+            _ if !error.is_not_executed() => Failure::Unknown(error.to_string()),
+            _ => Failure::NotStarted(match error.status().map(Status::code) {
+                Some(Code::Overloaded) => Refusal::Overloaded,
+                Some(Code::DeadlineExceeded) => Refusal::DeadlineExceeded,
+                _ => Refusal::LeaderUnreachable,
+            }),
         }
     }
-}
-
-/// As [`run`], for a node that forwards: it asks for the types of RESP3. Also returns an index
-/// that the answers do not go beyond; 0 from nodes before 0.3.0.
-pub(crate) fn forward<C: Caller + Clone>(
-    caller: &C,
-    programs: &[Program],
-    options: Options,
-    budget: &Arc<Budget>,
-    origin: Origin,
-    writing: Option<&Writing<'_, ProgramAnswer>>,
-) -> Result<(Vec<ProgramAnswer>, u64), Failure> {
-    let send = |start_by| {
-        let caller = Intercepted::new(caller.clone(), AsNode { origin, start_by });
-        call(&caller, programs, options, Some(budget), writing)
-    };
-    let Some(Writing { clock, .. }) = writing else { return send(None).map(|it| (it.answers, it.index)) };
-    let start_by = origin.start_by(options.deadline);
-    // The rest of the time is too short for another attempt.
-    let last_send = start_by - start_by.saturating_duration_since(time::now()) / 4;
-    let mut known = clock.lock(|known| *known);
-    for _ in 0..MAX_SENDS {
-        if time::now() >= last_send {
-            break;
-        }
-        let Answered { answers, index, reading } = send(Some(known.map_or(0, |it| it.ticks_at(start_by))))?;
-        if reading.is_some() {
-            known = reading;
-            clock.lock(|known| *known = reading);
-        }
-        if !is_late(&answers) {
-            return Ok((answers, index));
-        }
-    }
-    Ok((vec![Err(KvError::refused(Refusal::DeadlineExceeded))], 0))
-}
-
-/// Whether nothing was executed, because the deadline had passed.
-fn is_late(answers: &[ProgramAnswer]) -> bool {
-    matches!(answers.first(), Some(Err(KvError::NotAppended { reason: Refusal::DeadlineExceeded, .. })))
-        && answers.iter().all(|answer| matches!(answer, Err(KvError::NotAppended { .. })))
 }
 
 /// Has a node execute the first of some programs. If it must not lead, it may send them on to the
@@ -167,16 +85,20 @@ pub(crate) fn run<C: Caller + Clone>(
     // Answers come in parts, so no frame limits them.
     let options =
         Options { no_forward: must_lead, read_mode, reply_bytes, frame_bytes: usize::MAX, deadline };
-    call(caller, programs, options, None, None).map(|it| it.answers)
+    let mut parts = send(caller, programs, options)?;
+    let mut answers = Vec::new();
+    while let Some(part) = parts.recv()? {
+        answers.extend_from_slice(&part.answers);
+    }
+    decode(answers, programs)
 }
 
-fn call<C: Caller + Clone>(
+/// Sends programs, and returns the stream of the parts of their answers.
+pub(crate) fn send<C: Caller + Clone>(
     caller: &C,
     programs: &[Program],
     options: Options,
-    budget: Option<&Arc<Budget>>,
-    writing: Option<&Writing<'_, ProgramAnswer>>,
-) -> Result<Answered, Failure> {
+) -> Result<TypedReceiver<ExecuteResponse>, CallError> {
     let Options { deadline, reply_bytes, read_mode, no_forward, .. } = options;
     let request = ExecuteRequest {
         batch: encode_programs(programs),
@@ -185,49 +107,13 @@ fn call<C: Caller + Clone>(
         timeout_ms: deadline.saturating_duration_since(time::now()).as_millis().max(1) as u64,
         read_mode: proto::ReadMode::from(read_mode).into(),
     };
-    let mut parts = KvProgramClient::new(caller.clone()).run(&request, deadline + TRANSFER)?;
-    let mut answers = Vec::new();
-    let mut scratch = Scratch::default();
-    let mut executed = None;
-    let mut trailer = String::new();
-    loop {
-        while let Some(writing) = writing
-            && !parts.wait_until(time::now() + LOG_PERIOD)
-        {
-            // A log lacks long replies, which may still come.
-            let is_unknown = |it: &ProgramAnswer| matches!(it, Err(KvError::OutcomeUnknown { .. }));
-            if let Some(answers) = (writing.logged)().filter(|all| !all.iter().any(is_unknown)) {
-                tracing::debug!("a forwarded write is answered from the log");
-                return Ok(Answered { answers, ..Answered::default() });
-            }
-            if answers.is_empty() && time::now() >= writing.give_up {
-                return Err(Failure::Unknown("the deadline passed".to_owned()));
-            }
-        }
-        let Some(part) = parts.recv()? else { break };
-        answers.extend_from_slice(&part.answers);
-        trailer = part.leader;
-        let Some(budget) = budget.filter(|_| answers.len() >= SMALL_BYTES) else { continue };
-        if writing.is_some() {
-            // A write is executed, so its reply cannot be refused any more.
-            executed.get_or_insert_with(|| budget.charge(Part::Replies)).set(answers.capacity());
-        } else if !scratch.set(budget, Part::Replies, answers.capacity()) {
-            drop((parts, answers, scratch));
-            if programs.len() > 1 {
-                // The large reply may be that of a later program.
-                return call(caller, &programs[..1], options, Some(budget), None);
-            }
-            let refusal = KvError::Invalid { message: format!("the command {OVER_BUDGET}") };
-            return Ok(Answered { answers: vec![Err(refusal)], ..Answered::default() });
-        }
-    }
-    let mut numbers = trailer.split(' ').map_while(|number| number.parse().ok());
-    let index = numbers.next().unwrap_or(0);
-    let reading = numbers.next().map(|ticks| Reading { ticks, at: time::now() });
+    KvProgramClient::new(caller.clone()).run(&request, deadline + TRANSFER)
+}
+
+/// Reads the joined parts: the answers to the first of `programs`.
+pub(crate) fn decode(answers: Vec<u8>, programs: &[Program]) -> Result<Vec<ProgramAnswer>, Failure> {
     match decode_answers(Bytes::from(answers)) {
-        Ok(answers) if (1..=programs.len()).contains(&answers.len()) => {
-            Ok(Answered { answers, index, reading })
-        }
+        Ok(answers) if (1..=programs.len()).contains(&answers.len()) => Ok(answers),
         Ok(answers) => Err(Failure::Unknown(format!("{} answers to {}", answers.len(), programs.len()))),
         Err(error) => Err(Failure::Unknown(format!("the answers cannot be decoded: {error}"))),
     }

@@ -16,12 +16,11 @@ use std::time::Instant;
 use bytes::Bytes;
 use fiber_rpc::{CallError, Caller, Code};
 use fiber_runtime::time;
-use raft_core::replica::ForwardError;
 
 use super::TRANSFER;
 use super::proto::{self, ExecuteRequest, KvClient, KvStreamClient};
 use crate::command::{
-    KvError, Read, ReadMode, ReadOutcome, Refusal, Request, Response, decode_answers, encode_requests,
+    KvError, Read, ReadMode, ReadOutcome, Request, Response, decode_answers, encode_requests,
 };
 
 /// The answer to one request.
@@ -177,19 +176,4 @@ fn checked(answers: Bytes, leader: String, requests: usize) -> Result<Answers, F
         return Err(Failure::BadReply(format!("{} answers to {requests} requests", answers.len())));
     }
     Ok(Answers { answers, leader })
-}
-
-/// Returns why a forwarded call was not executed.
-///
-/// # Errors
-/// It may have been executed; the text says why that is not known.
-pub(crate) fn refusal(error: &CallError) -> Result<Refusal, String> {
-    match ForwardError::from(error) {
-        ForwardError::OutcomeUnknown(reason) => Err(reason),
-        ForwardError::Overloaded => Ok(Refusal::Overloaded),
-        ForwardError::TimedOut => Ok(Refusal::DeadlineExceeded),
-        ForwardError::Unreachable | ForwardError::TooLarge { .. } | ForwardError::Unsupported => {
-            Ok(Refusal::LeaderUnreachable)
-        }
-    }
 }

@@ -50,7 +50,7 @@ pub(crate) struct Description {
     pub(crate) keys: u64,
     pub(crate) used_memory: u64,
     pub(crate) max_memory: u64,
-    /// Before it is a shard: what this node has [counted](crate::redis::Hazards::summary).
+    /// Before it is a shard: what this node has counted of the requests that shards change.
     pub(crate) hazards: Option<Vec<(String, u64)>>,
     /// The clock of its cluster, in milliseconds since 1970. `None` from 0.3.0.
     pub(crate) clock_ms: Option<u64>,
@@ -158,7 +158,7 @@ pub(crate) struct Listed {
     pub(crate) clock_offset_ms: Option<i64>,
 }
 
-pub(super) fn read<T: DeserializeOwned>(response: ShardsResponse) -> Result<T, CallError> {
+pub(crate) fn read<T: DeserializeOwned>(response: ShardsResponse) -> Result<T, CallError> {
     slots::decode(&response.json).map_err(|problem| CallError::Remote(Status::new(Code::Internal, problem)))
 }
 

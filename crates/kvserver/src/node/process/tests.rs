@@ -14,10 +14,11 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::*;
+use crate::contain::{FATAL_WORD, contain};
 use crate::group::testing::Network;
 use crate::node::tests::free_address;
 use crate::node::tests::turn::take_turn;
-use crate::panics::{EXIT_STATUS, contain, is_thread_of_node};
+use crate::panics::{EXIT_STATUS, is_thread_of_node};
 
 /// The variable that gives the child process its configuration.
 const CONFIGURATION: &str = "MOON_TEST_CONFIGURATION";
@@ -41,6 +42,7 @@ impl Embedded {
                 runtime(&settings).unwrap().block_on(fault);
                 Err("the fault is over".to_owned())
             };
+            FATAL_WORD.set(b"PANIC!").unwrap();
             run_reloading(config, 0, options, read).unwrap();
             process::exit(0);
         }

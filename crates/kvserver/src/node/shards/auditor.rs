@@ -10,13 +10,13 @@ use fiber_runtime::time;
 use crate::background::Job;
 use crate::command::{KvError, Origin, Program, ReadMode, Reply, random};
 use crate::node::Node;
+use crate::peers::forward::forward;
+use crate::peers::owners::Inquiry;
 use crate::shards::{Chore, at_once, command, copy_between, record, word};
 use crate::slots::{
     self, Action, Breach, BreachKind, Correction, FIRST_SHARD, Facts, Map, Ownership, PERMIT_TIME, Routes,
     ShardId, Slots, Standing, Step, Witness,
 };
-use crate::wire::owners::Inquiry;
-use crate::wire::programs;
 use crate::wire::requests::Options;
 
 /// Pause between two audits, and the same while there is something to do.
@@ -261,14 +261,8 @@ impl Node {
             frame_bytes: self.config.settings.max_frame_bytes,
             deadline: self.group.call_deadline(COMMAND_TIME),
         };
-        let answers = programs::forward(
-            &channel,
-            &[program],
-            options,
-            &self.group.store.budget,
-            Origin::default(),
-            None,
-        );
+        let answers =
+            forward(&channel, &[program], options, &self.group.store.budget, Origin::default(), None);
         match answers.map_err(|failure| format!("{place} does not answer: {failure}"))?.0.remove(0) {
             Err(KvError::Invalid { message }) => Ok(Reply::Error(message.into())),
             answer => answer.map_err(|error| format!("{place}: {error}")),

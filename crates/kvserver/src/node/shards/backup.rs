@@ -12,12 +12,13 @@ use fiber_runtime::{FiberBuilder, time, with_timeout};
 
 use super::identity;
 use crate::keyspace::Pin;
-use crate::keyspace::dump::{Dump, Extent, Joined, Parts};
+use crate::keyspace::dump::{Dump, Joined, Parts};
 use crate::node::Node;
 use crate::node::names::target_at;
 use crate::node::startup::channel_config;
 use crate::shards::at_once;
 use crate::slots::{FIRST_SHARD, Routes, ShardId, Slots};
+use crate::wire::Extent;
 use crate::wire::login::Credentials;
 use crate::wire::proto::{DumpRequest, KvBackupClient};
 use crate::wire::shards::SHARD;

@@ -15,12 +15,12 @@ use super::ShardsService;
 use crate::command::since::REPAIRS_SINCE;
 use crate::command::{ReadMode, random};
 use crate::node::Node;
+use crate::peers::owners::{Inquiry, Testimony, Visitor, inquire};
 use crate::shards::at_once;
 use crate::slots::{
     self, Breach, BreachKind, Correction, FIRST_SHARD, Map, Ownership, PERMIT_TIME, Permit, Routes, ShardId,
     Slots, Standing,
 };
-use crate::wire::owners::{Inquiry, Testimony, Visitor, inquire};
 use crate::wire::proto::{KvOwners, ShardsRequest, ShardsResponse};
 
 /// From the beginning of one round to that of the next.

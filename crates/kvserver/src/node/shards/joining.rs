@@ -7,12 +7,12 @@ use fiber_rpc::{Code, Status};
 
 use super::wishes::unavailable;
 use crate::command::{Program, Reply, random};
-use crate::config::secret::random_bytes;
 use crate::keyspace::USERS;
 use crate::node::Node;
+use crate::peers::owners::{Inquiry, inquire};
+use crate::secret::random_bytes;
 use crate::shards::{command, word};
 use crate::slots::{FIRST_SHARD, Map, Ownership, Routes, ShardId, Standing};
-use crate::wire::owners::{Inquiry, inquire};
 use crate::wire::shards::Description;
 
 /// Time for an answer to an inquiry.

@@ -22,10 +22,10 @@ use fiber_runtime::{FiberBuilder, time};
 use crate::command::{KvError, Refusal};
 use crate::node::Node;
 use crate::node::names::target_at;
+use crate::peers::ticks::Reading;
 use crate::shards::at_once;
 use crate::slots::{Map, Routes, ShardId, Slots};
 use crate::wire::shards::{Description, describe};
-use crate::wire::ticks::Reading;
 
 /// How long the nodes of a shard may take to describe it.
 const DESCRIBE_TIME: Duration = Duration::from_millis(500);

@@ -16,9 +16,10 @@ use crate::keyspace::relay;
 use crate::node::Node;
 use crate::node::execute::failed;
 use crate::node::routes::common_refusal;
+use crate::peers::forward::{Writing, forward};
 use crate::shards::Chore;
 use crate::slots::{self, ShardId};
-use crate::wire::programs::{self, Failure, Writing};
+use crate::wire::programs::Failure;
 use crate::wire::proto::{KvShardsClient, ReceiptsRequest, RelayRequest, RelayResponse, ShardsRequest};
 use crate::wire::requests::Options;
 use crate::wire::shards::fetch_notices;
@@ -62,14 +63,8 @@ impl Node {
                 logged: &logged,
             };
             let writing = writes.then_some(&writing);
-            let answers = match programs::forward(
-                &self.commands_over(channel),
-                batch,
-                options,
-                budget,
-                origin,
-                writing,
-            ) {
+            let answers = match forward(&self.commands_over(channel), batch, options, budget, origin, writing)
+            {
                 Ok((answers, _)) => common_refusal(&answers).map_or(Ok(answers), |it| Err(it.reason))?,
                 Err(Failure::NotStarted(reason)) => return Err(reason),
                 Err(Failure::Refused(reason)) => {

@@ -221,7 +221,7 @@ impl Node {
         Ok(wanted.unwrap_or(map))
     }
 
-    /// What the members have [counted](crate::redis::Hazards) since their starts, as warnings.
+    /// What the members have [counted](crate::hazards::Hazards) since their starts, as warnings.
     fn hazards_of_members(&self) -> Vec<String> {
         let places = self.description().places();
         let ask = |place| self.describe_nodes(std::slice::from_ref(place), |_| true).ok()?.hazards;

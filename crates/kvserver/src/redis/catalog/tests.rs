@@ -5,8 +5,8 @@ use bytes::Bytes;
 use super::*;
 use crate::command::since::EFFECTS_SINCE;
 use crate::command::{Call, Program};
-use crate::redis::key_specs::use_names;
 use crate::redis::spec::{container, missing};
+use crate::table::keys::use_names;
 
 fn words(line: &'static str) -> Vec<Bytes> {
     line.split(' ').map(Bytes::from).collect()
@@ -35,15 +35,6 @@ fn a_name_with_another_byte_is_another_name() {
             assert_eq!(is_found, name.eq_ignore_ascii_case(row.name.as_bytes()), "{name:?}");
         }
     }
-}
-
-#[test]
-fn a_name_may_have_any_length() {
-    let long = plain("georadiusbymember_ro key", help);
-    let index = Catalog::of(vec![long, plain("georadiuZZZZember_ro", help)]);
-    assert_eq!(index.command(b"GEORADIUSBYMEMBER_RO").map(|row| row.arity), Some(2));
-    assert_eq!(index.command(b"georadiuzzzzember_ro").map(|row| row.arity), Some(1));
-    assert!(index.command(b"georadiuyyyyember_ro").is_none());
 }
 
 #[test]

@@ -32,9 +32,9 @@ pub(super) fn rows() -> Vec<Spec> {
         read("xrevrange key last first [COUNT count]", |draft, words| range(draft, words, true)).key(1, RO | ACCESS)
             .doc("Returns a range of entries, the newest first."),
         read("xread [COUNT count] [BLOCK milliseconds] STREAMS key... entry-id...", reads::read)
-            .found_keys(("STREAMS", 1), reads::keys, RO | ACCESS).flags(BLOCKING).doc("Returns the entries after an ID, or waits for some."),
+            .found_keys(("STREAMS", 1), KeySearch::Streams, RO | ACCESS).flags(BLOCKING).doc("Returns the entries after an ID, or waits for some."),
         write("xreadgroup GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key... entry-id...", reads::read_group)
-            .found_keys(("STREAMS", 4), reads::keys, RO | ACCESS).flags(BLOCKING)
+            .found_keys(("STREAMS", 4), KeySearch::Streams, RO | ACCESS).flags(BLOCKING)
             .doc("Delivers new entries to a consumer, or waits for some, or returns its pending ones.")
             .differs("A consumer far behind gets fewer entries than it asks for: at most 50,000, and what fits into one write."),
 

@@ -1,14 +1,12 @@
 //! `XREAD` and `XREADGROUP`. Their functions do not wait, see [`blocking`](crate::redis::blocking).
 
-use std::ops::Range;
-
 use bytes::Bytes;
 
 use super::groups::meet;
 use super::{edit, entry, id, stream, text};
 use crate::redis::blocking::{Needed, Wanted};
 use crate::redis::collections::{change, open, replies};
-use crate::redis::{AsWords, Draft, Options, Reply, Result, SYNTAX, Words, parse_integer};
+use crate::redis::{Draft, Options, Reply, Result, SYNTAX, Words, parse_integer};
 use crate::value::Kind;
 use crate::value::stream::{Group, Id, Pending, Stream};
 
@@ -86,19 +84,6 @@ impl<'a> Request<'a> {
         }
         Some(needed)
     }
-}
-
-/// The places of the keys.
-pub(super) fn keys(words: &dyn AsWords) -> Range<usize> {
-    let (mut place, count) = (1, words.count());
-    while place < count {
-        let is = |name: &str| words.word(place).eq_ignore_ascii_case(name.as_bytes());
-        if is("streams") {
-            return place + 1..place + 1 + (count - place - 1) / 2;
-        }
-        place += if is("group") { 3 } else { 1 + usize::from(!is("noack")) };
-    }
-    0..0
 }
 
 /// Returns the words of `XREAD` with the IDs that `$` stands for now.

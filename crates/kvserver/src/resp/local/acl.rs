@@ -4,7 +4,6 @@ use super::client::describe;
 use super::{Client, Context, lower, moved};
 use crate::acl::{Denied, User};
 use crate::command::KvError;
-use crate::config::secret::random_bytes;
 use crate::front::Connection;
 use crate::redis::spec::{INTERNAL, MISSING};
 use crate::redis::{self, Acl, too_many_arguments};
@@ -15,6 +14,7 @@ use crate::resp::encode::Output;
 use crate::resp::reply::error_text;
 use crate::resp::server::Door;
 use crate::resp::settings::Setting;
+use crate::secret::random_bytes;
 
 /// Most bits of a password that `ACL GENPASS` makes.
 const MAX_BITS: i64 = 4096;

@@ -271,10 +271,10 @@ impl Context<'_> {
 pub(super) fn execute(context: &mut Context<'_>, spec: &'static Spec, words: Arguments<'_>) {
     let (start, errors) = (fiber_runtime::time::now(), context.out.error_count());
     let mark = context.out.mark();
-    let answered = crate::panics::contain(|| {
+    let answered = crate::contain::contain(|| {
         answer(context, spec, words);
         #[cfg(test)]
-        words.tail(1).for_each(crate::panics::provoke);
+        crate::contain::provoke(words.tail(1));
     });
     if answered.is_none() {
         // Only the end of the connection undoes what the command has changed of its session.

@@ -1,9 +1,9 @@
 //! `Route`: where a sharded cluster executes a program. It follows from the rows of its commands.
 
-use super::spec::{ALL_SHARDS, CUT, LUA, SHARED};
-use super::{AsWords, Spec, find};
+use super::flags::{ALL_SHARDS, CUT, LUA, SHARED};
+use super::{AsWords, Signature, find};
+use crate::command::reserved::is_hidden;
 use crate::command::{Program, Read, Request, Write};
-use crate::keyspace::is_hidden;
 use crate::slots::{Slots, slot};
 
 /// The error for [`Route::Refused`]. Client libraries know it, because Redis sends the same.
@@ -84,7 +84,7 @@ impl Route {
     }
 
     /// That of two things which are executed as one.
-    pub(super) fn with(self, other: Route) -> Route {
+    pub(crate) fn with(self, other: Route) -> Route {
         match (self, other) {
             (Route::Any, route) | (route, Route::Any) => route,
             _ if self == other => self,
@@ -112,7 +112,7 @@ impl Program {
     }
 }
 
-impl Spec {
+impl Signature {
     /// The route of a request for which this row was found.
     pub(crate) fn route(&self, database: u8, words: &impl AsWords) -> Route {
         if self.has(SHARED | ALL_SHARDS) {

@@ -9,8 +9,7 @@ use std::path::Path;
 
 use ring::rand::SystemRandom;
 
-use super::settings::is_none;
-use super::{Settings, file};
+use crate::text::{self, is_none};
 
 /// Most secrets of a node. More are refused.
 pub(crate) const MAX_SECRETS: usize = 4;
@@ -28,7 +27,7 @@ pub struct ClusterSecret {
 
 impl ClusterSecret {
     /// Reads secrets that are separated by commas.
-    pub(super) fn read(text: &str) -> Result<ClusterSecret, String> {
+    pub(crate) fn read(text: &str) -> Result<ClusterSecret, String> {
         ClusterSecret::from_parts(text.split(','))
     }
 
@@ -40,8 +39,8 @@ impl ClusterSecret {
         let failed =
             |kind, reason: &dyn fmt::Display| io::Error::new(kind, format!("{}: {reason}", path.display()));
         let bytes = std::fs::read(path).map_err(|error| failed(error.kind(), &error))?;
-        let text = file::decode(&bytes);
-        let lines = file::lines(&text).filter(|line| !line.trim().starts_with('#'));
+        let text = text::decode(&bytes);
+        let lines = text::lines(&text).filter(|line| !line.trim().starts_with('#'));
         let secret = match ClusterSecret::from_parts(lines) {
             _ if text.contains(char::REPLACEMENT_CHARACTER) => Err("it is not UTF-8 text".to_owned()),
             // An empty file must not open the port.
@@ -97,20 +96,6 @@ impl fmt::Debug for ClusterSecret {
     }
 }
 
-impl Settings {
-    /// The secrets of `cluster_secret` or `cluster_secret_file`.
-    ///
-    /// # Errors
-    /// As [`ClusterSecret::from_file`].
-    pub fn read_cluster_secret(&self) -> io::Result<ClusterSecret> {
-        let later = self.later();
-        later
-            .cluster_secret_file
-            .as_deref()
-            .map_or_else(|| Ok(later.cluster_secret.clone()), ClusterSecret::from_file)
-    }
-}
-
 /// Returns 256 bits from the kernel's generator. In a simulation they follow from its seed.
 pub(crate) fn random_bytes() -> [u8; 32] {
     if fiber_runtime::sim::is_simulated() {
@@ -120,7 +105,7 @@ pub(crate) fn random_bytes() -> [u8; 32] {
 }
 
 /// Returns a secret for a new cluster.
-pub(super) fn generate() -> String {
+pub(crate) fn generate() -> String {
     random_bytes().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

@@ -5,9 +5,9 @@ use std::time::Instant;
 use fiber_rpc::{CallError, Channel, Code};
 use serde::{Deserialize, Serialize};
 
-use super::proto::{KvOwnersClient, ShardsRequest};
-use super::shards::{self, read};
 use crate::slots::{self, Breach, Map, Ownership, Rank, ShardId, Witness};
+use crate::wire::proto::{KvOwnersClient, ShardsRequest};
+use crate::wire::shards::{self, read};
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
