@@ -21,7 +21,7 @@ from typing import cast
 ROOT = Path(__file__).resolve().parents[2]
 TIMEOUT_S = 120
 # callgrind writes its counts to a new file whenever the function of this command begins.
-MARK, MARK_FUNCTION = "PING", "kvserver::redis::*::ping"
+MARK, MARK_FUNCTION = "PING", "kv_store::redis::*::ping"
 # A node at rest executes little more than a mark.
 MOST_IDLE_INSTRUCTIONS = 40_000
 # Few timers, no election beside a slow node, and no wait for a disk.

@@ -140,7 +140,8 @@ fn no_file_is_unfinished() {
 }
 
 /// The libraries that start a runtime, in their file `runtime.rs`. The others forbid unsafe code.
-const START_A_RUNTIME: [&str; 4] = ["crates/kvserver", "bench", "tests/libraries", "tests/heavy-libraries"];
+const START_A_RUNTIME: [&str; 5] =
+    ["crates/kv-client", "crates/kvserver", "bench", "tests/libraries", "tests/heavy-libraries"];
 
 #[test]
 fn unsafe_code_outside_the_runtime_only_starts_one() {
@@ -203,14 +204,33 @@ fn raft_core_is_pure() {
     assert_none(&complaints);
 }
 
+const STORE_CRATES: [&str; 4] =
+    ["crates/kv-protocol", "crates/kv-client", "crates/kv-store", "crates/kvserver"];
+
+#[test]
+fn the_store_opens_no_socket_and_no_file() {
+    let forbidden = ["net::", "::net", "fs::", "::fs", "std::env", "std::process", "kv_protocol::wire"];
+    let mut complaints = Vec::new();
+    for source in files("crates/kv-store/src", "rs") {
+        if source.path.contains("tests") || source.path.ends_with("redis/manual.rs") {
+            continue;
+        }
+        for (number, line) in source.code().take_while(|(_, line)| *line != "mod tests {") {
+            if forbidden.iter().any(|word| line.contains(word)) {
+                complaints.push(format!("{}:{number}: {}", source.path, line.trim()));
+            }
+        }
+    }
+    assert_none(&complaints);
+}
+
 #[test]
 fn a_node_reads_no_clock_and_no_seed_that_the_simulator_cannot_replace() {
     let forbidden = ["Instant::now", "SystemTime::now", ".elapsed()", "RandomState", "foldhash", "urandom"];
     let not_simulated = ["bin/", "ctl/", "logging/", "traces/", "node/signals.rs", "hash.rs"];
-    let folder = "crates/kvserver/src";
     let mut complaints = Vec::new();
-    for source in files(folder, "rs") {
-        let path = &source.path[folder.len() + 1..];
+    for source in STORE_CRATES.iter().flat_map(|folder| files(&format!("{folder}/src"), "rs")) {
+        let (_, path) = source.path.split_once("/src/").unwrap();
         if path.contains("tests") || not_simulated.iter().any(|start| path.starts_with(start)) {
             continue;
         }
@@ -231,6 +251,9 @@ fn edges(manifest: &str) -> BTreeMap<String, Vec<String>> {
         "fiber-rpc",
         "fiber-rpc-build",
         "raft-core",
+        "kv-protocol",
+        "kv-client",
+        "kv-store",
         "kvserver",
         "rpcctl",
         "moon-bench",
@@ -252,21 +275,28 @@ fn edges(manifest: &str) -> BTreeMap<String, Vec<String>> {
 
 #[test]
 fn crates_know_only_those_below_them() {
-    let law: [(&str, &[&str]); 6] = [
+    let law: [(&str, &[&str]); 9] = [
         ("fiber-runtime", &[]),
         ("fiber-rpc-build", &[]),
         ("fiber-rpc", &["fiber-runtime"]),
         ("raft-core", &["fiber-rpc", "fiber-runtime"]),
-        ("kvserver", &["raft-core", "fiber-rpc", "fiber-runtime"]),
+        ("kv-protocol", &["raft-core", "fiber-rpc", "fiber-runtime"]),
+        ("kv-client", &["kv-protocol", "fiber-rpc", "fiber-runtime"]),
+        ("kv-store", &["kv-protocol", "raft-core", "fiber-runtime"]),
+        ("kvserver", &["kv-client", "kv-store", "kv-protocol", "raft-core", "fiber-rpc", "fiber-runtime"]),
         ("rpcctl", &["fiber-rpc", "fiber-runtime"]),
     ];
     let mut complaints = Vec::new();
     for (name, below) in law {
         let manifest = fs::read_to_string(workspace().join("crates").join(name).join("Cargo.toml")).unwrap();
         for (section, targets) in edges(&manifest) {
-            let generator = if section == "build-dependencies" { "fiber-rpc-build" } else { "" };
+            let extra = match (name, section.as_str()) {
+                (_, "build-dependencies") | ("kv-protocol", "dev-dependencies") => "fiber-rpc-build",
+                ("kv-client", "dev-dependencies") => "kv-store",
+                _ => "",
+            };
             for target in targets {
-                if target != generator && target != name && !below.contains(&target.as_str()) {
+                if target != extra && target != name && !below.contains(&target.as_str()) {
                     complaints.push(format!("{name} must not know {target} ([{section}])"));
                 }
             }
@@ -316,7 +346,7 @@ fn libraries_that_park_threads_stay_out() {
     let banned = ["parking_lot", "crossbeam-channel", "tokio", "async-std", "may"];
     // Dependencies of tests are ignored: the tests check how such libraries behave on fibers.
     let ours = ["crates/fiber-runtime", "crates/fiber-rpc", "crates/fiber-rpc-build", "crates/raft-core"];
-    let ours = ours.into_iter().chain(["crates/kvserver", "crates/rpcctl", "bench", "tests"]);
+    let ours = ours.into_iter().chain(STORE_CRATES).chain(["crates/rpcctl", "bench", "tests"]);
     let mut complaints = Vec::new();
     for folder in ours {
         let mut left = needs(folder);

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fiber_runtime::sync::Spin;
+use kv_protocol::command::Program;
+use kv_store::redis::{Hazard, name_of_program};
 
-use crate::command::Program;
 use crate::metrics::{Counter, Registry};
-use crate::redis::{Hazard, name_of_program};
 
 /// The counters of one node.
 pub(crate) struct Hazards {

@@ -16,8 +16,7 @@ use std::{process, thread};
 
 use fiber_runtime::FiberBuilder;
 use fiber_runtime::sim::is_simulated;
-
-use crate::contain::{is_contained, message};
+use kv_store::contain::{is_contained, message};
 
 /// The status of any Rust program whose main thread panics.
 pub(crate) const EXIT_STATUS: i32 = 101;

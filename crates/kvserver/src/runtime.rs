@@ -1,4 +1,4 @@
-//! Starts the runtimes of the node and of the blocking clerk, and places fibers on the workers.
+//! Starts the runtime of the node, and places fibers on the workers.
 //!
 //! All writes pass the Raft owner, the executor and apply, one fiber each. With enough workers they
 //! do not wait for connections:
@@ -18,8 +18,7 @@ use fiber_runtime::{Builder, FiberBuilder, Handle, Runtime};
 #[allow(unsafe_code, reason = "the one place where this crate starts a runtime")]
 pub(crate) fn start(builder: Builder) -> io::Result<Runtime> {
     let builder = builder.allow_stripped(true);
-    // SAFETY: no fiber of this crate waits while it uses a thread-local. `BlockingClerk::run`
-    // states that condition for the closures of its callers.
+    // SAFETY: no fiber of this crate waits while it uses a thread-local.
     unsafe { builder.start() }
 }
 

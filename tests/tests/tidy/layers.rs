@@ -6,7 +6,7 @@ use super::{Source, assert_none, files};
 
 /// For each crate its modules, from the lowest layer to the highest. A module imports only from
 /// lower layers, and names what it imports by the module that defines it.
-const LAYERS: [(&str, &[&[&str]]); 3] = [
+const LAYERS: [(&str, &[&[&str]]); 5] = [
     (
         "fiber-runtime",
         &[
@@ -51,39 +51,30 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
         ],
     ),
     (
+        "kv-protocol",
+        &[&["command", "password", "text", "throttle"], &["secret", "slots"], &["table", "wire"]],
+    ),
+    (
+        "kv-store",
+        &[
+            &["budget", "contain", "date", "hash", "per_thread", "tunable", "value"],
+            &["keyspace", "rdb", "script"],
+            &["redis"],
+            &["acl", "legacy", "machine"],
+        ],
+    ),
+    (
         "kvserver",
         &[
-            &[
-                "background",
-                "budget",
-                "command",
-                "contain",
-                "date",
-                "password",
-                "text",
-                "throttle",
-                "durable",
-                "hash",
-                "logging",
-                "per_thread",
-                "runtime",
-                "stop",
-                "tunable",
-            ],
-            &["panics", "secret", "slots"],
-            &["table"],
-            &["value"],
-            &["config", "metrics", "rdb"],
-            &["stream"],
-            &["front", "keyspace", "script", "traces"],
-            &["redis"],
-            &["acl", "hazards"],
-            &["legacy", "machine"],
-            &["wire"],
-            &["clerk", "group", "peers"],
+            &["background", "durable", "logging", "panics", "peers", "runtime", "stop"],
+            &["config", "metrics"],
+            &["hazards", "stream"],
+            &["front", "traces"],
+            &["group"],
             &["members", "shards"],
             &["http", "resp", "service"],
             &["ctl", "node"],
+            &["compat"],
         ],
     ),
 ];

@@ -5,9 +5,10 @@ use std::fmt;
 use std::io;
 use std::sync::LazyLock;
 
+use kv_protocol::password::{Attachment, Password};
+use kv_protocol::text;
+
 use super::{ClusterSecret, LaterSettings, Settings};
-use crate::password::{Attachment, Password};
-use crate::text;
 
 static LATER_DEFAULTS: LazyLock<LaterSettings> = LazyLock::new(LaterSettings::default);
 

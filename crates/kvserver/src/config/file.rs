@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use kv_protocol::text::lines;
+
 use super::written::{is_blank, is_invisible};
 use super::{Assignments, ConfigError, Origin, is_key, mistakes, nodes, read_value};
-use crate::text::lines;
 
 /// The assignments of a file, and remarks on it.
 ///

@@ -40,12 +40,12 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use fiber_rpc::tls::Plaintext;
+pub use kv_protocol::password::Password;
+pub use kv_protocol::secret::ClusterSecret;
+use kv_protocol::text;
 
 use crate::logging;
-use crate::text;
 
-pub use crate::password::Password;
-pub use crate::secret::ClusterSecret;
 pub(crate) use nodes::is_place;
 pub use nodes::{Advertised, MAX_NODE_ID, NodeAddresses, look_up};
 pub use settings::{

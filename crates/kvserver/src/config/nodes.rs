@@ -8,9 +8,9 @@ use std::path::Path;
 
 use fiber_rpc::Target;
 use fiber_runtime::net::ToSocketAddrs;
+use kv_protocol::command::Member;
 
 use super::{Config, ConfigError, Origin};
-use crate::command::Member;
 
 /// Largest id of a node.
 pub const MAX_NODE_ID: u64 = 63;

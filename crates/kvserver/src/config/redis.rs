@@ -1,7 +1,7 @@
 //! The settings of Redis, and what replaces each in Moon. Messages about a `redis.conf` or a flag
 //! of `redis-server` come from this table, and so does `docs/redis-settings.md`.
 
-use crate::command::glob;
+use kv_protocol::command::glob;
 
 /// Names of settings, separated by blanks, and the advice for them. A name may be a glob pattern.
 /// The first row that matches counts.

@@ -7,6 +7,12 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use fiber_rpc::tls::Plaintext;
+use kv_protocol::command::Limits;
+use kv_protocol::command::program::MAX_COMMAND_KEYS;
+use kv_protocol::command::write::MAX_KEY_BYTES;
+use kv_protocol::password::Password;
+use kv_protocol::secret::{self, ClusterSecret};
+use kv_protocol::text::is_none;
 
 use super::endpoint::Endpoint;
 use super::nodes::Advertised;
@@ -14,13 +20,7 @@ use super::share::Share;
 use super::shown::Shown as _;
 use super::tls::TlsClients;
 use super::values::{bytes, choice, count, milliseconds, switch};
-use crate::command::Limits;
-use crate::command::program::MAX_COMMAND_KEYS;
-use crate::command::write::MAX_KEY_BYTES;
 use crate::logging;
-use crate::password::Password;
-use crate::secret::{self, ClusterSecret};
-use crate::text::is_none;
 
 /// When the log is synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub enum SyncMode {
 pub enum LeaseUse {
     /// None, and it has no lease.
     Never,
-    /// Those whose client asks for it, see [`ReadMode`](crate::command::ReadMode).
+    /// Those whose client asks for it, see [`ReadMode`](kv_protocol::command::ReadMode).
     OnRequest,
     /// All but those whose client wants a majority to be asked.
     Always,

@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use kv_protocol::text;
+
 use super::settings::{KEYS, Key};
 use super::*;
-use crate::text;
 
 const NODES: &str = "node0ip=127.0.0.1\nnode0port=1000\n";
 

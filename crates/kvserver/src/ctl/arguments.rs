@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, Parser, Subcommand};
+use kv_protocol::command::ReadMode;
 
 use super::Failure;
 use super::credentials::LoginArguments;
@@ -14,7 +15,6 @@ use super::operations::{self, duration};
 use super::pages::Pages;
 use super::shards::ShardCommand;
 use super::tls::TlsArguments;
-use crate::command::ReadMode;
 use crate::config::Config;
 
 #[derive(Parser)]
@@ -244,7 +244,7 @@ pub(super) enum Command {
         /// Restore only the keys of these slots, such as 0-100,200. Only these must be empty.
         /// Functions and scripts stay as they are
         #[arg(long, value_parser = super::shards::slots, conflicts_with = "users")]
-        slots: Option<crate::slots::Slots>,
+        slots: Option<kv_protocol::slots::Slots>,
         /// Restore the ACL users as well, in place of those of the cluster
         #[arg(long)]
         users: bool,

@@ -5,19 +5,19 @@ use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
+use kv_client::{BlockingClerk, Clerk, ClerkError, DumpError};
+use kv_protocol::command::Limits;
+use kv_protocol::slots::{Slots, slot};
+use kv_protocol::wire::Extent;
+use kv_store::keyspace::dump::lacked_slots;
+use kv_store::keyspace::reserved::{self, FUNCTION, LIBRARY};
+use kv_store::keyspace::{Totals, USERS, is_hidden};
+use kv_store::value::{self, Collection, Kind, Value};
 
 use super::files;
 use super::load::{Expiry, Loaded, Preflight, Size};
 use super::progress::Progress;
-use crate::clerk::{BlockingClerk, Clerk, ClerkError, DumpError};
-use crate::command::Limits;
-use crate::keyspace::dump::lacked_slots;
-use crate::keyspace::reserved::{self, FUNCTION, LIBRARY};
-use crate::keyspace::{Totals, USERS, is_hidden};
 use crate::resp::decode::{self, Arguments, Batch, Decoder};
-use crate::slots::{Slots, slot};
-use crate::value::{self, Collection, Kind, Value};
-use crate::wire::Extent;
 
 /// Bytes that are read from the file at a time.
 const READ_BYTES: usize = 1 << 20;

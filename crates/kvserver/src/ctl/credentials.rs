@@ -4,10 +4,10 @@ use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use kv_client::Credentials;
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
 
 use super::terminal::CTRL_C;
-use crate::clerk::Credentials;
 use crate::config::{ClusterSecret, Config, Password, Settings};
 
 const USER_VARIABLE: &str = "KVCTL_USER";

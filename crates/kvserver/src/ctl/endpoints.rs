@@ -4,10 +4,11 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use crate::clerk::BlockingClerk;
-use crate::command::{Health, NodeStatus};
+use kv_client::BlockingClerk;
+use kv_protocol::command::{Health, NodeStatus};
+use kv_protocol::wire::shards::Report;
+
 use crate::config::{Config, is_place, look_up, node_lines};
-use crate::wire::shards::Report;
 
 /// How long a port may take to show what it is for.
 const PATIENCE: Duration = Duration::from_millis(300);

@@ -4,11 +4,12 @@ use std::fs::File;
 use std::io::{BufWriter, Write as _};
 use std::path::Path;
 
+use kv_client::{BlockingClerk, Clerk, DumpError};
+use kv_protocol::wire::Extent;
+use kv_store::rdb::Writer;
+
 use super::backup::{Record, Records, receive};
 use super::files;
-use crate::clerk::{BlockingClerk, Clerk, DumpError};
-use crate::rdb::Writer;
-use crate::wire::Extent;
 
 /// Writes all keys and functions to a new file, and returns how many keys there are. Users are no
 /// part of such files.

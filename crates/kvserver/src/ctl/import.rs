@@ -11,19 +11,19 @@ use std::path::Path;
 
 use bytes::Bytes;
 use fiber_runtime::FiberBuilder;
+use kv_client::{BlockingClerk, Clerk};
+use kv_protocol::command::Limits;
+use kv_protocol::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use kv_protocol::slots::SLOTS;
+use kv_store::keyspace::Totals;
+use kv_store::rdb::{Found, Part, RdbError, Reader, payload};
+use kv_store::value::Value;
 use redis::{Value as Reply, cmd};
 
 use super::files;
 use super::load::{Expiry, Loaded, Loader, Preflight, Size};
 use super::progress::Progress;
 use super::redis::{Connection, Place, STACK_BYTES, is_error, typed};
-use crate::clerk::{BlockingClerk, Clerk};
-use crate::command::Limits;
-use crate::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
-use crate::keyspace::Totals;
-use crate::rdb::{Found, Part, RdbError, Reader, payload};
-use crate::slots::SLOTS;
-use crate::value::Value;
 
 /// Bytes that are read from a file at a time.
 const READ_BYTES: usize = 1 << 20;

@@ -9,17 +9,16 @@ use std::collections::BTreeMap;
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
-
-use crate::clerk::Clerk;
-use crate::command::backend::Capacity;
-use crate::command::program::{Call, DATABASES};
-use crate::command::{DatabaseCounts, Limits, Program};
-use crate::keyspace::footprint::Footprint;
-use crate::keyspace::{RESERVED_DATABASE, is_hidden};
-use crate::slots::slot;
-use crate::value::Value;
-use crate::value::record::RECORD_BYTES;
-use crate::wire::shards::Listed;
+use kv_client::Clerk;
+use kv_protocol::command::backend::Capacity;
+use kv_protocol::command::program::{Call, DATABASES};
+use kv_protocol::command::{DatabaseCounts, Limits, Program};
+use kv_protocol::slots::slot;
+use kv_protocol::wire::shards::Listed;
+use kv_store::keyspace::footprint::Footprint;
+use kv_store::keyspace::{RESERVED_DATABASE, is_hidden};
+use kv_store::value::Value;
+use kv_store::value::record::RECORD_BYTES;
 
 /// Most commands that are sent at a time.
 const COMMANDS: usize = 1000;

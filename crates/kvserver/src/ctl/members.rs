@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use kv_client::Clerk;
+
 use super::arguments::MemberCommand;
 use super::survey::Survey;
 use super::{FAILED, Failure, OK, Session};
-use crate::clerk::Clerk;
 use crate::service::proto::{ChangeMemberRequest, MemberChange, MemberEntry};
 
 /// Pause between two looks at the members.

@@ -40,13 +40,13 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use crate::acl::record;
-use crate::clerk::{BlockingClerk, Clerk, ClerkConfig, ClerkError, Lifetime, Watch};
-use crate::command::{KvError, Limits, Program, Reply};
-use crate::slots::Slots;
-use crate::wire::Extent;
 use bytes::Bytes;
 use clap::CommandFactory as _;
+use kv_client::{BlockingClerk, Clerk, ClerkConfig, ClerkError, Lifetime, Watch};
+use kv_protocol::command::{KvError, Limits, Program, Reply};
+use kv_protocol::slots::Slots;
+use kv_protocol::wire::Extent;
+use kv_store::acl::record;
 
 use arguments::{Arguments, Command};
 use endpoints::{Endpoint, addresses};

@@ -5,14 +5,14 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use kv_store::keyspace::{Dump, Totals};
+use kv_store::machine::KvMachine;
 use raft_core::core::Membership;
 use raft_core::replica::{ReplicaError, Stopped};
 use raft_core::wal::WalError;
 
 use super::files;
 use super::load::counted;
-use crate::keyspace::{Dump, Totals};
-use crate::machine::KvMachine;
 
 /// The arguments of `kvserver backup`.
 #[derive(Args, Debug)]

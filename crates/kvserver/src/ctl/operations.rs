@@ -5,10 +5,9 @@ use std::io::{self, BufRead};
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::clerk::{Operation, Transaction};
-use crate::command::{Relation, Test};
-use crate::text::from_utf16;
+use kv_client::{Operation, Transaction};
+use kv_protocol::command::{Relation, Test};
+use kv_protocol::text::from_utf16;
 
 /// Help for the operations.
 pub(super) const OPERATIONS: &str = "Operations, one a line:\n  \

@@ -11,11 +11,11 @@ use std::path::Path;
 use super::load::{Loaded, counted};
 use super::terminal::{self, quoted};
 use super::{files, table};
-use crate::clerk::Lifetime;
-use crate::command::{Change, Event, Reply};
 use crate::logging::escaped;
 use crate::service::proto::MemberEntry;
 use bytes::Bytes;
+use kv_client::Lifetime;
+use kv_protocol::command::{Change, Event, Reply};
 use serde_json::{Map, Value, json};
 
 /// Prints results in one of the two forms.
@@ -103,11 +103,13 @@ impl Output {
                 lines.extend_from_slice(change_json(*revision, event).to_string().as_bytes());
             } else {
                 lines.extend_from_slice(revision.to_string().as_bytes());
+                #[deny(clippy::wildcard_enum_match_arm)]
                 let (name, parts): (&[u8], &[&Bytes]) = match event {
                     Event::Set { key, value, .. } => (b"\tset", &[key, value]),
                     Event::Changed { key } => (b"\tchanged", &[key]),
                     Event::Removed { key } => (b"\tremoved", &[key]),
                     Event::AllRemoved => (b"\tall removed", &[]),
+                    _ => kv_protocol::unknown_variant(),
                 };
                 lines.extend_from_slice(name);
                 parts.iter().for_each(|part| lines.extend([b"\t", &*self.data(part)].concat()));
@@ -303,6 +305,7 @@ impl Output {
 fn change_json(revision: u64, event: &Event) -> Value {
     let mut object = Map::new();
     object.insert("revision".to_owned(), revision.into());
+    #[deny(clippy::wildcard_enum_match_arm)]
     let name = match event {
         Event::Set { key, value, deadline } => {
             insert_bytes(&mut object, "key", key);
@@ -321,6 +324,7 @@ fn change_json(revision: u64, event: &Event) -> Value {
             "removed"
         }
         Event::AllRemoved => "all_removed",
+        _ => kv_protocol::unknown_variant(),
     };
     object.insert("event".to_owned(), name.into());
     Value::Object(object)

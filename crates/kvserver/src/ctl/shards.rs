@@ -5,15 +5,15 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
+use kv_client::{BlockingClerk, Clerk, ClerkError};
+use kv_protocol::slots::limits::mebibytes;
+use kv_protocol::slots::{BreachKind, Loss, ShardId, Slots, Wish, silence};
+use kv_protocol::wire::shards::{Listed, Report};
 
 use super::endpoints::{Endpoint, address};
 use super::output::Output;
 use super::progress::Progress;
 use super::{Failure, OK, Session};
-use crate::clerk::{BlockingClerk, Clerk, ClerkError};
-use crate::slots::limits::mebibytes;
-use crate::slots::{BreachKind, Loss, ShardId, Slots, Wish, silence};
-use crate::wire::shards::{Listed, Report};
 
 /// Pause between two looks at the progress.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -305,7 +305,7 @@ fn warn(report: &Report) {
 
 fn show(output: &Output, report: &Report) {
     if output.is_json() {
-        return output.line(&crate::slots::encode(report));
+        return output.line(&kv_protocol::slots::encode(report));
     }
     let titles = ["shard", "cluster", "slots", "ranges", "keys", "memory", "leader", "nodes"];
     let rows: Vec<_> = [titles.map(str::to_owned)].into_iter().chain(report.shards.iter().map(row)).collect();

@@ -2,14 +2,14 @@
 
 use std::io;
 
+use kv_protocol::command::{Health, NodeStatus};
+use kv_protocol::wire::shards::Listed;
 use serde_json::{Value, json};
 
 use super::output::Output;
 use super::survey::{Look, Survey, Surveys};
 use super::top::Figures;
 use super::{shards, table, terminal};
-use crate::command::{Health, NodeStatus};
-use crate::wire::shards::Listed;
 
 impl Output {
     /// The state of each node.

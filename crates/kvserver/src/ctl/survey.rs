@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
+use kv_client::BlockingClerk;
+use kv_protocol::command::{Health, NodeStatus, Role};
+use kv_protocol::wire::shards::{Listed, Report};
+
 use super::endpoints::Endpoint;
-use crate::clerk::BlockingClerk;
-use crate::command::{Health, NodeStatus, Role};
-use crate::wire::shards::{Listed, Report};
 
 /// One node in a [`Survey`].
 #[derive(Clone, Debug)]

@@ -3,10 +3,11 @@
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
+use kv_protocol::command::NodeStatus;
+
 use super::survey::{Look, Surveys};
 use super::terminal::StopKeys;
 use super::{FAILED, Failure, OK, Session};
-use crate::command::NodeStatus;
 
 /// How long a node may take to answer. Others are shown meanwhile.
 pub(super) const PATIENCE: Duration = Duration::from_secs(1);
@@ -93,8 +94,9 @@ impl Figures {
 mod tests {
     use std::time::Instant;
 
+    use kv_protocol::command::Activity;
+
     use super::*;
-    use crate::command::Activity;
 
     #[test]
     fn figures_are_those_between_two_looks() {

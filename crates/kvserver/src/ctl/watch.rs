@@ -4,9 +4,10 @@ use std::io;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use kv_client::{Watch, WatchError};
+
 use super::terminal::StopKeys;
 use super::{FAILED, Failure, OK, Session};
-use crate::clerk::{Watch, WatchError};
 
 /// Prints changes until there is an error, or nothing reads them any more. At a prompt, Ctrl-C
 /// stops the watch and not the program.

@@ -1,12 +1,13 @@
-//! Keeps the [budget](crate::budget) current: its limit follows `max_memory`, and the end of the
+//! Keeps the [budget](kv_store::budget) current: its limit follows `max_memory`, and the end of the
 //! log is measured, because the replica holds no charge.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kv_store::budget::Budget;
+
 use super::Group;
-use crate::budget::Budget;
 
 const PERIOD: Duration = Duration::from_secs(1);
 

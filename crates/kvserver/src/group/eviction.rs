@@ -7,12 +7,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-
-use crate::command::effect::Effect;
-use crate::command::program::DATABASES;
-use crate::command::random;
-use crate::keyspace::Draft;
-use crate::keyspace::database::Database;
+use kv_protocol::command::effect::Effect;
+use kv_protocol::command::program::DATABASES;
+use kv_protocol::command::random;
+use kv_store::keyspace::Draft;
+use kv_store::keyspace::database::Database;
 
 /// The name of the policy among the settings that the store keeps. Its value is a place in
 /// [`POLICIES`].

@@ -18,6 +18,18 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fiber_runtime::sync::channel::{self, RecvTimeoutError, Sender};
 use fiber_runtime::{offload, time};
+use kv_protocol::command::effect::Effect;
+use kv_protocol::command::events::{EVENTS_SETTING, Events};
+use kv_protocol::command::since::{EFFECTS_SINCE, KEPT_REPLIES_SINCE, TYPES_SINCE};
+use kv_protocol::command::stop::Stop;
+use kv_protocol::command::{KvError, Origin, Program, Refusal};
+use kv_store::budget::{Budget, Charge, Part};
+use kv_store::keyspace::draft::MAX_WORK;
+use kv_store::keyspace::{Audience, Bounds, Draft, Pending, Usage};
+use kv_store::legacy;
+use kv_store::machine::KvMachine;
+use kv_store::redis;
+use kv_store::tunable::Tunable;
 use raft_core::core::{EntryId, Term};
 use raft_core::replica::Appender;
 
@@ -26,17 +38,7 @@ use super::job::{Executed, Failure, Head, Task, answer_rounds};
 use super::operation::{Answer, Context, Operation};
 use super::presence::Presence;
 use super::{Group, MAX_WAITING, from_read};
-use crate::budget::{Budget, Charge, Part};
-use crate::command::effect::Effect;
-use crate::command::events::{EVENTS_SETTING, Events};
-use crate::command::since::{EFFECTS_SINCE, KEPT_REPLIES_SINCE, TYPES_SINCE};
-use crate::command::stop::Stop;
-use crate::command::{KvError, Origin, Program, Refusal};
-use crate::keyspace::draft::MAX_WORK;
-use crate::keyspace::{Audience, Bounds, Draft, Pending, Usage};
-use crate::machine::KvMachine;
-use crate::tunable::Tunable;
-use crate::{legacy, redis, runtime};
+use crate::runtime;
 use room::Room;
 
 /// Most jobs of one round.

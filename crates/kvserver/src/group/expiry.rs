@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use fiber_runtime::time;
+use kv_protocol::command::KvError;
+use kv_store::keyspace::Summary;
 
 use super::Group;
 use crate::background::Job;
-use crate::command::KvError;
-use crate::keyspace::Summary;
 
 /// How often the leader looks for expired keys.
 const PERIOD: Duration = Duration::from_millis(100);

@@ -9,14 +9,14 @@ use fiber_rpc::trace::TraceContext;
 use fiber_runtime::sync::channel::{Receiver, RecvTimeoutError};
 use fiber_runtime::sync::oneshot;
 use fiber_runtime::time;
+use kv_protocol::command::{KvError, Origin, Outcome, Refusal};
+use kv_store::budget::{Charge, SMALL_BYTES};
 use raft_core::core::Term;
 use raft_core::replica::{Appending, ProposeError};
 
 use super::executor::{Appended, Round};
 use super::operation::{Answer, Operation};
 use super::{Terms, from_propose};
-use crate::budget::{Charge, SMALL_BYTES};
-use crate::command::{KvError, Origin, Outcome, Refusal};
 
 /// After so much work, or after so long, the rest of a batch waits for another turn.
 const TURN_WORK: usize = 64 << 20;

@@ -3,10 +3,11 @@
 
 use std::sync::atomic::Ordering;
 
+use kv_protocol::command::DatabaseCounts;
+use kv_protocol::command::since::TYPES_SINCE;
+
 use super::Group;
 use super::eviction::{POLICIES, POLICY_SETTING, Policy};
-use crate::command::DatabaseCounts;
-use crate::command::since::TYPES_SINCE;
 
 /// The name of the limit among the settings that the store keeps.
 pub(crate) const MEMORY_SETTING: &str = "maxmemory";

@@ -57,15 +57,15 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::{Spin, channel};
 use fiber_runtime::{FiberBuilder, time};
+use kv_protocol::command::{KvError, Origin, ReadMode, Refusal};
+use kv_store::budget::{Charge, Part};
+use kv_store::keyspace::{Bounds, Store, Usage};
+use kv_store::machine::KvMachine;
+use kv_store::redis::{Needs, Route};
 use raft_core::core::{Membership, NodeId, Role, Term};
 use raft_core::replica::{ProposeError, ReadError, Replica};
 
 use crate::background::Failures;
-use crate::budget::{Charge, Part};
-use crate::command::{KvError, Origin, ReadMode, Refusal};
-use crate::keyspace::{Bounds, Store, Usage};
-use crate::machine::KvMachine;
-use crate::redis::{Needs, Route};
 use crate::runtime;
 use crate::stop::Stop;
 use clock::Clock;
@@ -273,10 +273,12 @@ impl Group {
     }
 
     pub(crate) fn may_use_lease(&self, mode: ReadMode) -> bool {
+        #[deny(clippy::wildcard_enum_match_arm)]
         match mode {
             ReadMode::Configured => self.config.prefers_lease,
             ReadMode::Quorum => false,
             ReadMode::Lease => true,
+            _ => kv_protocol::unknown_variant(),
         }
     }
 

@@ -3,17 +3,17 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use kv_protocol::command::program::encode_answers;
+use kv_protocol::command::reply::Types;
+use kv_protocol::command::stop::{OUT_OF_MEMORY, Stop};
+use kv_protocol::command::{Call, Command, KvError, Origin, Outcome, Program, ReadMode, Refusal, Reply};
+use kv_store::keyspace::Draft;
+use kv_store::redis::{self, Needs, Route};
+use kv_store::tunable::Tunable;
 use raft_core::core::NodeId;
 
 use super::presence::{self, Presence};
 use super::{Group, Scripts, Terms};
-use crate::command::program::encode_answers;
-use crate::command::reply::Types;
-use crate::command::stop::{OUT_OF_MEMORY, Stop};
-use crate::command::{Call, Command, KvError, Origin, Outcome, Program, ReadMode, Refusal, Reply};
-use crate::keyspace::Draft;
-use crate::redis::{self, Needs, Route};
-use crate::tunable::Tunable;
 
 /// Most bytes of replies in one receipt.
 const RECEIPT_BYTES: Tunable = Tunable::new(32 << 10, &[32 << 10, 32 << 10, 64]);
@@ -81,7 +81,7 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
         None
     }
 
-    /// Encodes answers for a [receipt](crate::keyspace::receipts).
+    /// Encodes answers for a [receipt](kv_store::keyspace::receipts).
     fn receipt(_earlier: &[Answer<Self>], _last: &Answer<Self>) -> Bytes {
         Bytes::new()
     }
@@ -128,7 +128,7 @@ pub(crate) struct Context<'a> {
     pub(super) version: u16,
     /// Whether this thread may run scripts.
     pub(super) has_lua: bool,
-    /// See [`Notes`](crate::redis::session::Notes).
+    /// See [`Notes`](kv_store::redis::session::Notes).
     pub(super) texts: Vec<(String, Bytes)>,
     pub(super) has_missed: bool,
 }
@@ -176,6 +176,7 @@ impl Operation for Program {
         if let Stop::Elsewhere(elsewhere) = stop {
             return Err(elsewhere.error());
         }
+        #[deny(clippy::wildcard_enum_match_arm)]
         let error = match self {
             Program::Limited { program, .. } => return program.stopped(stop),
             Program::Single(call) if stop == Stop::Late && begins_with(call, &["function"], "load") => {
@@ -186,6 +187,7 @@ impl Operation for Program {
             Program::Single(_) => stop.error("command"),
             Program::Choice(_) => stop.error("transaction"),
             Program::Transaction { .. } => stop.transaction_error(),
+            _ => kv_protocol::unknown_variant(),
         };
         Ok(Reply::Error(error.into()))
     }

@@ -5,8 +5,7 @@ use std::time::Instant;
 
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
-
-use crate::slots::{Map, Permit};
+use kv_protocol::slots::{Map, Permit};
 
 /// With the moment at which it expires. A group without a node has none, and needs none.
 #[derive(Default)]

@@ -9,18 +9,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fiber_runtime::{offload, time};
+use kv_protocol::command::backend::answer_bytes;
+use kv_protocol::command::stop::{OVER_BUDGET, Stop};
+use kv_protocol::command::{KvError, Program, Read, ReadOutcome, Refusal, Request, Response};
+use kv_store::budget::{Budget, Part, SMALL_BYTES, Scratch};
+use kv_store::contain::contain;
+use kv_store::keyspace::{Draft, View};
+use kv_store::redis::WRONG_TYPE;
 
 use super::job::Job;
 use super::operation::{Answer, Chore, Context, Operation};
 use super::requests::NOT_ROUTED;
 use super::{Group, Terms};
-use crate::budget::{Budget, Part, SMALL_BYTES, Scratch};
-use crate::command::backend::answer_bytes;
-use crate::command::stop::{OVER_BUDGET, Stop};
-use crate::command::{KvError, Program, Read, ReadOutcome, Refusal, Request, Response};
-use crate::contain::contain;
-use crate::keyspace::{Draft, View};
-use crate::redis::WRONG_TYPE;
 
 impl Group {
     /// See [`Operation::read`].

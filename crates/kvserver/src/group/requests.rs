@@ -1,21 +1,21 @@
 //! The requests of clerks, as commands of Redis.
 
 use bytes::Bytes;
-
-use super::operation::{Answer, Context, Operation};
-use super::{Group, Terms};
-use crate::command::backend::answer_bytes;
-use crate::command::effect::{Effect, Remembered};
-use crate::command::program::encode_replies;
-use crate::command::since::EFFECTS_SINCE;
-use crate::command::{
+use kv_protocol::command::backend::answer_bytes;
+use kv_protocol::command::effect::{Effect, Remembered};
+use kv_protocol::command::program::encode_replies;
+use kv_protocol::command::since::EFFECTS_SINCE;
+use kv_protocol::command::{
     Call, Command, CommandError, Condition, KvError, Outcome, Program, Read, ReadOutcome, Reply, Request,
     Response, Session, Write,
 };
-use crate::keyspace::Draft;
-use crate::keyspace::sessions::{self, Admission};
-use crate::redis::{self, CROSS_SLOT, Needs, Route};
-use crate::slots::{Elsewhere, FIRST_SHARD};
+use kv_protocol::slots::{Elsewhere, FIRST_SHARD};
+use kv_store::keyspace::Draft;
+use kv_store::keyspace::sessions::{self, Admission};
+use kv_store::redis::{self, CROSS_SLOT, Needs, Route};
+
+use super::operation::{Answer, Context, Operation};
+use super::{Group, Terms};
 
 /// "Not my slot", as the table of sessions has it. [`Outcome`] is public and cannot grow, and no
 /// write that could be decoded has this one.

@@ -8,20 +8,20 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fiber_runtime::sync::{Semaphore, Spin};
 use fiber_runtime::{no_yield, time};
+use kv_protocol::command::since::RESERVED_SINCE;
+use kv_protocol::command::stop::Stop;
+use kv_protocol::command::{KvError, Program, Refusal, Reply};
+use kv_store::acl::{Cache, Denied, User};
+use kv_store::keyspace::{Draft, RESERVED_DATABASE, USERS};
+use kv_store::redis::monitor::Monitors;
+use kv_store::redis::session::{FindPermit, Listener, Session, Surroundings};
+use kv_store::redis::{self, Reach, Route};
+use kv_store::script::{self, Patience};
 
 use super::Group;
 use super::operation::Context;
-use crate::acl::{Cache, Denied, User};
-use crate::command::since::RESERVED_SINCE;
-use crate::command::stop::Stop;
-use crate::command::{KvError, Program, Refusal, Reply};
 use crate::config::Password;
 use crate::hazards::Hazards;
-use crate::keyspace::{Draft, RESERVED_DATABASE, USERS};
-use crate::redis::monitor::Monitors;
-use crate::redis::session::{FindPermit, Listener, Session, Surroundings};
-use crate::redis::{self, Reach, Route};
-use crate::script::{self, Patience};
 
 /// Batches whose scripts only read, at a time. Others wait.
 const MAX_READERS: usize = 4;

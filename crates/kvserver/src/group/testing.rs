@@ -8,15 +8,15 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::sim::random_u64;
 use fiber_runtime::{spawn, time};
+use kv_protocol::command::Reply;
+use kv_store::keyspace::Bounds;
+use kv_store::machine::KvMachine;
 use raft_core::core::{Member, Membership, Message, NodeId, Standing};
 use raft_core::replica::{Dropped, Origin, Replica, ReplicaConfig, Transport, TransportError};
 use raft_core::sim::SimDisk;
 use raft_core::snapshot::{SnapshotAck, SnapshotChunk};
 
 use super::{Config, Dates, Group, Host, Scripts};
-use crate::command::Reply;
-use crate::keyspace::Bounds;
-use crate::machine::KvMachine;
 
 /// All nodes have the same date, and tell it at once.
 struct Machine {

@@ -10,11 +10,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use fiber_runtime::sim::Sim;
 use fiber_runtime::{spawn, time};
+use kv_protocol::command::{APPLICATION_VERSION, Call, Command, KvError, Program, ReadMode, Reply, Write};
 use raft_core::core::NodeId;
 
 use super::testing::{Network, Record, below, check, millis, numbers};
 use super::{Group, Terms};
-use crate::command::{APPLICATION_VERSION, Call, Command, KvError, Program, ReadMode, Reply, Write};
 
 thread_local! {
     /// A fault on purpose: replies do not wait for the commit.

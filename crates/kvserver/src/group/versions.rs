@@ -1,18 +1,18 @@
 //! Sees to it that the log has no command that a member does not understand.
 //!
 //! The list of members records which version of the application each of them runs
-//! ([`APPLICATION_VERSION`](crate::command::APPLICATION_VERSION)). The lowest one decides which
+//! ([`APPLICATION_VERSION`](kv_protocol::command::APPLICATION_VERSION)). The lowest one decides which
 //! requests the nodes take.
 //! The member code records them.
 
 use std::sync::atomic::Ordering;
 
+use kv_protocol::command::KvError;
+use kv_protocol::command::since::lowest_version;
 use raft_core::core::Membership;
 use raft_core::replica::Replica;
 
 use super::Group;
-use crate::command::KvError;
-use crate::command::since::lowest_version;
 
 impl Group {
     /// The version of the application that all members understand: the lowest one among them.

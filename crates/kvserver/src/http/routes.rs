@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kv_protocol::command::{Backend, NodeStatus};
 use serde_json::Value;
 
 use super::request::Method;
 use super::response::Response;
-use crate::command::{Backend, NodeStatus};
 use crate::metrics::{fibers, process};
 
 /// The data from which the pages are made.

@@ -8,10 +8,10 @@ use std::time::Duration;
 use fiber_rpc::tls::ServerTls;
 use fiber_runtime::net::TcpListener;
 use fiber_runtime::time;
+use kv_protocol::command::Backend;
 
 use super::connection;
 use super::routes::{Dashboard, Pages};
-use crate::command::Backend;
 use crate::front::{Front, Full, Terms};
 use crate::metrics::Registry;
 

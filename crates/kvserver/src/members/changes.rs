@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
+use kv_protocol::command::FIRST_APPLICATION_VERSION;
+use kv_protocol::command::health::spare_voters;
+use kv_protocol::command::since::lowest_version;
 use raft_core::core::{ChangeRefused, Member, Membership, NodeId, Standing};
 use raft_core::replica::{ChangeError, Replica, StateMachine};
 
 use super::facts::{DIRECTORIES_SINCE, Introduction, is_majority, is_recorded, numbers, recorded_place};
 use super::roster::Roster;
-use crate::command::FIRST_APPLICATION_VERSION;
-use crate::command::health::spare_voters;
-use crate::command::since::lowest_version;
 
 /// Pause between two attempts to reach a node.
 const PAUSE: Duration = Duration::from_millis(20);

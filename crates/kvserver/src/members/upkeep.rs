@@ -7,13 +7,13 @@
 
 use std::time::Duration;
 
+use kv_protocol::command::FIRST_APPLICATION_VERSION;
+use kv_protocol::command::since::lowest_version;
 use raft_core::core::{FORCED_TERM_GAP, Member, Membership, NodeId, Standing};
 
 use super::facts::{
     DIRECTORIES_SINCE, Data, Facts, Introduction, Peer, is_majority, is_recorded, recorded_place,
 };
-use crate::command::FIRST_APPLICATION_VERSION;
-use crate::command::since::lowest_version;
 
 /// What an upgraded cluster records about itself waits so long after a start. Until then, nodes
 /// that are compared have equal logs.

@@ -24,19 +24,19 @@ use std::time::Duration;
 
 use fiber_runtime::sync::Spin;
 use fiber_runtime::{offload, time};
+use kv_protocol::command::{BackupStatus, NodeStatus, Role};
+use kv_protocol::slots::FIRST_SHARD;
+use kv_protocol::wire::Extent;
+use kv_store::date::unix_time;
+use kv_store::keyspace::Totals;
+use kv_store::keyspace::dump::Parts;
 
 use self::archive::Archive;
 use super::Node;
 use super::space::needed_bytes;
 use super::volume::Volume;
 use crate::background::Job;
-use crate::command::{BackupStatus, NodeStatus, Role};
-use crate::date::unix_time;
 use crate::durable::{self, NewFile};
-use crate::keyspace::Totals;
-use crate::keyspace::dump::Parts;
-use crate::slots::FIRST_SHARD;
-use crate::wire::Extent;
 
 /// Pauses between two looks at the members.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
@@ -187,7 +187,10 @@ fn write(node: &Node, archive: &Archive, parts: Parts) -> io::Result<(BackupStat
             node.group.failures.set(Job::BackupPrune, Some(format!("{old}: {error}")));
         }
     }
-    Ok((BackupStatus { file, last_ms, ..BackupStatus::default() }, totals.keys, bytes))
+    let mut status = BackupStatus::default();
+    status.file = file;
+    status.last_ms = last_ms;
+    Ok((status, totals.keys, bytes))
 }
 
 /// Writes all keys, and returns the number of bytes.
@@ -236,7 +239,9 @@ mod tests {
     #[test]
     fn one_follower_writes_and_the_next_if_it_fails() {
         let member = |id, role, last_ms, failed_ms| {
-            let backup = BackupStatus { last_ms, failed_ms, ..BackupStatus::default() };
+            let mut backup = BackupStatus::default();
+            backup.last_ms = last_ms;
+            backup.failed_ms = failed_ms;
             NodeStatus { id, role, backup: Some(backup), ..NodeStatus::default() }
         };
         let (interval, now) = (Duration::from_secs(3600), 100_000_000);

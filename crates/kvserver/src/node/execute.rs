@@ -8,15 +8,15 @@
 use std::time::Instant;
 
 use fiber_runtime::time;
+use kv_protocol::command::{APPLICATION_VERSION, KvError, ReadMode, Refusal, Request};
+use kv_protocol::slots::FIRST_SHARD;
 use raft_core::core::{NodeId, Term};
 use raft_core::replica::leader::{Failed, Route, until_executed};
 
 use super::Node;
 use super::routes::{Routed, Trouble};
-use crate::command::{APPLICATION_VERSION, KvError, ReadMode, Refusal, Request};
 use crate::group::Answer;
 use crate::service::{ExecuteOptions, Forwarding};
-use crate::slots::FIRST_SHARD;
 
 /// Where a request is sent.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +33,7 @@ impl Hop {
 }
 
 impl Node {
-    /// Executes a batch in order; see [`Backend::execute`](crate::command::Backend::execute).
+    /// Executes a batch in order; see [`Backend::execute`](kv_protocol::command::Backend::execute).
     pub(crate) fn execute_batch(
         &self,
         batch: &[Request],
@@ -49,7 +49,7 @@ impl Node {
     }
 
     /// Executes the first requests or programs of a batch; see
-    /// [`Backend::execute_some`](crate::command::Backend::execute_some).
+    /// [`Backend::execute_some`](kv_protocol::command::Backend::execute_some).
     pub(crate) fn execute_first<T: Routed>(&self, batch: &[T], options: ExecuteOptions) -> Vec<Answer<T>> {
         let part = match self.fitting(batch) {
             Ok([]) => return Vec::new(),

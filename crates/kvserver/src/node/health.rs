@@ -16,16 +16,16 @@ use fiber_rpc::intercept::Intercepted;
 use fiber_rpc::{CallError, Code};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
+use kv_protocol::command::{Health, MemberHealth, NodeStatus};
+use kv_protocol::wire::ask_health;
+use kv_protocol::wire::proto::MemberEntry;
 use raft_core::core::{NodeId, PeerStatus, Role};
 use raft_core::replica::Replica;
 
 use super::Node;
 use super::lag::Lag;
-use crate::command::{Health, MemberHealth, NodeStatus};
 use crate::metrics::Text;
 use crate::metrics::text::labels;
-use crate::wire::ask_health;
-use crate::wire::proto::MemberEntry;
 
 /// Pause between two looks at the members.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -152,20 +152,27 @@ impl Node {
                 Some(raft) => (raft.last_log_index, self.round_trip_to(NodeId(id)).as_micros() as u64),
                 None => (newest, peers.get(&id).map_or(0, |peer| peer.round_trip_us)),
             };
-            let lag = last.saturating_sub(match_index);
-            let is_up = is_up && !is_cut_off && (lag == 0 || !lags.contains_key(&id));
-            MemberHealth { id, votes, is_up, match_index, lag, round_trip_us }
+            let mut member = MemberHealth::down(id);
+            member.votes = votes;
+            member.match_index = match_index;
+            member.round_trip_us = round_trip_us;
+            member.lag = last.saturating_sub(match_index);
+            member.is_up = is_up && !is_cut_off && (member.lag == 0 || !lags.contains_key(&id));
+            member
         };
         let mut members: Vec<MemberHealth> = self.member_entries().iter().map(member).collect();
         if members.is_empty() {
             // The node is no member yet, and has heard none.
-            let unheard = |id: &u64| MemberHealth { id: *id, ..MemberHealth::default() };
-            members = self.config.nodes.keys().map(unheard).collect();
+            members = self.config.nodes.keys().copied().map(MemberHealth::down).collect();
         }
         let listed = self.group.replica.get().map(Replica::members).unwrap_or_default();
         let zones =
             listed.members().iter().filter(|it| !it.zone.is_empty()).map(|it| (it.id.0, it.zone.clone()));
-        Health { is_cut_off, members, zones: zones.collect() }
+        let mut health = Health::default();
+        health.is_cut_off = is_cut_off;
+        health.members = members;
+        health.zones = zones.collect();
+        health
     }
 
     /// Zero if it is not known.
@@ -248,11 +255,11 @@ impl Node {
             Ok(health) => Some(health.members),
             // Before 0.3.0 a leader does not report. The members say whether they follow one.
             Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
-                let member = |status: &NodeStatus| MemberHealth {
-                    id: status.id,
-                    is_up: status.leader_id.is_some(),
-                    match_index: status.last_log_index,
-                    ..MemberHealth::default()
+                let member = |status: &NodeStatus| {
+                    let mut member = MemberHealth::down(status.id);
+                    member.is_up = status.leader_id.is_some();
+                    member.match_index = status.last_log_index;
+                    member
                 };
                 let members: Vec<MemberHealth> = self.overview().iter().map(member).collect();
                 members.iter().any(|member| member.id == asked.0 && member.is_up).then_some(members)
@@ -313,7 +320,7 @@ mod tests {
         let verdicts = looks.map(|(at, has_answered)| look(&mut observed, at, has_answered));
         assert_eq!(verdicts, [true, true, true, true, false, true]);
 
-        observed.note_report(&[MemberHealth { id: 1, ..MemberHealth::default() }]);
+        observed.note_report(&[MemberHealth::down(1)]);
         assert!(!look(&mut observed, 7000, false), "a new leader does not revive a member");
     }
 }

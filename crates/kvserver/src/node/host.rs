@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use fiber_runtime::time;
+use kv_protocol::wire::proto::{EndTermRequest, KvPeerClient, ReplaceRequest};
+use kv_store::machine::KvMachine;
 use raft_core::core::{NodeId, Term};
 use raft_core::replica::{Origin, Prepared, RaftService, Replica, ReplicaError, Transport};
 use xxhash_rust::xxh3::xxh3_64;
@@ -16,9 +18,7 @@ use super::process::{NodeError, Options};
 use super::startup::replica_config;
 use super::{Node, directory, space};
 use crate::config::{Config, LeaseUse};
-use crate::machine::KvMachine;
 use crate::members::{Conf, Host, Question, Reply, Roster, Start, StartError, Zone};
-use crate::wire::proto::{EndTermRequest, KvPeerClient, ReplaceRequest};
 
 /// A node as the [`Host`] of its agent.
 pub(super) struct NodeHost {

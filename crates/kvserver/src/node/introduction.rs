@@ -1,10 +1,10 @@
 //! What a node says about itself, in the messages of `kv.proto`, of this release and of version
 //! 0.2.
 
+use kv_protocol::wire::proto::{self, Acquaintance, IntroduceResponse, LogState, Place};
 use raft_core::core::{EntryId, Member, Membership, NodeId, Standing};
 
 use crate::members::{Data, Holds, Introduction, StandIn, Start, Zone};
-use crate::wire::proto::{self, Acquaintance, IntroduceResponse, LogState, Place};
 
 /// Encodes everything but the fields for nodes outside of the cluster.
 pub(super) fn encode(node: &Introduction) -> Acquaintance {

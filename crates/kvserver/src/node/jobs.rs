@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use kv_store::machine::KvMachine;
 use raft_core::core::{NodeId, PeerStatus, ReplicationState};
 use raft_core::replica::{Replica, ReplicaStatus};
 
@@ -10,7 +11,6 @@ use super::Node;
 use super::running::hand_over;
 use crate::background::{Failures, Job};
 use crate::logging;
-use crate::machine::KvMachine;
 use crate::metrics::Text;
 use crate::metrics::text::labels;
 

@@ -4,22 +4,23 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use kv_protocol::command::since::TYPES_SINCE;
+use kv_protocol::command::{KvError, Origin, Program, ReadMode, Refusal};
+use kv_protocol::slots::{Lineup, Routes, ShardId, Slots};
+use kv_protocol::wire::programs::ProgramAnswer;
+use kv_protocol::wire::proto::{RelayRequest, RelayResponse};
+use kv_protocol::wire::shards::Description;
+use kv_store::budget::Budget;
+use kv_store::keyspace::notices::{Notice, Notices};
+
 use super::Node;
 use super::shards::Member;
-use crate::budget::Budget;
-use crate::command::since::TYPES_SINCE;
-use crate::command::{KvError, Origin, Program, ReadMode, Refusal};
 use crate::group::Sockets;
 use crate::hazards::Hazards;
-use crate::keyspace::notices::{Notice, Notices};
 use crate::resp::{Link, LocalReads, Sender};
 use crate::service::{ExecuteOptions, Forwarding};
 use crate::shards::{Host as _, Shards, terms_until};
-use crate::slots::{Lineup, Routes, ShardId, Slots};
 use crate::stream::Stream;
-use crate::wire::programs::ProgramAnswer;
-use crate::wire::proto::{RelayRequest, RelayResponse};
-use crate::wire::shards::Description;
 
 impl Link for Node {
     fn node(&self) -> u64 {

@@ -8,17 +8,19 @@ use fiber_rpc::intercept::Intercepted;
 use fiber_rpc::metrics::CallMetrics;
 use fiber_rpc::{CallError, Channel, Code, Status};
 use fiber_runtime::with_deadline;
+use kv_protocol::command::Member;
+use kv_protocol::command::since::lowest_version;
+use kv_protocol::wire::proto::{
+    ChangeMemberRequest, KvMembersClient, MemberChange, MemberEntry, TransferRequest,
+};
+use kv_store::machine::KvMachine;
 use raft_core::core::{Member as RaftMember, NodeId, Role, TransferRefused};
 use raft_core::replica::leader::{Failed, until_executed};
 use raft_core::replica::{Replica, TransferError};
 
 use super::Node;
-use crate::command::Member;
-use crate::command::since::lowest_version;
 use crate::config::{is_place, look_up};
-use crate::machine::KvMachine;
 use crate::members::{self, Change, Question};
-use crate::wire::proto::{ChangeMemberRequest, KvMembersClient, MemberChange, MemberEntry, TransferRequest};
 
 /// The version of the application that looks up names of members.
 const NAMES_SINCE: u16 = 2;

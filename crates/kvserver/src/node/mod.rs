@@ -117,6 +117,17 @@ use fiber_rpc::metrics::CallMetrics;
 use fiber_rpc::{Caller, Channel, Pool};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
+use kv_protocol::command::since::USERS_SINCE;
+use kv_protocol::command::stop::OUT_OF_MEMORY;
+use kv_protocol::command::{
+    Backend, DatabaseCounts, Health, KeyPage, KvError, NodeStatus, Program, ReadMode, Request,
+};
+use kv_protocol::slots::FIRST_SHARD;
+use kv_protocol::wire::programs::ProgramAnswer;
+use kv_protocol::wire::requests::Answer;
+use kv_store::keyspace::RESERVED_DATABASE;
+use kv_store::machine::KvMachine;
+use kv_store::redis::monitor::Monitors;
 use raft_core::core::NodeId;
 use raft_core::replica::{RaftService, Replica, RpcTransport};
 
@@ -127,26 +138,15 @@ pub use signals::stop_signals;
 
 pub use crate::members::{Occasion, RecoverError, Survivor, Undone, VOTE_FLAG};
 
-use crate::command::since::USERS_SINCE;
-use crate::command::stop::OUT_OF_MEMORY;
-use crate::command::{
-    Backend, DatabaseCounts, Health, KeyPage, KvError, NodeStatus, Program, ReadMode, Request,
-};
 use crate::config::{Config, NodeTls};
 use crate::group::{Group, Scripts};
 use crate::hazards::Hazards;
-use crate::keyspace::RESERVED_DATABASE;
-use crate::machine::KvMachine;
 use crate::members::Roster;
 use crate::metrics::{Counter, Registry};
 use crate::peers::ticks::{Reading, TickClock};
-use crate::redis::monitor::Monitors;
 use crate::service::{ExecuteOptions, Forwarding};
 use crate::shards::{KnownScripts, Port};
-use crate::slots::FIRST_SHARD;
 use crate::traces::Traces;
-use crate::wire::programs::ProgramAnswer;
-use crate::wire::requests::Answer;
 use surroundings::Surroundings;
 
 /// The size of a frame without the answers, at most.

@@ -4,11 +4,11 @@
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
+use kv_protocol::command::{KvError, ReadMode, Refusal};
+use kv_store::keyspace::Pin;
 use raft_core::core::{NodeId, Role};
 
 use super::Node;
-use crate::command::{KvError, ReadMode, Refusal};
-use crate::keyspace::Pin;
 
 /// How long a reply waits for the node's own state. A node that was removed may never get it.
 const OWN_STATE_TIMEOUT: Duration = Duration::from_millis(500);

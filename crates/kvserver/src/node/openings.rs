@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use fiber_runtime::sync::Spin;
+use kv_protocol::command::{KvError, Program, ReadMode};
+use kv_store::acl::{Cache, Directory, record};
 use raft_core::core::Role;
 
 use super::{ExecuteOptions, Forwarding, Node};
-use crate::acl::{Cache, Directory, record};
-use crate::command::{KvError, Program, ReadMode};
 use crate::config::{ClusterSecret, Password, Settings, TlsClients};
 
 /// What a node knows about its listeners from its start on.

@@ -12,12 +12,12 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::{FiberBuilder, time};
+use kv_protocol::wire::proto::MemberEntry;
 use raft_core::core::{NodeId, Role, Term};
 
 use super::Node;
 use super::execute::Hop;
 use super::names::target_at;
-use crate::wire::proto::MemberEntry;
 
 /// Pause between two rounds of questions.
 const PAUSE: Duration = Duration::from_millis(200);

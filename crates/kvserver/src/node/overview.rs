@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use fiber_rpc::intercept::Intercepted;
 use fiber_runtime::{FiberBuilder, JoinHandle};
+use kv_protocol::command::{Member, NodeStatus};
+use kv_protocol::wire::proto::{KvClient, StatusRequest};
 use raft_core::core::NodeId;
 
 use super::Node;
-use crate::command::{Member, NodeStatus};
-use crate::wire::proto::{KvClient, StatusRequest};
 
 /// How long a member may take to answer.
 const PATIENCE: Duration = Duration::from_millis(800);

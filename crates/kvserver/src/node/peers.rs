@@ -6,21 +6,21 @@ use std::time::Instant;
 use bytes::Bytes;
 use fiber_rpc::intercept::Intercepted;
 use fiber_rpc::{CallContext, CallError, Channel, Code, Dispatch, Service, Status, Target};
+use kv_protocol::command::{NodeStatus, Role};
+use kv_protocol::wire::proto::{
+    Acquaintance, AncestorsRequest, AncestorsResponse, EndTermRequest, EndTermResponse, IntroduceRequest,
+    IntroduceResponse, KvClient, KvLineage, KvLineageClient, KvLineageServer, KvMeeting, KvMeetingClient,
+    KvMeetingServer, KvPeer, KvPeerClient, KvPeerServer, MeetRequest, ReplaceRequest, ReplaceResponse,
+    StatusRequest,
+};
 use raft_core::core::{Membership, NodeId};
 use raft_core::replica::Replica;
 
 use super::names::target_at;
 use super::running::hand_over;
 use super::{Node, introduction};
-use crate::command::{NodeStatus, Role};
 use crate::config::Config;
 use crate::members::{Data, Holds, Introduction, Question, Reply, Start};
-use crate::wire::proto::{
-    Acquaintance, AncestorsRequest, AncestorsResponse, EndTermRequest, EndTermResponse, IntroduceRequest,
-    IntroduceResponse, KvClient, KvLineage, KvLineageClient, KvLineageServer, KvMeeting, KvMeetingClient,
-    KvMeetingServer, KvPeer, KvPeerClient, KvPeerServer, MeetRequest, ReplaceRequest, ReplaceResponse,
-    StatusRequest,
-};
 
 /// Name of the metadata of Raft messages that says from which start they come.
 pub(super) const START_METADATA: &str = "moon-start";

@@ -12,19 +12,19 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
+use kv_protocol::command::Program;
+use kv_protocol::command::since::FOLLOWER_READS_SINCE;
+use kv_protocol::slots::Elsewhere;
+use kv_store::machine::KvMachine;
+use kv_store::redis::Route;
 use raft_core::core::Role;
 use raft_core::replica::{ReadPoint, Replica};
 
 use super::Node;
 use super::routes::Routed;
-use crate::command::Program;
-use crate::command::since::FOLLOWER_READS_SINCE;
 use crate::group::{Answer, Operation, Terms};
-use crate::machine::KvMachine;
-use crate::redis::Route;
 use crate::resp::LocalReads;
 use crate::service::{ExecuteOptions, Forwarding};
-use crate::slots::Elsewhere;
 
 /// After a read point has come too late, reads go to the leader for so long.
 const REST: Duration = Duration::from_secs(1);

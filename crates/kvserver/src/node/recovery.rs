@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use fiber_rpc::{ChannelConfig, Pool, PoolConfig};
 use fiber_runtime::{Runtime, time};
+use kv_client::Credentials;
+use kv_protocol::command::random;
+use kv_store::machine::KvMachine;
 use raft_core::core::NodeId;
 
 use super::names::target_at;
@@ -13,10 +16,7 @@ use super::process::{NodeError, Options};
 use super::startup::{channel_config, load_secret, replica_config};
 use super::volume::Volume;
 use super::{certificates, directory, host};
-use crate::clerk::Credentials;
-use crate::command::random;
 use crate::config::Config;
-use crate::machine::KvMachine;
 use crate::members::{self, Ask, Conf, Question, RecoverError, Recoverable, Survivor, Undone};
 
 /// How long another member may take to answer. It may be far away, or busy.

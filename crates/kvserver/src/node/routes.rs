@@ -8,28 +8,28 @@ use bytes::Bytes;
 use fiber_rpc::intercept::Intercepted;
 use fiber_rpc::{CallError, Caller, Code};
 use fiber_runtime::time;
+use kv_protocol::command::backend::MAX_BATCH_REQUESTS;
+use kv_protocol::command::program::{MAX_PROGRAMS, decode_answers};
+use kv_protocol::command::since::{EFFECTS_SINCE, lowest_version};
+use kv_protocol::command::{
+    Choice, CommandError, KvError, Limits, NodeStatus, Origin, Program, Refusal, Request, Write,
+};
+use kv_protocol::wire::Tagged;
+use kv_protocol::wire::programs::{Failure, ORIGIN};
+use kv_protocol::wire::proto::{KvClient, StatusRequest};
+use kv_protocol::wire::requests::{self, Options};
+use kv_store::budget::Budget;
+use kv_store::keyspace::receipts::Ticket;
+use kv_store::redis::blocking::{GIVE_BACK, PRESENCE};
+use kv_store::redis::{self, Hazard, Needs};
 use raft_core::core::{NodeId, Term};
 
 use super::Node;
 use super::execute::{Hop, failed};
-use crate::budget::Budget;
-use crate::command::backend::MAX_BATCH_REQUESTS;
-use crate::command::program::{MAX_PROGRAMS, decode_answers};
-use crate::command::since::{EFFECTS_SINCE, lowest_version};
-use crate::command::{
-    Choice, CommandError, KvError, Limits, NodeStatus, Origin, Program, Refusal, Request, Write,
-};
 use crate::group::{Answer, Operation};
 use crate::hazards::Hazards;
-use crate::keyspace::receipts::Ticket;
 use crate::peers::forward::{Writing, forward};
-use crate::redis::blocking::{GIVE_BACK, PRESENCE};
-use crate::redis::{self, Hazard, Needs};
 use crate::service::ExecuteOptions;
-use crate::wire::Tagged;
-use crate::wire::programs::{Failure, ORIGIN};
-use crate::wire::proto::{KvClient, StatusRequest};
-use crate::wire::requests::{self, Options};
 
 /// Why a batch was not appended anywhere.
 #[derive(Clone, Copy, Debug)]

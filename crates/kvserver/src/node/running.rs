@@ -6,12 +6,12 @@ use std::time::Duration;
 use fiber_rpc::ServerHandle;
 use fiber_runtime::sync::WaitGroup;
 use fiber_runtime::{FiberBuilder, JoinHandle, time};
+use kv_store::machine::KvMachine;
 use raft_core::core::{Member, NodeId, Role};
 use raft_core::replica::Replica;
 
 use super::Node;
 use super::process::NodeError;
-use crate::machine::KvMachine;
 use crate::{http, resp};
 
 /// Time limit for the hand-over of a leader that stops.

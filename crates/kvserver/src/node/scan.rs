@@ -15,21 +15,21 @@ use std::time::{Duration, Instant};
 use fiber_rpc::intercept::Intercepted;
 use fiber_rpc::{CallError, Code};
 use fiber_runtime::time;
+use kv_protocol::command::{KeyPage, KvError, NodeStatus, Read, ReadMode, Refusal, Request};
+use kv_protocol::slots::Elsewhere;
+use kv_protocol::wire::proto::{self, KvClient, KvScanClient, PageRequest, StatusRequest};
 use raft_core::core::NodeId;
 
 use super::Node;
 use super::execute::Hop;
 use super::routes::Trouble;
-use crate::command::{KeyPage, KvError, NodeStatus, Read, ReadMode, Refusal, Request};
 use crate::service::{ExecuteOptions, Forwarding};
-use crate::slots::Elsewhere;
-use crate::wire::proto::{self, KvClient, KvScanClient, PageRequest, StatusRequest};
 
 /// Pause between two looks at a state.
 const PAUSE: Duration = Duration::from_millis(2);
 
 impl Node {
-    /// See [`Backend::scan`](crate::command::Backend::scan).
+    /// See [`Backend::scan`](kv_protocol::command::Backend::scan).
     pub(super) fn scan_keys(
         &self,
         from: u64,

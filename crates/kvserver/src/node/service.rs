@@ -5,28 +5,28 @@ use std::time::{Duration, Instant};
 
 use fiber_rpc::Status;
 use fiber_runtime::time;
+use kv_protocol::command::backend::Capacity;
+use kv_protocol::command::{KeyPage, KvError, Program, Refusal, Request};
+use kv_protocol::slots::{Elsewhere, Ownership, ShardId};
+use kv_protocol::wire::Extent;
+use kv_protocol::wire::proto::{self, ChangeMemberRequest, MemberEntry, TransferRequest};
+use kv_store::acl::Directory;
+use kv_store::keyspace::Pin;
+use kv_store::keyspace::dump::Parts;
+use kv_store::redis::{CROSS_SLOT, Route};
 use raft_core::core::NodeId;
 
 use super::Node;
 use super::names::peer;
 use super::routes::Routed;
 use super::shards::identity;
-use crate::acl::Directory;
-use crate::command::backend::Capacity;
-use crate::command::{KeyPage, KvError, Program, Refusal, Request};
 use crate::config::ClusterSecret;
 use crate::group::{Answer, Group};
-use crate::keyspace::Pin;
-use crate::keyspace::dump::Parts;
 use crate::metrics::{Counter, Histogram, Registry};
 use crate::peers::ticks::TickClock;
-use crate::redis::{CROSS_SLOT, Route};
 use crate::service::{ExecuteOptions, Forwarding, Host, KvService};
 use crate::shards::Port;
-use crate::slots::{Elsewhere, Ownership, ShardId};
 use crate::traces::Traces;
-use crate::wire::Extent;
-use crate::wire::proto::{self, ChangeMemberRequest, MemberEntry, TransferRequest};
 
 impl KvService {
     /// The service of `node`, to be given to a server.

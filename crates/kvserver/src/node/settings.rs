@@ -3,15 +3,15 @@
 use std::time::Instant;
 
 use bytes::Bytes;
+use kv_protocol::command::since::RESERVED_SINCE;
+use kv_protocol::command::{Backend as _, Call, KvError, Program, ReadMode};
+use kv_store::keyspace::{RESERVED_DATABASE, reserved};
 
 use super::Node;
-use crate::command::since::RESERVED_SINCE;
-use crate::command::{Backend as _, Call, KvError, Program, ReadMode};
 use crate::group::{MEMORY_SETTING, POLICY_SETTING};
-use crate::keyspace::{RESERVED_DATABASE, reserved};
 
 impl Node {
-    /// See [`Backend::keep_settings`](crate::command::Backend::keep_settings).
+    /// See [`Backend::keep_settings`](kv_protocol::command::Backend::keep_settings).
     pub(super) fn store_settings(
         &self,
         settings: &[(&str, i64)],

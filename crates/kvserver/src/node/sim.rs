@@ -8,6 +8,11 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 use fiber_runtime::sync::channel::{Receiver, Sender, bounded};
+use kv_protocol::command::Reply;
+use kv_store::keyspace::{Bounds, Draft, Pending};
+use kv_store::machine::KvMachine;
+use kv_store::redis;
+use kv_store::tunable;
 use raft_core::core::NodeId;
 use raft_core::sim::SimDisk;
 use signal_hook::consts::SIGTERM;
@@ -16,12 +21,8 @@ use super::startup::start_on;
 use super::supervisor::{Event, MAX_EVENTS, Stop, supervise};
 use super::volume::Volume;
 use super::{Node, NodeError, Options, RecoverError, Recovery};
-use crate::command::Reply;
 use crate::config::Config;
-use crate::keyspace::{Bounds, Draft, Pending};
-use crate::machine::KvMachine;
 use crate::resp::encode::{Output, Version};
-use crate::{redis, tunable};
 
 /// Makes the internal limits of the nodes on this thread tiny. `choice` decides which of them, and
 /// 0 changes only the sizes of files.
@@ -31,7 +32,7 @@ pub fn shrink_limits(choice: u64) {
 
 /// Returns the hash slot of a key.
 pub fn slot(key: &str) -> u16 {
-    crate::slots::slot(key.as_bytes())
+    kv_protocol::slots::slot(key.as_bytes())
 }
 
 /// One run of a node, from its start to its exit.

@@ -4,7 +4,8 @@
 //!   memory = 2 × max_memory + memory_budget + 72 MiB
 //! ```
 
-use crate::budget::default_limit;
+use kv_store::budget::default_limit;
+
 use crate::config::Settings;
 
 /// What the program, its tables of fixed size and the allocator take.

@@ -20,6 +20,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use fiber_runtime::{FiberBuilder, offload, time};
+use kv_store::machine::KvMachine;
+use kv_store::tunable::Tunable;
 use raft_core::core::NodeId;
 use raft_core::core::{Member, Role};
 use raft_core::replica::Replica;
@@ -28,8 +30,6 @@ use raft_core::wal::{self, Disk as _, DiskFile as _};
 use super::volume::Volume;
 use super::{Node, directory};
 use crate::background::Job;
-use crate::machine::KvMachine;
-use crate::tunable::Tunable;
 
 /// Interval between two checks of the free space.
 const PERIOD: Duration = Duration::from_millis(200);

@@ -3,11 +3,11 @@
 use std::sync::atomic::Ordering;
 
 use fiber_runtime::{Handle, Metrics, WorkerMetrics, time};
+use kv_protocol::command::{Activity, NodeStatus, Role};
 use raft_core::core::Role as RaftRole;
 use raft_core::replica::ReplicaStatus;
 
 use super::Node;
-use crate::command::{Activity, NodeStatus, Role};
 use crate::metrics::text::labels;
 use crate::metrics::{Text, process};
 
@@ -70,14 +70,14 @@ impl Node {
     fn activity(&self) -> Activity {
         let (timed_requests, request_us) = self.metrics.durations("kv_request_duration_seconds");
         let usage = process::usage();
-        Activity {
-            requests: self.metrics.sum("kv_requests_total"),
-            timed_requests,
-            request_us,
-            clients: self.metrics.sum("kv_connections"),
-            processor_ms: (usage.cpu_seconds * 1000.0) as u64,
-            memory_bytes: usage.resident_bytes,
-        }
+        let mut activity = Activity::default();
+        activity.requests = self.metrics.sum("kv_requests_total");
+        activity.timed_requests = timed_requests;
+        activity.request_us = request_us;
+        activity.clients = self.metrics.sum("kv_connections");
+        activity.processor_ms = (usage.cpu_seconds * 1000.0) as u64;
+        activity.memory_bytes = usage.resident_bytes;
+        activity
     }
 
     /// Whether clients can be served: the node has caught up once since its start, it leads or
@@ -134,7 +134,7 @@ impl Node {
             text.family("kv_cluster_info", "1, with the number of the cluster.", "gauge");
             text.sample("kv_cluster_info", &labels(&[("number", &format!("{number:016x}"))]), 1);
         }
-        let reads = crate::redis::commands().filter(|spec| spec.is_in("read"));
+        let reads = kv_store::redis::commands().filter(|spec| spec.is_in("read"));
         let reads: u64 =
             reads.map(|spec| self.metrics.count("kv_requests_total", &[("command", spec.name)])).sum();
         text.counter("kv_reads_total", "Requests of Redis clients in the ACL category @read.", reads);

@@ -5,12 +5,12 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::{FiberBuilder, offload, time};
+use kv_store::machine::KvMachine;
 use raft_core::replica::{Replica, SnapshotCheck};
 use raft_core::wal::Disk as _;
 
 use super::{Node, NodeError, directory};
 use crate::background::Job;
-use crate::machine::KvMachine;
 
 /// Pause between two checks.
 const PERIOD: Duration = Duration::from_secs(2);

@@ -5,6 +5,9 @@ use std::time::Duration;
 use std::time::Instant;
 
 use fiber_rpc::{CallContext, ChannelState, Status};
+use kv_protocol::wire::proto::{DateRequest, DateResponse, KvClock, KvClockClient};
+use kv_store::date::unix_time;
+use kv_store::keyspace::Bounds;
 use raft_core::core::{Membership, NodeId};
 use raft_core::replica::RpcTransport;
 
@@ -13,10 +16,7 @@ use super::space::Space;
 use super::survey::{Heard, survey};
 use crate::background::Failures;
 use crate::config::{LeaseUse, Settings};
-use crate::date::unix_time;
 use crate::group::{Config, Dates, Group, Host};
-use crate::keyspace::Bounds;
-use crate::wire::proto::{DateRequest, DateResponse, KvClock, KvClockClient};
 
 /// What the effects of the smallest `max_command_bytes` may take beside it.
 const EFFECT_OVERHEAD: usize = 64 << 10;

@@ -38,6 +38,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use fiber_runtime::sim::{self, Host, Sim};
 use fiber_runtime::{Runtime, time};
+use kv_client::{Clerk, ClerkConfig};
+use kv_protocol::command::{
+    Backend, Call, Command, CommandError, KvError, NodeStatus, Outcome, Program, Read, ReadMode, ReadOutcome,
+    Refusal, Request, Response, Role, Session, Write, decode_answers, encode_requests,
+};
+use kv_protocol::wire::proto::{ChangeMemberRequest, ExecuteRequest, KvClient, MemberChange, MemberEntry};
 use raft_core::core::NodeId;
 use raft_core::sim::seeds::for_each_seed;
 use tempfile::TempDir;
@@ -45,13 +51,7 @@ use tempfile::TempDir;
 use super::process::{NodeError, Options};
 use super::running::Running;
 use super::startup::{start, start_with};
-use crate::clerk::{Clerk, ClerkConfig};
-use crate::command::{
-    Backend, Call, Command, CommandError, KvError, NodeStatus, Outcome, Program, Read, ReadMode, ReadOutcome,
-    Refusal, Request, Response, Role, Session, Write, decode_answers, encode_requests,
-};
 use crate::config::{Config, NodeAddresses, Settings};
-use crate::wire::proto::{ChangeMemberRequest, ExecuteRequest, KvClient, MemberChange, MemberEntry};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 

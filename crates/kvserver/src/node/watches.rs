@@ -3,10 +3,10 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use kv_protocol::command::{KvError, Refusal};
 use raft_core::core::Role;
 
 use super::Node;
-use crate::command::{KvError, Refusal};
 use crate::config::LeaseUse;
 
 /// Changes within this time are sent together.

@@ -7,13 +7,13 @@ use fiber_rpc::intercept::{ClientInterceptor, Intercepted};
 use fiber_rpc::{CallError, Caller, ClientStream, Request};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
+use kv_protocol::command::stop::OVER_BUDGET;
+use kv_protocol::command::{KvError, Origin, Program, Refusal};
+use kv_protocol::wire::programs::{self, Failure, ORIGIN, ProgramAnswer, START_BY, TYPED};
+use kv_protocol::wire::requests::Options;
+use kv_store::budget::{Budget, Part, SMALL_BYTES, Scratch};
 
 use super::ticks::Reading;
-use crate::budget::{Budget, Part, SMALL_BYTES, Scratch};
-use crate::command::stop::OVER_BUDGET;
-use crate::command::{KvError, Origin, Program, Refusal};
-use crate::wire::programs::{self, Failure, ORIGIN, ProgramAnswer, START_BY, TYPED};
-use crate::wire::requests::Options;
 
 /// While the answers to a write do not come, the log is asked at this interval.
 const LOG_PERIOD: Duration = Duration::from_millis(20);

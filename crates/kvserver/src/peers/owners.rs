@@ -3,11 +3,10 @@
 use std::time::Instant;
 
 use fiber_rpc::{CallError, Channel, Code};
+use kv_protocol::slots::{self, Breach, Map, Ownership, Rank, ShardId, Witness};
+use kv_protocol::wire::proto::{KvOwnersClient, ShardsRequest};
+use kv_protocol::wire::shards::{self, read};
 use serde::{Deserialize, Serialize};
-
-use crate::slots::{self, Breach, Map, Ownership, Rank, ShardId, Witness};
-use crate::wire::proto::{KvOwnersClient, ShardsRequest};
-use crate::wire::shards::{self, read};
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]

@@ -14,8 +14,7 @@
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
-
-use crate::command::random;
+use kv_protocol::command::random;
 
 /// The receiver's clock may be slower than the sender's by one part in so many.
 const DRIFT: u64 = 16;

@@ -12,15 +12,15 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fiber_runtime::sync::{Mutex, Spin};
 use fiber_runtime::time;
+use kv_protocol::command::{KvError, Program, ReadMode, Reply};
+use kv_store::acl::{Cache, DEFAULT, Denied, Directory, User, record};
+use kv_store::redis::{self, AsWords};
 
 use super::decode::Limits;
 use super::denials::Denials;
 use super::pipeline::Pipeline;
 use super::server::Door;
-use crate::acl::{Cache, DEFAULT, Denied, Directory, User, record};
-use crate::command::{KvError, Program, ReadMode, Reply};
 use crate::config::Password;
-use crate::redis::{self, AsWords};
 
 /// What the client of another machine is told in protected mode. Redis' error begins in the same
 /// way.

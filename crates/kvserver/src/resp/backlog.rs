@@ -26,11 +26,11 @@ use std::time::Duration;
 use bytes::BytesMut;
 use fiber_runtime::sync::Notify;
 use fiber_runtime::{FiberBuilder, JoinHandle, time, yield_now};
+use kv_store::budget::{Account, Charge, Part};
 
 use super::blocked::Wait;
 use super::encode::Output;
 use super::server::Door;
-use crate::budget::{Account, Charge, Part};
 use crate::stream::Stream;
 
 /// Bytes read at a time, and the size of the pieces in which requests wait.

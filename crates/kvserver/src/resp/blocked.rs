@@ -11,11 +11,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use fiber_runtime::sync::{Notify, Spin};
 use fiber_runtime::{FiberBuilder, time};
+use kv_protocol::command::{Call, Reply, random};
 
 use super::reply::Answer;
 use super::server::Door;
 use super::ticket::Ticket;
-use crate::command::{Call, Reply, random};
 use crate::group::Sockets;
 use crate::shards::Port;
 use crate::stream::Stream;

@@ -11,13 +11,13 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
+use kv_store::budget::{Budget, Charge, Part};
 use smallvec::SmallVec;
 
 use super::encode::{Output, Version};
 use super::feed::Block;
 use super::server::Door;
 use super::settings::Setting;
-use crate::budget::{Budget, Charge, Part};
 
 /// About the memory of a key beside its bytes, and of one of its readers.
 const KEY_BYTES: usize = 128;

@@ -7,8 +7,9 @@
 //!
 //! The random part separates the starts of a node, and the nodes of different shards.
 
+use kv_protocol::command::random;
+
 use super::server::Door;
-use crate::command::random;
 
 const NODE_BIT: u32 = 46;
 

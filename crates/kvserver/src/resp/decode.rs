@@ -23,12 +23,11 @@
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
-
-use crate::command::CommandError;
-use crate::command::inline::split_words;
-use crate::command::program::is_payload;
-use crate::command::write::MAX_VALUE_BYTES;
-use crate::redis::AsWords;
+use kv_protocol::command::CommandError;
+use kv_protocol::command::inline::split_words;
+use kv_protocol::command::program::is_payload;
+use kv_protocol::command::write::MAX_VALUE_BYTES;
+use kv_store::redis::AsWords;
 
 /// What one client may send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

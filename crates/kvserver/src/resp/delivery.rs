@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fiber_runtime::time;
+use kv_protocol::command::events::{EVENTS_SETTING, Events};
+use kv_store::keyspace::notices::Notice;
 
 use super::lease::Lease;
 use super::server::Door;
-use crate::command::events::{EVENTS_SETTING, Events};
-use crate::keyspace::notices::Notice;
 
 /// Other fibers of the worker get their turn after so many notices.
 const TURN_NOTICES: usize = 64;

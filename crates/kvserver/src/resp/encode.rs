@@ -7,8 +7,7 @@
 use std::io::{self, IoSlice, Write};
 
 use bytes::Bytes;
-
-use crate::command::Reply;
+use kv_protocol::command::Reply;
 
 /// Which dialect a connection speaks. `HELLO` switches it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -260,6 +259,7 @@ impl Output {
     /// Appends the reply of a command.
     pub(crate) fn reply(&mut self, reply: &Reply, version: Version) {
         let is_typed = version == Version::Three;
+        #[deny(clippy::wildcard_enum_match_arm)]
         match reply {
             Reply::Status(text) => self.simple(text),
             Reply::Error(text) => self.error(text),
@@ -306,6 +306,7 @@ impl Output {
                     self.reply(second, version);
                 }
             }
+            _ => kv_protocol::unknown_variant(),
         }
     }
 

@@ -18,12 +18,12 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::{Notify, Spin};
 use fiber_runtime::{Fiber, FiberBuilder, JoinHandle, time};
+use kv_store::budget::{Account, Charge, Part};
+use kv_store::redis::monitor::Monitor;
 
 use super::blocked::Wait;
 use super::encode::{Output, Version};
 use super::server::Door;
-use crate::budget::{Account, Charge, Part};
-use crate::redis::monitor::Monitor;
 use crate::stream::Stream;
 
 /// Lines are gathered and sent in blocks of about so many bytes.

@@ -11,16 +11,16 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fiber_runtime::sync::{Mutex, Notify, Semaphore, Spin};
 use fiber_runtime::{FiberBuilder, time};
+use kv_protocol::command::{Call, KvError, Program, Refusal, Reply};
+use kv_protocol::slots::ShardId;
+use kv_store::redis::blocking::presence;
 use raft_core::core::NodeId;
 
 use super::Link;
 use super::relay::Relayed;
 use super::server::Door;
 use crate::background::Job;
-use crate::command::{Call, KvError, Program, Refusal, Reply};
-use crate::redis::blocking::presence;
 use crate::shards::at_once;
-use crate::slots::ShardId;
 use crate::stop::Stop;
 
 /// Pause between two renewals. A failover is noticed by the next one.

@@ -1,20 +1,21 @@
 //! `Link`: what the listener needs of a replicated node beside its
-//! [`Backend`](crate::command::Backend).
+//! [`Backend`](kv_protocol::command::Backend).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kv_protocol::command::{KvError, Program, ReadMode};
+use kv_protocol::slots::{Lineup, Routes, ShardId, Slots};
+use kv_protocol::wire::proto::{RelayRequest, RelayResponse};
+use kv_protocol::wire::shards::Description;
+use kv_store::budget::Budget;
+use kv_store::keyspace::notices::{Notice, Notices};
+
 use super::reply::Answer;
-use crate::budget::Budget;
-use crate::command::{KvError, Program, ReadMode};
 use crate::group::Sockets;
 use crate::hazards::Hazards;
-use crate::keyspace::notices::{Notice, Notices};
 use crate::shards::Port;
-use crate::slots::{Lineup, Routes, ShardId, Slots};
 use crate::stream::Stream;
-use crate::wire::proto::{RelayRequest, RelayResponse};
-use crate::wire::shards::Description;
 
 /// No method waits unless it says so or has a deadline.
 pub(crate) trait Link: Send + Sync {
@@ -30,7 +31,7 @@ pub(crate) trait Link: Send + Sync {
 
     fn max_lag(&self) -> Duration;
 
-    /// See [`Receipts::base`](crate::keyspace::receipts::Receipts::base).
+    /// See [`Receipts::base`](kv_store::keyspace::receipts::Receipts::base).
     fn ticket_base(&self) -> u64;
 
     fn sockets(&self) -> Arc<Sockets>;
@@ -77,7 +78,7 @@ pub(crate) trait Link: Send + Sync {
     /// Whether a client has closed its connection during a wait that began at `since`.
     fn has_client_left(&self, client: u64, since: Instant) -> bool;
 
-    /// As [`Backend::run`](crate::command::Backend::run), for a client.
+    /// As [`Backend::run`](kv_protocol::command::Backend::run), for a client.
     fn run_as(
         &self,
         sender: Sender,

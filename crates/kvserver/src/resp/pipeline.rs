@@ -13,9 +13,9 @@
 use std::time::Instant;
 
 use fiber_runtime::time;
+use kv_protocol::command::{KvError, Refusal};
 
 use super::server::Door;
-use crate::command::{KvError, Refusal};
 
 #[derive(Debug, Default)]
 pub(super) enum Pipeline {

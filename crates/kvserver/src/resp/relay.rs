@@ -1,5 +1,5 @@
 //! The notices of other shards. This node fetches them from their leaders, see
-//! [`Relay`](crate::keyspace::relay::Relay).
+//! [`Relay`](kv_store::keyspace::relay::Relay).
 //!
 //! A leader leaves out the messages without a subscriber here. So an answer that is in flight may
 //! lack those of a new subscription. Once that is confirmed or counted, such an answer is dropped.
@@ -7,13 +7,13 @@
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
+use kv_protocol::command::KvError;
+use kv_protocol::wire::proto::{RelayRequest, RelayResponse};
+use kv_store::keyspace::notices::Notice;
 
 use super::lease::{Lease, PERIOD};
 use super::server::Door;
 use crate::background::Job;
-use crate::command::KvError;
-use crate::keyspace::notices::Notice;
-use crate::wire::proto::{RelayRequest, RelayResponse};
 
 /// How long a subscriber waits for another shard in the same data centre.
 const REMOTE_TIME: Duration = Duration::from_secs(1);
@@ -23,7 +23,7 @@ const REMOTE_TIME: Duration = Duration::from_secs(1);
 pub(super) struct Relayed {
     /// The ID of the log that it reads, or 0.
     cluster: u64,
-    /// The version of this node's [interest](crate::keyspace::interest) that the leader has.
+    /// The version of this node's [interest](kv_store::keyspace::interest) that the leader has.
     known: u64,
     /// The subscriptions up to this version must miss no message.
     promised: u64,

@@ -1,9 +1,10 @@
 //! Answers of the node to replies of the protocol.
 
+use kv_protocol::command::{KvError, Refusal, Reply};
+use kv_store::redis::Spec;
+use kv_store::redis::monitor::Line;
+
 use super::encode::{Output, Version};
-use crate::command::{KvError, Refusal, Reply};
-use crate::redis::Spec;
-use crate::redis::monitor::Line;
 
 /// The answer of the node to a program.
 pub(super) type Answer = Result<Reply, KvError>;
@@ -114,8 +115,9 @@ pub(super) fn error_text(error: &KvError) -> String {
 
 #[cfg(test)]
 mod tests {
+    use kv_store::redis::range;
+
     use super::*;
-    use crate::redis::range;
 
     #[test]
     fn a_transaction_is_discarded_at_the_limit_of_memory() {

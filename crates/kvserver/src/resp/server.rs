@@ -11,6 +11,10 @@ use fiber_rpc::tls::ServerTls;
 use fiber_runtime::net::TcpListener;
 use fiber_runtime::sync::Spin;
 use fiber_runtime::{FiberBuilder, time};
+use kv_protocol::command::{Backend, KvError};
+use kv_protocol::slots::{Elsewhere, Routes};
+use kv_store::budget::Budget;
+use kv_store::redis::{self, monitor::Monitors, session::Listener};
 
 use super::Link;
 use super::access::Access;
@@ -29,14 +33,10 @@ use super::statistics::ForScripts;
 use super::subscriptions::Subscriptions;
 use super::totals::{Errors, Totals};
 use crate::background::Job;
-use crate::budget::Budget;
-use crate::command::{Backend, KvError};
 use crate::config::Password;
 use crate::front::{Front, Full, Terms};
 use crate::metrics::{Counter, Gauge, Histogram, Registry};
-use crate::redis::{self, monitor::Monitors, session::Listener};
 use crate::shards::Port;
-use crate::slots::{Elsewhere, Routes};
 use crate::traces::Traces;
 
 /// Settings of the Redis door.

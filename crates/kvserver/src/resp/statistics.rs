@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::time::Duration;
 
+use kv_store::redis::session::Listener;
+use kv_store::redis::{self, Spec};
 use serde::{Deserialize, Serialize};
 
 use super::local::information;
 use super::server::{Door, ServerHandle};
-use crate::redis::session::Listener;
-use crate::redis::{self, Spec};
 
 pub(super) struct ForScripts {
     /// Weak: the listener holds the node, which holds this.

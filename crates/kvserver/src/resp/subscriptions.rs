@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
+use kv_protocol::command::events::{Message, Topic};
+use kv_protocol::command::glob;
+use kv_protocol::slots::ShardId;
+use kv_store::keyspace::interest::Interest;
 
 use super::encode::{Output, Version};
 use super::feed::Feed;
 use super::lease::number;
-use crate::command::events::{Message, Topic};
-use crate::command::glob;
-use crate::keyspace::interest::Interest;
-use crate::slots::ShardId;
 
 /// Most names, and about the most bytes of them, in one report to the leader.
 const REPORT_NAMES: usize = 1024;

@@ -13,16 +13,16 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::time;
+use kv_protocol::command::{Call, KvError, Program, ReadMode, Refusal, Reply};
+use kv_protocol::slots::{Elsewhere, ShardId};
+use kv_store::redis::blocking::{self, AWAIT, GIVE_BACK, decode_reply, encode_reply};
+use kv_store::redis::{Needs, give_back};
 
 use super::blocked::{End, Mailbox};
 use super::lease::{Grant, Lease, number, unexpected};
 use super::reply::Answer;
 use super::server::Door;
-use crate::command::{Call, KvError, Program, ReadMode, Refusal, Reply};
-use crate::redis::blocking::{self, AWAIT, GIVE_BACK, decode_reply, encode_reply};
-use crate::redis::{Needs, give_back};
 use crate::shards::Port;
-use crate::slots::{Elsewhere, ShardId};
 
 /// The first and the longest pause after a request that has found a frozen slot, or no leader.
 pub(super) const FROZEN_PAUSE: Duration = Duration::from_millis(4);

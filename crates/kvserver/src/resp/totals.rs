@@ -36,7 +36,7 @@ impl Totals {
             hits: metrics.hits.get(),
             misses: metrics.misses.get(),
             ended_keys: door.backend.ended_keys(),
-            lazily_freed: crate::value::lazily_freed().1,
+            lazily_freed: kv_store::value::lazily_freed().1,
         }
     }
 

@@ -15,18 +15,18 @@ use bytes::Bytes;
 use fiber_rpc::intercept::{IncomingCall, Interceptor, Next};
 use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::time;
+use kv_protocol::command::Call;
+use kv_protocol::throttle::Throttle;
+use kv_protocol::wire::{is_refusal, login};
+use kv_store::acl::Directory;
+use kv_store::acl::clerks::Rights;
+use kv_store::keyspace::USERS;
+use kv_store::redis;
 
 use super::Host;
 use super::login::{Caller, Claim, Identity, identity};
 use super::server::DEFAULT_DEADLINE;
-use crate::acl::Directory;
-use crate::acl::clerks::Rights;
-use crate::command::Call;
-use crate::keyspace::USERS;
 use crate::metrics::{Counter, Registry};
-use crate::redis;
-use crate::throttle::Throttle;
-use crate::wire::{is_refusal, login};
 
 /// What a user needs for a method.
 enum Needs {

@@ -1,10 +1,10 @@
 //! The serving side of `KvHealth`: followers and `kvctl` ask the leader which members are up.
 
 use fiber_rpc::{CallContext, Code, Dispatch, Status};
+use kv_protocol::command::{Health, MemberHealth};
 
 use super::KvService;
 use super::proto::{HealthEntry, HealthReport, HealthRequest, KvHealth};
-use crate::command::{Health, MemberHealth};
 
 impl KvHealth for KvService {
     fn report(&self, _: &CallContext, _: HealthRequest) -> Result<HealthReport, Status> {
@@ -13,7 +13,7 @@ impl KvHealth for KvService {
             return Err(Status::new(Code::Unavailable, "no leader is known"));
         }
         let Health { members, mut zones, .. } = self.node.health();
-        let entry = |MemberHealth { id, votes, is_up, match_index, lag, round_trip_us }| {
+        let entry = |MemberHealth { id, votes, is_up, match_index, lag, round_trip_us, .. }| {
             let zone = zones.remove(&id).unwrap_or_default();
             HealthEntry { id, votes, is_up, match_index, lag, round_trip_us, zone }
         };

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_rpc::Status;
+use kv_protocol::command::{Backend, KeyPage, KvError, Origin, Program, ReadMode, Request};
+use kv_protocol::slots::ShardId;
+use kv_protocol::wire::Extent;
+use kv_store::acl::Directory;
+use kv_store::keyspace::Pin;
+use kv_store::keyspace::dump::Parts;
 
 use super::proto::{ChangeMemberRequest, MemberEntry, TransferRequest};
-use crate::acl::Directory;
-use crate::command::{Backend, KeyPage, KvError, Origin, Program, ReadMode, Request};
 use crate::config::ClusterSecret;
 use crate::group::{Answer, Group, Terms};
-use crate::keyspace::Pin;
-use crate::keyspace::dump::Parts;
 use crate::peers::ticks::TickClock;
-use crate::slots::ShardId;
 use crate::traces::Traces;
-use crate::wire::Extent;
 
 /// A node, as far as [`Backend`] does not describe it.
 pub(crate) trait Host: Backend + fmt::Debug {

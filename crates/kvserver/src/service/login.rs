@@ -1,4 +1,4 @@
-//! The serving side of [`KvLogin`](crate::wire::login), and who a connection has logged in as.
+//! The serving side of [`KvLogin`](kv_protocol::wire::login), and who a connection has logged in as.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -7,12 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::sync::Spin;
+use kv_protocol::secret::{MAX_SECRETS, random_bytes};
+use kv_protocol::wire::login::{Side, Transcript, nonce};
+use kv_store::acl::{Directory, hash};
 
 use super::Host;
 use super::proto::{KvLogin, KvLoginServer, LogInRequest, LogInResponse, Nonce, ProveRequest, ProveResponse};
-use crate::acl::{Directory, hash};
-use crate::secret::{MAX_SECRETS, random_bytes};
-use crate::wire::login::{Side, Transcript, nonce};
 
 /// Most bytes of a user's name, which a connection keeps.
 const MAX_NAME_BYTES: usize = 16 << 10;

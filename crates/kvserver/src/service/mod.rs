@@ -11,7 +11,8 @@ mod watch;
 pub(crate) mod gate;
 pub(crate) mod login;
 
-pub use crate::wire::proto;
+pub use kv_protocol::wire::proto;
+
 pub(crate) use host::{ExecuteOptions, Forwarding, Host};
 pub use server::KvService;
 pub(crate) use server::options;

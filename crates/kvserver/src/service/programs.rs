@@ -2,17 +2,17 @@
 
 use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Status};
+use kv_protocol::command::program::{decode_programs, encode_answers};
+use kv_protocol::command::reply::Types;
+use kv_protocol::command::{KvError, Origin, Refusal};
+use kv_protocol::wire::programs::{START_BY, TYPED};
+use kv_protocol::wire::tag;
+use kv_store::budget::Part;
+use kv_store::redis;
 
 use super::proto::{self, ExecuteRequest, ExecuteResponse};
 use super::server::{KvService, options, origin};
 use super::{ExecuteOptions, gate};
-use crate::budget::Part;
-use crate::command::program::{decode_programs, encode_answers};
-use crate::command::reply::Types;
-use crate::command::{KvError, Origin, Refusal};
-use crate::redis;
-use crate::wire::programs::{START_BY, TYPED};
-use crate::wire::tag;
 
 /// Bytes of replies in one message.
 const PART_BYTES: usize = 512 << 10;

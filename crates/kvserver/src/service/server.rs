@@ -9,20 +9,20 @@ use std::time::Duration;
 use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Code, Dispatch, Status};
 use fiber_runtime::time;
+use kv_protocol::command::backend::{answer_bytes, encode_answers_in_parts};
+use kv_protocol::command::{
+    Command, KvError, Origin, ReadMode, Request, Response, Write, decode_requests, encode_answers,
+};
+use kv_protocol::slots::FIRST_SHARD;
+use kv_protocol::wire::programs::ORIGIN;
+use kv_protocol::wire::requests::Answer;
+use kv_protocol::wire::shards::SHARD;
+use kv_protocol::wire::tag;
+use kv_store::budget::Part;
 
 use super::proto::{self, ExecuteRequest, ExecuteResponse};
 use super::{ExecuteOptions, Forwarding, Host, gate};
-use crate::budget::Part;
-use crate::command::backend::{answer_bytes, encode_answers_in_parts};
-use crate::command::{
-    Command, KvError, Origin, ReadMode, Request, Response, Write, decode_requests, encode_answers,
-};
-use crate::slots::FIRST_SHARD;
 use crate::traces::{Traces, names};
-use crate::wire::programs::ORIGIN;
-use crate::wire::requests::Answer;
-use crate::wire::shards::SHARD;
-use crate::wire::tag;
 
 /// Time for a call whose caller gave no deadline.
 pub(super) const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A shard has the changes of its own slots only. A clerk that names the shard gets its
-//! [holdings](crate::slots::Holding) among the changes, and follows the slots. Another watch ends
+//! [holdings](kv_protocol::slots::Holding) among the changes, and follows the slots. Another watch ends
 //! with an error as soon as the shard lacks one of its slots.
 
 use std::time::Duration;
@@ -16,16 +16,16 @@ use std::time::Duration;
 use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::{time, with_timeout, yield_now};
+use kv_protocol::command::change::Scope;
+use kv_protocol::slots::{FIRST_SHARD, SHARD_BIT, ShardId, Slots};
+use kv_protocol::wire::shards::{AFTER_MOVE, SHARD};
+use kv_protocol::wire::{SIGN_OF_LIFE, tag};
+use kv_store::acl::clerks::Rights;
+use kv_store::keyspace::{Compacted, Place};
 
 use super::gate;
 use super::proto::{self, KeyChange, WatchPart, WatchRequest};
 use super::server::{DEFAULT_DEADLINE, KvService};
-use crate::acl::clerks::Rights;
-use crate::command::change::Scope;
-use crate::keyspace::{Compacted, Place};
-use crate::slots::{FIRST_SHARD, SHARD_BIT, ShardId, Slots};
-use crate::wire::shards::{AFTER_MOVE, SHARD};
-use crate::wire::{SIGN_OF_LIFE, tag};
 
 /// Most watches of a node.
 const MAX_WATCHES: usize = 10_000;

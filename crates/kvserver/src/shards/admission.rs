@@ -1,18 +1,18 @@
 //! Admission: the driver asks both shards before it starts a move, and applies the
-//! [limits](crate::slots::limits). A move that is refused has not touched their keys.
+//! [limits](kv_protocol::slots::limits). A move that is refused has not touched their keys.
 
 use std::ops::RangeInclusive;
 use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_runtime::time;
+use kv_protocol::command::Program;
+use kv_protocol::slots::limits::{Vitals, check_clocks, portion};
+use kv_protocol::slots::{Map, Move, ShardId, Sizes, Slots};
 use serde::de::DeserializeOwned;
 
 use super::driver::record;
 use super::{Shards, command, is_unknown};
-use crate::command::Program;
-use crate::slots::limits::{Vitals, check_clocks, portion};
-use crate::slots::{Map, Move, ShardId, Sizes, Slots};
 
 /// The source or the target of a move. Of a leader that runs 0.3.0, nothing is known or checked.
 #[derive(Default)]

@@ -7,14 +7,14 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
+use kv_protocol::command::Reply;
+use kv_protocol::command::since::REPAIRS_SINCE;
+use kv_protocol::slots::{
+    self, Decision, FIRST_SHARD, Map, Move, Ownership, Phase, Routes, ShardId, Standing, Step, Task,
+};
 
 use super::{Chore, Shards, at_once, command, unexpected};
 use crate::background::Job;
-use crate::command::Reply;
-use crate::command::since::REPAIRS_SINCE;
-use crate::slots::{
-    self, Decision, FIRST_SHARD, Map, Move, Ownership, Phase, Routes, ShardId, Standing, Step, Task,
-};
 
 /// Pause between two looks for work.
 const PERIOD: Duration = Duration::from_millis(50);

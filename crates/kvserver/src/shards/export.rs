@@ -12,16 +12,16 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::time;
+use kv_protocol::command::effect::Effect;
+use kv_protocol::command::program::DATABASES;
+use kv_protocol::slots::{Decision, Move, Ownership, Phase, Step, slot};
+use kv_store::keyspace::contents::Item;
+use kv_store::keyspace::tap::{Changed, Listener};
+use kv_store::keyspace::{Pin, is_hidden};
 
 use super::mirror::Mirror;
 use super::outbox::{Outbox, Purpose, TOO_BUSY, step_with};
 use super::{Chore, Shards, is_unknown};
-use crate::command::effect::Effect;
-use crate::command::program::DATABASES;
-use crate::keyspace::contents::Item;
-use crate::keyspace::tap::{Changed, Listener};
-use crate::keyspace::{Pin, is_hidden};
-use crate::slots::{Decision, Move, Ownership, Phase, Step, slot};
 
 /// A move is aborted if the changes are not few after so many rounds.
 const MAX_ROUNDS: usize = 32;

@@ -8,14 +8,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kv_protocol::command::edit::{Edit, Kind};
+use kv_protocol::command::effect::Effect;
+use kv_store::keyspace::Pin;
+use kv_store::keyspace::contents::Item;
+use kv_store::keyspace::tap::Changed;
+use kv_store::value::{Collection, Value};
 
 use super::outbox::{Outbox, PART_BYTES};
-use crate::command::edit::{Edit, Kind};
-use crate::command::effect::Effect;
-use crate::keyspace::Pin;
-use crate::keyspace::contents::Item;
-use crate::keyspace::tap::Changed;
-use crate::value::{Collection, Value};
 
 pub(super) struct Mirror<'a> {
     pub(super) outbox: Outbox<'a>,
@@ -147,8 +147,9 @@ fn is_same(sent: Value, value: &Value, time: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use kv_store::value::record::with_deadline;
+
     use super::*;
-    use crate::value::record::with_deadline;
 
     #[test]
     fn a_field_that_expires_does_not_make_a_large_hash_be_sent_again() {

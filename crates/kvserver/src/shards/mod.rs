@@ -1,5 +1,5 @@
 //! Several Raft groups as one store. Each shard is a [`Group`] in processes of its own, and
-//! [`slots`](crate::slots) has the rules.
+//! [`slots`](kv_protocol::slots) has the rules.
 //!
 //! ```text
 //!   client ──► router ──► the shard that the map names ──► reply
@@ -33,12 +33,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::time;
+use kv_protocol::command::{Call, KvError, Origin, Program, ReadMode, Reply};
+use kv_protocol::slots::{Move, Routes, ShardId};
+use kv_store::keyspace::RESERVED_DATABASE;
 use serde::{Deserialize, Serialize};
 
-use crate::command::{Call, KvError, Origin, Program, ReadMode, Reply};
 use crate::group::{Answer, Group, Terms};
-use crate::keyspace::RESERVED_DATABASE;
-use crate::slots::{Move, Routes, ShardId};
 pub(crate) use driver::record;
 pub(crate) use router::{Backoff, Port};
 pub(crate) use shared::{KnownScripts, copy_between};
@@ -121,7 +121,7 @@ impl Shards<'_> {
         if self.is_own(shard) { Ok(()) } else { self.0.await_leader(shard, deadline) }
     }
 
-    /// Has a shard execute [commands that may be repeated](crate::redis::is_between_shards), until
+    /// Has a shard execute [commands that may be repeated](kv_store::redis::is_between_shards), until
     /// all are answered. Returns the last reply.
     ///
     /// # Errors

@@ -3,15 +3,15 @@
 
 use bytes::Bytes;
 use fiber_runtime::time;
+use kv_protocol::command::Program;
+use kv_protocol::command::edit::Edit;
+use kv_protocol::command::effect::Effect;
+use kv_protocol::slots::{self, Ownership, ShardId, Step};
+use kv_store::tunable::Tunable;
 
 use super::driver::record;
 use super::pace::{Load, Pace};
 use super::{Shards, command, words};
-use crate::command::Program;
-use crate::command::edit::Edit;
-use crate::command::effect::Effect;
-use crate::slots::{self, Ownership, ShardId, Step};
-use crate::tunable::Tunable;
 
 /// Bytes of effects in one part, about.
 pub(super) const PART_BYTES: Tunable = Tunable::new(64 << 10, &[64 << 10, 256]);

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::tunable::Tunable;
+use kv_store::tunable::Tunable;
 
 /// The delay that a batch should have, and the rest of a move at its freeze.
 const SLICE: Duration = Duration::from_millis(25);

@@ -7,15 +7,15 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
+use kv_protocol::command::program::MAX_PROGRAMS;
+use kv_protocol::command::stop::OVER_BUDGET;
+use kv_protocol::command::{KvError, Program, Refusal, Reply};
+use kv_protocol::slots::{Elsewhere, Routes, ShardId};
+use kv_store::budget::{Part, Scratch};
+use kv_store::redis::{CROSS_SLOT, Route};
 
 use super::{Shards, at_once};
-use crate::budget::{Part, Scratch};
-use crate::command::program::MAX_PROGRAMS;
-use crate::command::stop::OVER_BUDGET;
-use crate::command::{KvError, Program, Refusal, Reply};
 use crate::group::{Answer, Operation, Terms};
-use crate::redis::{CROSS_SLOT, Route};
-use crate::slots::{Elsewhere, Routes, ShardId};
 
 /// The first and the longest pause while a slot is frozen.
 const PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(16)];
@@ -67,7 +67,7 @@ impl Backoff {
 
 impl Shards<'_> {
     /// Executes the first programs of a batch, at least one: see
-    /// [`Backend::run`](crate::command::Backend::run).
+    /// [`Backend::run`](kv_protocol::command::Backend::run).
     pub(crate) fn run(self, batch: &[Program], terms: Terms, port: Port) -> Vec<Answer<Program>> {
         let mut backoff = Backoff::new(terms);
         while self.routes().is_none() {

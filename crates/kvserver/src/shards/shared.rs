@@ -6,13 +6,14 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
+use kv_protocol::command::{Call, KvError, Program, Reply};
+use kv_protocol::slots::{FIRST_SHARD, ShardId};
+use kv_store::redis;
+use kv_store::script;
 
 use super::spread::in_part;
 use super::{Port, Shards, at_once, command, unexpected, word, words};
-use crate::command::{Call, KvError, Program, Reply};
 use crate::group::{Answer, Operation, Terms};
-use crate::slots::{FIRST_SHARD, ShardId};
-use crate::{redis, script};
 
 /// Beyond so many, all of [`KnownScripts`] are forgotten.
 const MAX_KNOWN: usize = 16 << 10;

@@ -4,15 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use kv_protocol::command::position::position;
+use kv_protocol::command::{Call, KvError, Program, Refusal, Reply, cursor, random};
+use kv_protocol::slots::{Elsewhere, SLOTS, ShardId, Slots, slot};
+use kv_store::redis::spec::LUA;
+use kv_store::redis::{self, Spec};
 
 use super::router::Backoff;
 use super::{Port, Shards, at_once, command};
-use crate::command::position::position;
-use crate::command::{Call, KvError, Program, Refusal, Reply, cursor, random};
 use crate::group::{Answer, Terms};
-use crate::redis::spec::LUA;
-use crate::redis::{self, Spec};
-use crate::slots::{Elsewhere, SLOTS, ShardId, Slots, slot};
 
 fn row(program: &Program) -> (&Call, &'static Spec) {
     let call = &program.calls()[0];

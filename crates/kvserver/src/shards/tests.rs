@@ -12,12 +12,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use fiber_runtime::sim::Sim;
 use fiber_runtime::{spawn, time};
+use kv_protocol::command::{APPLICATION_VERSION, Call, KvError, Program, Refusal, Reply};
+use kv_protocol::slots::{self, Map, ShardId, Slots, slot};
 
 use super::{Chore, Host, KnownScripts, Port, Shards, command, terms_until, word};
-use crate::command::{APPLICATION_VERSION, Call, KvError, Program, Refusal, Reply};
 use crate::group::testing::{Network, Record, below, check, millis, numbers};
 use crate::group::{Answer, Group, Terms};
-use crate::slots::{self, Map, ShardId, Slots, slot};
 
 thread_local! {
     /// A fault on purpose: a frozen source thaws without the decision of its target.

@@ -2,8 +2,7 @@
 //! of a client.
 
 use fiber_rpc::trace::OpenSpan;
-
-use crate::command::{Read, Request, Write};
+use kv_protocol::command::{Read, Request, Write};
 
 /// The name of a request.
 pub(crate) fn of_request(request: &Request) -> &'static str {

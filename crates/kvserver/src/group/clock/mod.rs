@@ -17,13 +17,13 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::{Mutex, Spin};
 use fiber_runtime::time;
+use kv_protocol::command::since::SET_BACK_SINCE;
+use kv_protocol::command::{KvError, ReadMode, Refusal, program};
+use kv_store::per_thread::PerThread;
 use raft_core::core::{Member, Term};
 
 use super::Group;
 use crate::background::Job;
-use crate::command::since::SET_BACK_SINCE;
-use crate::command::{KvError, ReadMode, Refusal, program};
-use crate::per_thread::PerThread;
 use rule::{Facts, Moment, Setting, TOLERANCE_MS};
 
 /// Pause between two looks at the date, and between two comparisons while it is in doubt.

@@ -4,9 +4,9 @@
 use std::sync::atomic::Ordering;
 
 use fiber_runtime::time;
+use kv_protocol::command::DatabaseCounts;
 
 use super::{Executor, Round};
-use crate::command::DatabaseCounts;
 use crate::group::Group;
 use crate::group::eviction::{Evicted, Policy, Pool};
 use crate::group::job::Job;

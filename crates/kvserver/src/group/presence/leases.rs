@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use kv_protocol::command::random;
+use kv_store::keyspace::receipts::Receipts;
 use raft_core::core::NodeId;
 
-use crate::command::random;
 use crate::group::Group;
 use crate::group::job::Job;
 use crate::group::operation::Chore;
-use crate::keyspace::receipts::Receipts;
 
 /// Pause between two ticks, and between two looks whether there are leases.
 const TICK: Duration = Duration::from_millis(100);

@@ -31,17 +31,17 @@ mod sockets;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_protocol::command::effect::Effect;
+use kv_protocol::command::events::Topic;
+use kv_protocol::command::stop::Stop;
+use kv_protocol::command::write::MAX_VALUE_BYTES;
+use kv_protocol::command::{Call, Reply};
+use kv_store::keyspace::Draft;
+use kv_store::keyspace::reserved::{RESERVED_DATABASE, reply_key};
+use kv_store::redis::blocking::{self, AWAIT, GIVE_BACK, PRESENCE, decode_reply, encode_reply};
+use kv_store::redis::{self, Words, give_back};
 use raft_core::core::NodeId;
 
-use crate::command::effect::Effect;
-use crate::command::events::Topic;
-use crate::command::stop::Stop;
-use crate::command::write::MAX_VALUE_BYTES;
-use crate::command::{Call, Reply};
-use crate::keyspace::Draft;
-use crate::keyspace::reserved::{RESERVED_DATABASE, reply_key};
-use crate::redis::blocking::{self, AWAIT, GIVE_BACK, PRESENCE, decode_reply, encode_reply};
-use crate::redis::{self, Words, give_back};
 use leases::Leases;
 pub(crate) use leases::{Counts, count_ticks};
 use queues::{QueueName, Queues, State, Waiter};
@@ -66,7 +66,7 @@ pub(super) fn takes(call: &Call) -> bool {
 }
 
 impl Presence {
-    /// `own_base` is [that](crate::keyspace::receipts::Receipts::base) of the leader's node.
+    /// `own_base` is [that](kv_store::keyspace::receipts::Receipts::base) of the leader's node.
     pub(super) fn new(own_base: u64, can_keep_replies: bool) -> Presence {
         Presence { leases: Leases::new(own_base, can_keep_replies), ..Presence::default() }
     }

@@ -9,13 +9,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-
-use crate::command::Call;
-use crate::keyspace::Draft;
-use crate::keyspace::reserved::OWNERSHIP;
-use crate::redis::blocking::{Supply, Wanted};
-use crate::slots::slot;
-use crate::value::stream::Id;
+use kv_protocol::command::Call;
+use kv_protocol::slots::slot;
+use kv_store::keyspace::Draft;
+use kv_store::keyspace::reserved::OWNERSHIP;
+use kv_store::redis::blocking::{Supply, Wanted};
+use kv_store::value::stream::Id;
 
 /// When a client began to wait by the clock of the cluster, and a number. Earlier ones come first.
 pub(super) type Turn = (u64, u64);

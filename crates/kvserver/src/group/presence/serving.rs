@@ -4,14 +4,14 @@
 //! does not depend on how many clients go on waiting.
 
 use bytes::Bytes;
+use kv_protocol::command::effect::Effect;
+use kv_protocol::command::{Call, Reply};
+use kv_store::keyspace::Draft;
+use kv_store::redis::blocking::{Supply, Wanted, encode_reply, only_consumes, only_discards};
+use kv_store::value::stream::Id;
 
 use super::queues::{Queue, QueueName, State};
 use super::{Presence, Sockets, attempt, takes};
-use crate::command::effect::Effect;
-use crate::command::{Call, Reply};
-use crate::keyspace::Draft;
-use crate::redis::blocking::{Supply, Wanted, encode_reply, only_consumes, only_discards};
-use crate::value::stream::Id;
 
 /// Notices that change no key share an entry, up to about so many bytes.
 const SHARED_ENTRY_BYTES: usize = 16 << 10;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use kv_protocol::command::APPLICATION_VERSION;
 use raft_core::core::NodeId;
 
 use super::machine::Kept;
 use super::operator::Operator;
 use super::world::{Process, lock};
-use crate::command::APPLICATION_VERSION;
 use crate::members::facts::ids;
 use crate::members::{Change, VOTE_FLAG};
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
+use kv_protocol::command::APPLICATION_VERSION;
 use raft_core::core::{Member, Membership, NodeId, PROTOCOL, Standing};
 use raft_core::replica::{Origin, Replica};
 use raft_core::sim::SimDisk;
@@ -12,7 +13,6 @@ use raft_core::sim::rng::Rng;
 
 use super::machine::{Kept, Machine, notes_of};
 use super::world::{Journal, Process, World, lock};
-use crate::command::APPLICATION_VERSION;
 use crate::members::facts::{DIRECTORIES_SINCE, ids, is_majority};
 use crate::members::{Change, Conf, Host, Occasion, Question, change};
 

@@ -22,6 +22,10 @@ use std::time::Duration;
 use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
+use kv_protocol::wire::proto::{
+    HashesRequest, HashesResponse, KvState, KvStateClient, KvStateServer, StateHash,
+};
+use kv_store::machine::KvMachine;
 use raft_core::core::{NodeId, Role};
 use raft_core::replica::Replica;
 
@@ -29,9 +33,7 @@ use super::Node;
 use super::running::hand_over;
 use super::survey::{Heard, survey};
 use crate::background::Job;
-use crate::machine::KvMachine;
 use crate::metrics::Text;
-use crate::wire::proto::{HashesRequest, HashesResponse, KvState, KvStateClient, KvStateServer, StateHash};
 use repair::MAX_KEPT;
 pub(super) use repair::{may_repair, repair};
 use verdict::{Verdict, judge};

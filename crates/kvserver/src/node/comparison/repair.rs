@@ -7,11 +7,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use fiber_runtime::offload;
+use kv_store::machine::KvMachine;
 use raft_core::replica::set_aside;
 use raft_core::wal::{Disk as _, DiskFile as _};
 
 use crate::config::Config;
-use crate::machine::KvMachine;
 use crate::node::Node;
 use crate::node::process::{NodeError, Options};
 use crate::node::running::Running;

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kv_protocol::command::BackupStatus;
 use serde::{Deserialize, Serialize};
 
 use super::events::Event;
-use crate::command::BackupStatus;
 use crate::metrics::Distribution;
 use crate::resp::{CommandTotals, SlowCommand};
 

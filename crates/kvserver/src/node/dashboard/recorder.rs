@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use fiber_rpc::Channel;
 use fiber_runtime::time;
+use kv_protocol::wire::proto::{HistoryRequest, KvHistoryClient};
 use raft_core::core::Role;
 use raft_core::replica::Replica;
 
@@ -15,7 +16,6 @@ use crate::metrics::process;
 use crate::node::Node;
 use crate::node::survey::{Heard, survey};
 use crate::resp::{CommandTotals, ServerHandle};
-use crate::wire::proto::{HistoryRequest, KvHistoryClient};
 
 const TICK: Duration = Duration::from_secs(1);
 

@@ -10,11 +10,11 @@ use std::{env, fs, panic, process, thread};
 
 use fiber_runtime::sim::Sim;
 use fiber_runtime::{spawn, time};
+use kv_store::contain::{FATAL_WORD, contain};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::*;
-use crate::contain::{FATAL_WORD, contain};
 use crate::group::testing::Network;
 use crate::node::tests::free_address;
 use crate::node::tests::turn::take_turn;

@@ -6,18 +6,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
+use kv_protocol::command::{KvError, Origin, Program, ReadMode, Reply, random};
+use kv_protocol::slots::{
+    self, Action, Breach, BreachKind, Correction, FIRST_SHARD, Facts, Map, Ownership, PERMIT_TIME, Routes,
+    ShardId, Slots, Standing, Step, Witness,
+};
+use kv_protocol::wire::requests::Options;
 
 use crate::background::Job;
-use crate::command::{KvError, Origin, Program, ReadMode, Reply, random};
 use crate::node::Node;
 use crate::peers::forward::forward;
 use crate::peers::owners::Inquiry;
 use crate::shards::{Chore, at_once, command, copy_between, record, word};
-use crate::slots::{
-    self, Action, Breach, BreachKind, Correction, FIRST_SHARD, Facts, Map, Ownership, PERMIT_TIME, Routes,
-    ShardId, Slots, Standing, Step, Witness,
-};
-use crate::wire::requests::Options;
 
 /// Pause between two audits, and the same while there is something to do.
 const PERIOD: Duration = Duration::from_secs(1);

@@ -9,20 +9,20 @@ use std::time::{Duration, Instant};
 use fiber_rpc::{Pool, PoolConfig};
 use fiber_runtime::sync::channel;
 use fiber_runtime::{FiberBuilder, time, with_timeout};
+use kv_protocol::slots::{FIRST_SHARD, Routes, ShardId, Slots};
+use kv_protocol::wire::Extent;
+use kv_protocol::wire::login::Credentials;
+use kv_protocol::wire::proto::{DumpRequest, KvBackupClient};
+use kv_protocol::wire::shards::SHARD;
+use kv_protocol::wire::{DUMP_TIME, Tagged};
+use kv_store::keyspace::Pin;
+use kv_store::keyspace::dump::{Dump, Joined, Parts};
 
 use super::identity;
-use crate::keyspace::Pin;
-use crate::keyspace::dump::{Dump, Joined, Parts};
 use crate::node::Node;
 use crate::node::names::target_at;
 use crate::node::startup::channel_config;
 use crate::shards::at_once;
-use crate::slots::{FIRST_SHARD, Routes, ShardId, Slots};
-use crate::wire::Extent;
-use crate::wire::login::Credentials;
-use crate::wire::proto::{DumpRequest, KvBackupClient};
-use crate::wire::shards::SHARD;
-use crate::wire::{DUMP_TIME, Tagged};
 
 /// Pause before the states are pinned again.
 const PAUSE: Duration = Duration::from_millis(10);

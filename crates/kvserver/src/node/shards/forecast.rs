@@ -1,15 +1,15 @@
 //! What a report says about the moves that are left: their bytes, and what stands in their way. It
-//! applies the [limits](crate::slots::limits) that admit a move, and decides nothing.
+//! applies the [limits](kv_protocol::slots::limits) that admit a move, and decides nothing.
 
 use std::time::Duration;
 
 use fiber_rpc::{Code, Status};
+use kv_protocol::slots::limits::{Memory, check_clocks};
+use kv_protocol::slots::{Map, Sizes};
+use kv_protocol::wire::shards::{Description, Listed, Planned, Report};
 
 use crate::node::Node;
 use crate::shards::at_once;
-use crate::slots::limits::{Memory, check_clocks};
-use crate::slots::{Map, Sizes};
-use crate::wire::shards::{Description, Listed, Planned, Report};
 
 /// How long a report waits for the sizes of slots. It does without those that are late.
 const REPORT_TIME: Duration = Duration::from_millis(500);

@@ -9,19 +9,19 @@ use std::time::{Duration, Instant};
 use fiber_rpc::{CallContext, Status};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
-use raft_core::replica::Replica;
-
-use super::ShardsService;
-use crate::command::since::REPAIRS_SINCE;
-use crate::command::{ReadMode, random};
-use crate::node::Node;
-use crate::peers::owners::{Inquiry, Testimony, Visitor, inquire};
-use crate::shards::at_once;
-use crate::slots::{
+use kv_protocol::command::since::REPAIRS_SINCE;
+use kv_protocol::command::{ReadMode, random};
+use kv_protocol::slots::{
     self, Breach, BreachKind, Correction, FIRST_SHARD, Map, Ownership, PERMIT_TIME, Permit, Routes, ShardId,
     Slots, Standing,
 };
-use crate::wire::proto::{KvOwners, ShardsRequest, ShardsResponse};
+use kv_protocol::wire::proto::{KvOwners, ShardsRequest, ShardsResponse};
+use raft_core::replica::Replica;
+
+use super::ShardsService;
+use crate::node::Node;
+use crate::peers::owners::{Inquiry, Testimony, Visitor, inquire};
+use crate::shards::at_once;
 
 /// From the beginning of one round to that of the next.
 const PERIOD: Duration = Duration::from_secs(1);

@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_rpc::{Code, Status};
+use kv_protocol::command::{Program, Reply, random};
+use kv_protocol::secret::random_bytes;
+use kv_protocol::slots::{FIRST_SHARD, Map, Ownership, Routes, ShardId, Standing};
+use kv_protocol::wire::shards::Description;
+use kv_store::keyspace::USERS;
 
 use super::wishes::unavailable;
-use crate::command::{Program, Reply, random};
-use crate::keyspace::USERS;
 use crate::node::Node;
 use crate::peers::owners::{Inquiry, inquire};
-use crate::secret::random_bytes;
 use crate::shards::{command, word};
-use crate::slots::{FIRST_SHARD, Map, Ownership, Routes, ShardId, Standing};
-use crate::wire::shards::Description;
 
 /// Time for an answer to an inquiry.
 const ANSWER_TIME: Duration = Duration::from_secs(1);

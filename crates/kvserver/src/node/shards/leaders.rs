@@ -18,14 +18,14 @@ use std::time::{Duration, Instant};
 use fiber_rpc::{Channel, Target};
 use fiber_runtime::sync::{Mutex, Spin, channel};
 use fiber_runtime::{FiberBuilder, time};
+use kv_protocol::command::{KvError, Refusal};
+use kv_protocol::slots::{Map, Routes, ShardId, Slots};
+use kv_protocol::wire::shards::{Description, describe};
 
-use crate::command::{KvError, Refusal};
 use crate::node::Node;
 use crate::node::names::target_at;
 use crate::peers::ticks::Reading;
 use crate::shards::at_once;
-use crate::slots::{Map, Routes, ShardId, Slots};
-use crate::wire::shards::{Description, describe};
 
 /// How long the nodes of a shard may take to describe it.
 const DESCRIBE_TIME: Duration = Duration::from_millis(500);

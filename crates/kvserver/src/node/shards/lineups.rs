@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
+use kv_protocol::slots::{FIRST_SHARD, Lineup, Map, Routes, ShardId};
+use kv_protocol::wire::shards::Description;
 
 use crate::background::Job;
 use crate::node::Node;
-use crate::slots::{FIRST_SHARD, Lineup, Map, Routes, ShardId};
-use crate::wire::shards::Description;
 
 /// Pause between two looks of a leader whether the map names it.
 const REPORT_PERIOD: Duration = Duration::from_millis(50);

@@ -22,14 +22,15 @@ mod wishes;
 
 use std::time::Instant;
 
+use kv_protocol::command::{Backend as _, KvError, Origin, Program};
+use kv_protocol::slots::{Ownership, ShardId};
+use kv_protocol::wire::shards::Description;
+
 use super::Node;
-use crate::command::{Backend as _, KvError, Origin, Program};
 use crate::group::{Answer, Group, Terms};
 use crate::metrics::Text;
 use crate::service::{ExecuteOptions, Forwarding};
 use crate::shards::{Chore, Host, KnownScripts, Port, Shards};
-use crate::slots::{Ownership, ShardId};
-use crate::wire::shards::Description;
 pub(super) use auditor::audit_shards;
 pub(super) use inquiries::{Hearsay, renew_permit};
 pub(super) use leaders::{Remotes, probe_shards};

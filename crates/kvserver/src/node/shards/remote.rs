@@ -6,23 +6,23 @@
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
+use kv_protocol::command::program::decode_answers;
+use kv_protocol::command::{KvError, Origin, Program, Refusal};
+use kv_protocol::slots::{self, ShardId};
+use kv_protocol::wire::programs::Failure;
+use kv_protocol::wire::proto::{KvShardsClient, ReceiptsRequest, RelayRequest, RelayResponse, ShardsRequest};
+use kv_protocol::wire::requests::Options;
+use kv_protocol::wire::shards::fetch_notices;
+use kv_store::keyspace::notices::Notice;
+use kv_store::keyspace::relay;
 
 use super::identity;
-use crate::command::program::decode_answers;
-use crate::command::{KvError, Origin, Program, Refusal};
 use crate::group::{Answer, Operation, Terms};
-use crate::keyspace::notices::Notice;
-use crate::keyspace::relay;
 use crate::node::Node;
 use crate::node::execute::failed;
 use crate::node::routes::common_refusal;
 use crate::peers::forward::{Writing, forward};
 use crate::shards::Chore;
-use crate::slots::{self, ShardId};
-use crate::wire::programs::Failure;
-use crate::wire::proto::{KvShardsClient, ReceiptsRequest, RelayRequest, RelayResponse, ShardsRequest};
-use crate::wire::requests::Options;
-use crate::wire::shards::fetch_notices;
 
 /// Time for a chore. A node that dies meanwhile ends the call by itself.
 const CHORE_TIME: Duration = Duration::from_secs(7 * 24 * 3600);

@@ -10,23 +10,23 @@
 use bytes::Bytes;
 use fiber_rpc::{Code, Status};
 use fiber_runtime::time;
-
-use super::identity;
-use crate::command::read::{MAX_SCAN_BYTES, MAX_SCAN_KEYS};
-use crate::command::{
+use kv_protocol::command::read::{MAX_SCAN_BYTES, MAX_SCAN_KEYS};
+use kv_protocol::command::{
     Call, Command, KvError, Origin, Outcome, Program, Read, ReadOutcome, Refusal, Reply, Request, Response,
     ScanPage, Write, decode_answers, encode_requests,
 };
+use kv_protocol::slots::{Elsewhere, FIRST_SHARD, Routes, ShardId, Slots};
+use kv_protocol::wire::programs::Failure;
+use kv_protocol::wire::proto::{self, ExecuteRequest, KvShardsClient};
+use kv_protocol::wire::requests::Options;
+use kv_store::redis::Route;
+
+use super::identity;
 use crate::group::{Answer, Terms, requests};
 use crate::node::Node;
 use crate::node::routes::{Routed, common_refusal};
-use crate::redis::Route;
 use crate::service::ExecuteOptions;
 use crate::shards::{Backoff, Port, at_once};
-use crate::slots::{Elsewhere, FIRST_SHARD, Routes, ShardId, Slots};
-use crate::wire::programs::Failure;
-use crate::wire::proto::{self, ExecuteRequest, KvShardsClient};
-use crate::wire::requests::Options;
 
 impl Node {
     /// Executes the first requests of a clerk's batch, at least one. `sessions` is the shard that

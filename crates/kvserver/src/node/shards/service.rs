@@ -5,20 +5,20 @@ use std::time::{Duration, Instant};
 
 use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::time;
-use serde::Serialize;
-
-use crate::command::program::encode_answers;
-use crate::command::reply::Types;
-use crate::command::{self, Backend as _, Program, ReadOutcome, Request, Response, decode_requests};
-use crate::keyspace::relay::{Answer, Question};
-use crate::node::Node;
-use crate::service::gate::audit;
-use crate::service::options;
-use crate::slots;
-use crate::wire::proto::{
+use kv_protocol::command::program::encode_answers;
+use kv_protocol::command::reply::Types;
+use kv_protocol::command::{self, Backend as _, Program, ReadOutcome, Request, Response, decode_requests};
+use kv_protocol::slots;
+use kv_protocol::wire::proto::{
     ExecuteRequest, KvRelay, KvShards, NoticesRequest, NoticesResponse, ReceiptsRequest, ReceiptsResponse,
     RelayRequest, RelayResponse, ShardPage, ShardsRequest, ShardsResponse,
 };
+use kv_store::keyspace::relay::{Answer, Question};
+use serde::Serialize;
+
+use crate::node::Node;
+use crate::service::gate::audit;
+use crate::service::options;
 
 /// The longest wait of a call.
 const MAX_WAIT: Duration = Duration::from_secs(30);

@@ -5,15 +5,17 @@ use std::time::Duration;
 
 use fiber_rpc::{Code, Status};
 use fiber_runtime::time;
+use kv_protocol::command::since::SHARDS_SINCE;
+use kv_protocol::command::{Program, Reply, random};
+use kv_protocol::slots::limits::check_clocks;
+use kv_protocol::slots::{
+    self, Breach, BreachKind, FIRST_SHARD, Map, Routes, ShardId, Slots, Standing, Wish,
+};
+use kv_protocol::wire::shards::{Description, Listed, Progress, Report};
 
 use super::joining::Candidate;
-use crate::command::since::SHARDS_SINCE;
-use crate::command::{Program, Reply, random};
 use crate::node::Node;
 use crate::shards::{at_once, command, terms_until, word};
-use crate::slots::limits::check_clocks;
-use crate::slots::{self, Breach, BreachKind, FIRST_SHARD, Map, Routes, ShardId, Slots, Standing, Wish};
-use crate::wire::shards::{Description, Listed, Progress, Report};
 
 /// Time for one step of a wish.
 const STEP_TIME: Duration = Duration::from_secs(3);

@@ -2,10 +2,11 @@
 
 use std::io::Write as _;
 
+use kv_protocol::command::Program;
+use kv_protocol::command::program::Call;
+use kv_store::keyspace::Totals;
+
 use super::*;
-use crate::command::Program;
-use crate::command::program::Call;
-use crate::keyspace::Totals;
 use crate::resp::decode::{Batch, Decoder, Limits};
 
 #[test]

@@ -1,8 +1,9 @@
 //! What clerks ask for beyond the first release: keys that end, batches, transactions.
 
+use kv_client::{ClerkError, Lifetime, Operation, Transaction};
+use kv_protocol::command::{Reply, Test};
+
 use super::*;
-use crate::clerk::{ClerkError, Lifetime, Operation, Transaction};
-use crate::command::{Reply, Test};
 
 fn clerk_of(cluster: &Cluster, node: usize) -> Clerk {
     Clerk::new(vec![cluster.endpoints()[node]], ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() })

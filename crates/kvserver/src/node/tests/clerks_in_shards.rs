@@ -6,16 +6,16 @@ use std::ops::ControlFlow;
 use fiber_rpc::{Channel, ChannelConfig};
 use fiber_runtime::JoinHandle;
 use fiber_runtime::sync::Spin;
+use kv_client::{ClerkError, Operation, Transaction, Watch, WatchError};
+use kv_protocol::command::{Change, Condition, Event};
+use kv_protocol::slots::{Elsewhere, SHARD_BIT, ShardId, Wish, slot};
+use kv_protocol::wire::proto::{KvWatchClient, WatchRequest};
+use kv_protocol::wire::shards;
+use kv_store::keyspace::Totals;
+use kv_store::redis::CROSS_SLOT;
 
 use super::*;
-use crate::clerk::{ClerkError, Operation, Transaction, Watch, WatchError};
-use crate::command::{Change, Condition, Event};
-use crate::keyspace::Totals;
-use crate::redis::CROSS_SLOT;
 use crate::resp::decode::{Batch, Decoder, Limits};
-use crate::slots::{Elsewhere, SHARD_BIT, ShardId, Wish, slot};
-use crate::wire::proto::{KvWatchClient, WatchRequest};
-use crate::wire::shards;
 
 /// Shard 0 has all slots. The others are added.
 struct Sharded(Vec<Cluster>);

@@ -1,9 +1,10 @@
 //! The clock of a cluster whose nodes have wrong dates.
 
+use kv_protocol::command::Reply;
+use kv_protocol::command::since::SET_BACK_SINCE;
+
 use super::programs::{bulk, run};
 use super::*;
-use crate::command::Reply;
-use crate::command::since::SET_BACK_SINCE;
 use crate::node::Node;
 
 const DAY: i64 = 86_400_000;
@@ -13,7 +14,7 @@ fn shift(node: &Node, by_ms: i64) {
 }
 
 fn real_ms() -> i64 {
-    crate::date::unix_time().as_millis() as i64
+    kv_store::date::unix_time().as_millis() as i64
 }
 
 /// By how many days the time that commands get is ahead.
@@ -33,7 +34,7 @@ fn days(ms: i64) -> i64 {
 /// Leaves a log that is a day ahead, as 0.2.0 does after a wrong date.
 fn shift_log(node: &Node) {
     let nothing = Write::Delete { keys: Vec::new() }.into();
-    let entry = crate::command::program::stamped((real_ms() + DAY) as u64, &nothing);
+    let entry = kv_protocol::command::program::stamped((real_ms() + DAY) as u64, &nothing);
     node.group.replica().propose(vec![entry], time::now() + PATIENCE).unwrap();
 }
 
@@ -52,7 +53,7 @@ fn assert_absolute_times_work(node: &Node) {
     let script = run(node, "EVAL return(redis.call('time')[1]+3600) 0");
     assert!(matches!(script, Reply::Integer(end) if (at..at + 100).contains(&end)), "{script:?}");
     let backup: Vec<u8> =
-        crate::keyspace::Dump::new(node.state_now(time::now() + PATIENCE).unwrap()).flatten().collect();
+        kv_store::keyspace::Dump::new(node.state_now(time::now() + PATIENCE).unwrap()).flatten().collect();
     assert!(String::from_utf8_lossy(&backup).contains(&format!("PXAT\r\n$13\r\n{at}000")));
 }
 

@@ -1,9 +1,10 @@
 //! Commands that the state machine executes, in a cluster: deadlines under changing leaders, and
 //! transactions.
 
+use kv_protocol::command::stop::OUT_OF_MEMORY;
+use kv_protocol::command::{Call, Program, Reply};
+
 use super::*;
-use crate::command::stop::OUT_OF_MEMORY;
-use crate::command::{Call, Program, Reply};
 
 pub(super) fn call(line: &str) -> Program {
     let words = line.split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();

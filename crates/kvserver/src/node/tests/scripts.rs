@@ -1,8 +1,9 @@
 //! Scripts in a cluster: what they do is atomic, lasting and the same on all nodes.
 
+use kv_protocol::command::{Call, Program, Reply, Watched};
+
 use super::programs::{bulk, run};
 use super::*;
-use crate::command::{Call, Program, Reply, Watched};
 
 fn words(words: &[&str]) -> Call {
     let words = words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
@@ -325,7 +326,7 @@ fn a_script_of_eval_is_known_to_the_next_leader_until_many_others_have_come() {
     in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         let first = cluster.leader();
-        let digest = |text: &str| crate::script::digest(text.as_bytes());
+        let digest = |text: &str| kv_store::script::digest(text.as_bytes());
         for (command, text) in [("EVAL_RO", "return 1"), ("EVAL", "return 2")] {
             eval(cluster.node(first), &[command, text, "0"]);
         }

@@ -3,9 +3,9 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 
 use fiber_runtime::net::TcpStream;
+use kv_protocol::command::since::USERS_SINCE;
 
 use super::*;
-use crate::command::since::USERS_SINCE;
 
 /// A client of one node that shows replies as text.
 struct Redis(BufReader<TcpStream>);

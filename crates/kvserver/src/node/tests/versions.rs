@@ -21,7 +21,7 @@ fn a_new_kind_of_command_is_refused_until_every_member_understands_it() {
         (0..3).for_each(|id| cluster.start_of_version(id, if id == 2 { 1 } else { 7 }, false));
         cluster.leader();
         assert_eq!(cluster.versions(), [1, 1, 1]);
-        let choice = crate::command::Choice::new(Vec::new(), Vec::new(), Vec::new());
+        let choice = kv_protocol::command::Choice::new(Vec::new(), Vec::new(), Vec::new());
         let batch = [put("k", "v"), Request::Write(Write::Choose(choice).into()), put("k", "v")];
         for node in cluster.running() {
             assert_eq!(node.understood(&batch), Ok(&batch[..1]), "the others wait for their turn");
@@ -79,7 +79,7 @@ fn older_members_get_entries_that_they_read_with_the_same_effects() {
             assert_eq!(clerk.increment("n", 1).unwrap(), 2 * round - 1);
             assert_eq!(
                 run("EVAL return(redis.call('incr','n')) 0"),
-                crate::command::Reply::Integer(2 * round)
+                kv_protocol::command::Reply::Integer(2 * round)
             );
             run("APPEND text ab");
         }

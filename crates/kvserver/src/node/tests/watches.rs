@@ -4,11 +4,11 @@ use std::ops::ControlFlow;
 
 use fiber_rpc::{Channel, ChannelConfig};
 use fiber_runtime::sync::Mutex;
+use kv_client::{Watch, WatchError};
+use kv_protocol::command::{Change, Event};
+use kv_protocol::wire::proto::{KvWatchClient, WatchRequest};
 
 use super::*;
-use crate::clerk::{Watch, WatchError};
-use crate::command::{Change, Event};
-use crate::wire::proto::{KvWatchClient, WatchRequest};
 
 /// The revision and the value of a key that was set.
 fn number(change: &Change) -> (u64, u64) {
@@ -73,7 +73,7 @@ fn a_client_that_does_not_read_holds_up_nothing_and_is_told_what_it_has_missed()
         let mut seen = 0;
         let oldest = loop {
             let part = parts.recv().unwrap().expect("it is told what it has missed");
-            for change in part.changes.into_iter().filter_map(crate::wire::change) {
+            for change in part.changes.into_iter().filter_map(kv_protocol::wire::change) {
                 assert_eq!(number(&change).1, seen, "no change is missing before the end");
                 seen += 1;
             }

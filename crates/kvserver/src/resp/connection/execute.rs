@@ -6,17 +6,17 @@
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
+use kv_protocol::command::events::Topic;
+use kv_protocol::command::{KvError, Program, ReadMode, Reply};
+use kv_store::budget::{Charge, SMALL_BYTES};
+use kv_store::legacy;
+use kv_store::redis::monitor::Line;
+use kv_store::redis::spec::{BLOCKING, CUT, LOOKUP, NOT_QUEUED};
+use kv_store::redis::{self, Local, Run, Spec, blocking};
 
 use super::permit::find;
 use super::subscribe::shares_barrier;
 use super::{Gone, Serving};
-use crate::budget::{Charge, SMALL_BYTES};
-use crate::command::events::Topic;
-use crate::command::{KvError, Program, ReadMode, Reply};
-use crate::legacy;
-use crate::redis::monitor::Line;
-use crate::redis::spec::{BLOCKING, CUT, LOOKUP, NOT_QUEUED};
-use crate::redis::{self, Local, Run, Spec, blocking};
 use crate::resp::Sender;
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::encode::{Output, Version};

@@ -7,15 +7,15 @@
 use std::time::Instant;
 
 use fiber_runtime::time;
+use kv_protocol::command::{KvError, Program, Refusal};
+use kv_protocol::slots::Slots;
+use kv_store::redis;
 
 use super::{MIN_READ, Serving};
-use crate::command::{KvError, Program, Refusal};
-use crate::redis;
 use crate::resp::decode::Arguments;
 use crate::resp::pipeline::Pipeline;
 use crate::resp::reply;
 use crate::shards::Port;
-use crate::slots::Slots;
 
 /// The slots for which the rest of a pipeline is refused, so that it has no hole for any slot.
 pub(super) struct Outage {

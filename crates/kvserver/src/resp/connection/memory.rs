@@ -1,12 +1,12 @@
-//! What a connection holds of the node's [budget](crate::budget), and its end if it is evicted.
+//! What a connection holds of the node's [budget](kv_store::budget), and its end if it is evicted.
 
 use std::io::Write as _;
 use std::time::Duration;
 
 use fiber_runtime::{FiberBuilder, time};
+use kv_store::budget::{Account, Charge, Part};
 
 use super::{MAX_READ, Serving};
-use crate::budget::{Account, Charge, Part};
 use crate::front;
 use crate::resp::decode::Batch;
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
+use kv_protocol::command::{KvError, Refusal};
+use kv_store::acl::Directory;
+use kv_store::redis::spec::{ALLOW_BUSY, DIAGNOSTIC, INTERNAL, NO_AUTH, READONLY, SKIP_MONITOR, WRITE};
+use kv_store::redis::{self, Local, Run, Spec};
 
 use super::{Gone, Serving};
-use crate::acl::Directory;
-use crate::command::{KvError, Refusal};
-use crate::redis::spec::{ALLOW_BUSY, DIAGNOSTIC, INTERNAL, NO_AUTH, READONLY, SKIP_MONITOR, WRITE};
-use crate::redis::{self, Local, Run, Spec};
 use crate::resp::decode::Arguments;
 use crate::resp::server::Door;
 use crate::resp::settings::Setting;

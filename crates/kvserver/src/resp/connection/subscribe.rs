@@ -10,11 +10,11 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_runtime::time;
+use kv_protocol::command::events::Topic;
+use kv_protocol::command::write::MAX_KEY_BYTES;
+use kv_store::redis::{self, Local, Run, Spec};
 
 use super::{Gone, Serving};
-use crate::command::events::Topic;
-use crate::command::write::MAX_KEY_BYTES;
-use crate::redis::{self, Local, Run, Spec};
 use crate::resp::decode::Arguments;
 use crate::resp::reply;
 use crate::resp::subscriptions::Entry;

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use fiber_runtime::sync::Notify;
 use fiber_runtime::{FiberBuilder, JoinHandle, time};
+use kv_protocol::command::{Program, Reply};
+use kv_store::budget::{Charge, Part};
+use kv_store::redis::{self, CROSS_SLOT, Route, Run, Spec};
 
 use super::{BATCH_BYTES, Gone, MIN_READ, Serving};
-use crate::budget::{Charge, Part};
-use crate::command::{Program, Reply};
-use crate::redis::{self, CROSS_SLOT, Route, Run, Spec};
 use crate::resp::blocked::{End, Mailbox, Wait};
 use crate::resp::decode::Arguments;
 use crate::resp::local::Replies;

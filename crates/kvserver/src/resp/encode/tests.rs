@@ -157,12 +157,21 @@ fn a_send_that_would_block_goes_on_where_it_stopped() {
 
 #[test]
 fn typed_replies_are_flat_in_resp2() {
-    let encoded = |version| {
-        let (mut out, mut bytes) = (Output::new(), Vec::new());
-        out.reply(&crate::command::reply::tests::typed(), version);
-        out.send(&mut bytes).unwrap();
-        bytes.escape_ascii().to_string().replace("\\r\\n", " ")
-    };
-    assert_eq!(encoded(Version::Three), "*6 %1 $1 k ~2 #t #f *1 *2 $1 m ,1.5 (12 =6 mkd:hi -E \\xff +\\xff ");
-    assert_eq!(encoded(Version::Two), "*6 *2 $1 k *2 :1 :0 *2 $1 m $3 1.5 $2 12 $2 hi -E \\xff +\\xff ");
+    let flags = Reply::Set(vec![Reply::Boolean(true), Reply::Boolean(false)]);
+    let pairs = Reply::Pairs(vec![(Reply::text("m"), Reply::Double("1.5".into()))]);
+    for (reply, three, two) in [
+        (Reply::fields([("k", flags)]), "%1 $1 k ~2 #t #f ", "*2 $1 k *2 :1 :0 "),
+        (pairs, "*1 *2 $1 m ,1.5 ", "*2 $1 m $3 1.5 "),
+        (Reply::Array(vec![Reply::BigNumber("12".into())]), "*1 (12 ", "*1 $2 12 "),
+        (Reply::Verbatim { format: *b"mkd", text: "hi".into() }, "=6 mkd:hi ", "$2 hi "),
+        (Reply::line(true, b"E \xff".to_vec()), "-E \\xff ", "-E \\xff "),
+        (Reply::line(false, b"\xff".to_vec()), "+\\xff ", "+\\xff "),
+    ] {
+        for (version, expected) in [(Version::Three, three), (Version::Two, two)] {
+            let (mut out, mut bytes) = (Output::new(), Vec::new());
+            out.reply(&reply, version);
+            out.send(&mut bytes).unwrap();
+            assert_eq!(bytes.escape_ascii().to_string().replace("\\r\\n", " "), expected);
+        }
+    }
 }

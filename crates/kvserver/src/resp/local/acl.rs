@@ -1,12 +1,14 @@
 //! `ACL`: the users of the cluster, and what this node has refused them.
 
+use kv_protocol::command::KvError;
+use kv_protocol::secret::random_bytes;
+use kv_store::acl::{Denied, User};
+use kv_store::redis::spec::{INTERNAL, MISSING};
+use kv_store::redis::{self, Acl, too_many_arguments};
+
 use super::client::describe;
 use super::{Client, Context, lower, moved};
-use crate::acl::{Denied, User};
-use crate::command::KvError;
 use crate::front::Connection;
-use crate::redis::spec::{INTERNAL, MISSING};
-use crate::redis::{self, Acl, too_many_arguments};
 use crate::resp::access::Login;
 use crate::resp::decode::Arguments;
 use crate::resp::denials::Entry;
@@ -14,7 +16,6 @@ use crate::resp::encode::Output;
 use crate::resp::reply::error_text;
 use crate::resp::server::Door;
 use crate::resp::settings::Setting;
-use crate::secret::random_bytes;
 
 /// Most bits of a password that `ACL GENPASS` makes.
 const MAX_BITS: i64 = 4096;

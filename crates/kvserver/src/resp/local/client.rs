@@ -6,14 +6,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_protocol::command::ReadMode;
+use kv_protocol::command::program::DATABASES;
+use kv_protocol::command::since::COMPATIBLE_REDIS;
+use kv_store::acl::DEFAULT;
+use kv_store::redis::Client as Subcommand;
 
 use super::{Client, Context, Replies, Session, Shown, lower, tracking};
-use crate::acl::DEFAULT;
-use crate::command::ReadMode;
-use crate::command::program::DATABASES;
-use crate::command::since::COMPATIBLE_REDIS;
 use crate::front::Connection;
-use crate::redis::Client as Subcommand;
 use crate::resp::LocalReads;
 use crate::resp::access::Login;
 use crate::resp::blocked::End;
@@ -212,7 +212,7 @@ pub(super) fn client(context: &mut Context<'_>, subcommand: Subcommand, words: A
         Subcommand::GetRedir => context.out.integer(tracking::redirection(context.session)),
         Subcommand::TrackingInfo => tracking::information(context),
         Subcommand::Unblock | Subcommand::Pause if words.len() > 4 => {
-            context.fail(crate::redis::too_many_arguments(&words))
+            context.fail(kv_store::redis::too_many_arguments(&words))
         }
         Subcommand::Unblock => unblock(context, words),
         Subcommand::Pause => pause(context, words),

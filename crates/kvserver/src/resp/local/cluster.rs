@@ -5,18 +5,18 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use fiber_runtime::time;
+use kv_protocol::command::{Call, Health, KvError, Program, Refusal, Reply, Role};
+use kv_protocol::slots::{Elsewhere, FIRST_SHARD, SLOTS, slot};
+use kv_store::redis::{self, Cluster};
 
 use super::layout::{Endpoint, Layout, name_in};
 use super::{Client, Context};
-use crate::command::{Call, Health, KvError, Program, Refusal, Reply, Role};
 use crate::front::Connection;
-use crate::redis::{self, Cluster};
 use crate::resp::decode::Arguments;
 use crate::resp::reply::error_text;
 use crate::resp::server::Door;
 use crate::resp::ticket::FROZEN_PAUSE;
 use crate::shards::{Port, at_once, word};
-use crate::slots::{Elsewhere, FIRST_SHARD, SLOTS, slot};
 
 /// `WAIT replicas timeout`
 pub(super) fn wait(context: &mut Context<'_>, words: Arguments<'_>) {

@@ -5,13 +5,14 @@
 
 use std::sync::atomic::Ordering;
 
+use kv_protocol::command::events::{EVENTS_SETTING, Events};
+use kv_protocol::command::glob;
+use kv_protocol::command::program::DATABASES;
+use kv_store::redis::{Config, wrong_arguments};
+
 use super::integer;
 use super::{Context, lower};
-use crate::command::events::{EVENTS_SETTING, Events};
-use crate::command::glob;
-use crate::command::program::DATABASES;
 use crate::group::{POLICIES, POLICY_SETTING};
-use crate::redis::{Config, wrong_arguments};
 use crate::resp::decode::Arguments;
 use crate::resp::server::Door;
 use crate::resp::{reply, settings};

@@ -3,18 +3,19 @@
 use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 
+use kv_protocol::command::events::Topic;
+use kv_protocol::command::since::COMPATIBLE_REDIS;
+use kv_protocol::command::{DatabaseCounts, Reply, Role};
+use kv_store::budget::{Budget, Part};
+use kv_store::date::unix_time;
+use kv_store::redis;
+use kv_store::script::digest;
+
 use super::{Context, lower};
 use crate::background::Job;
-use crate::budget::{Budget, Part};
-use crate::command::events::Topic;
-use crate::command::since::COMPATIBLE_REDIS;
-use crate::command::{DatabaseCounts, Reply, Role};
-use crate::date::unix_time;
 use crate::metrics::process::{self, kernel_bytes};
-use crate::redis;
 use crate::resp::decode::Arguments;
 use crate::resp::server::Door;
-use crate::script::digest;
 use crate::shards::Port;
 
 pub(super) fn time(context: &mut Context<'_>) {
@@ -133,7 +134,7 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
     put("mem_budget_used", &budget.used());
     budget.parts().for_each(|(name, bytes)| put(&format!("mem_budget_{name}"), &bytes));
     put("mem_fragmentation_ratio", &format_args!("{:.2}", resident as f64 / used.max(1) as f64));
-    put("lazyfree_pending_objects", &crate::value::lazily_freed().0);
+    put("lazyfree_pending_objects", &kv_store::value::lazily_freed().0);
     put("lazyfreed_objects", &source.door.totals().lazily_freed);
 }
 

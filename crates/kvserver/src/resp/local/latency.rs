@@ -2,8 +2,9 @@
 
 use std::fmt::Write as _;
 
+use kv_store::redis::{Latency, Spec};
+
 use super::{Context, lower};
-use crate::redis::{Latency, Spec};
 use crate::resp::decode::Arguments;
 use crate::resp::latency::Spikes;
 use crate::resp::settings::Setting;

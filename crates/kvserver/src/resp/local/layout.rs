@@ -3,13 +3,14 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use kv_protocol::command::{Member, NodeStatus};
+use kv_protocol::slots::{FIRST_SHARD, Lineup, Move, Ownership, Phase, Routes, ShardId, Slots};
+use kv_protocol::wire::shards::Description;
+
 use super::Client;
-use crate::command::{Member, NodeStatus};
 use crate::front::Connection;
 use crate::resp::server::Door;
 use crate::shards::at_once;
-use crate::slots::{FIRST_SHARD, Lineup, Move, Ownership, Phase, Routes, ShardId, Slots};
-use crate::wire::shards::Description;
 
 /// One shard, as cluster clients see it.
 pub(super) struct Layout {

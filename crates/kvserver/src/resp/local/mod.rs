@@ -32,6 +32,9 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
+use kv_protocol::command::events::Topic;
+use kv_protocol::command::{KvError, ReadMode};
+use kv_store::redis::{Failure, Local, Run, Spec, Words};
 
 use super::LocalReads;
 use super::access::Login;
@@ -40,10 +43,7 @@ use super::decode::Arguments;
 use super::encode::{Output, Version};
 use super::pipeline::Pipeline;
 use super::server::Door;
-use crate::command::events::Topic;
-use crate::command::{KvError, ReadMode};
 use crate::front::Connection;
-use crate::redis::{Failure, Local, Run, Spec, Words};
 
 pub(super) use acl::note_refusal;
 pub(super) use cluster::moved;
@@ -271,10 +271,10 @@ impl Context<'_> {
 pub(super) fn execute(context: &mut Context<'_>, spec: &'static Spec, words: Arguments<'_>) {
     let (start, errors) = (fiber_runtime::time::now(), context.out.error_count());
     let mark = context.out.mark();
-    let answered = crate::contain::contain(|| {
+    let answered = kv_store::contain::contain(|| {
         answer(context, spec, words);
         #[cfg(test)]
-        crate::contain::provoke(words.tail(1));
+        kv_store::contain::provoke(words.tail(1));
     });
     if answered.is_none() {
         // Only the end of the connection undoes what the command has changed of its session.
@@ -343,5 +343,5 @@ fn lower(words: Arguments<'_>, index: usize) -> String {
 
 /// An integer as Redis reads it: no blanks, no `+`, no leading zeros.
 fn integer(word: &[u8]) -> Result<i64, String> {
-    crate::redis::parse_integer(word).ok_or_else(|| "ERR value is not an integer or out of range".into())
+    kv_store::redis::parse_integer(word).ok_or_else(|| "ERR value is not an integer or out of range".into())
 }

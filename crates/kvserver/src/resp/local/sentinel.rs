@@ -5,12 +5,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fiber_runtime::time;
+use kv_protocol::command::events::Message;
+use kv_protocol::command::{Health, NodeStatus, Reply};
+use kv_store::redis::Sentinel;
 
 use super::Context;
 use super::layout::{Endpoint, node_name};
-use crate::command::events::Message;
-use crate::command::{Health, NodeStatus, Reply};
-use crate::redis::Sentinel;
 use crate::resp::decode::Arguments;
 use crate::resp::encode::{Output, Version};
 use crate::resp::reply::error_text;

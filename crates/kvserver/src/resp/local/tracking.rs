@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv_store::redis::Spec;
+use kv_store::redis::spec::{LUA, READONLY};
 
 use super::{Context, Session, integer, lower};
-use crate::redis::Spec;
-use crate::redis::spec::{LUA, READONLY};
 use crate::resp::caches::Tracking;
 use crate::resp::decode::Arguments;
 use crate::resp::reply;

@@ -9,15 +9,15 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv_protocol::command::program::MAX_CALLS;
+use kv_protocol::command::{Call, Program, Watched};
+use kv_store::acl::Denied;
+use kv_store::budget::{self, Account, Charge};
+use kv_store::redis::monitor::Line;
+use kv_store::redis::{self, Local, Run, Spec};
 
 use super::{Client, Context, Session, note_refusal};
-use crate::acl::Denied;
-use crate::budget::{self, Account, Charge};
-use crate::command::program::MAX_CALLS;
-use crate::command::{Call, Program, Watched};
 use crate::front::Connection;
-use crate::redis::monitor::Line;
-use crate::redis::{self, Local, Run, Spec};
 use crate::resp::decode::{Arguments, Kept};
 use crate::resp::encode::Output;
 use crate::resp::reply::Part;

@@ -1,11 +1,11 @@
 //! The size of replies.
 
 use bytes::Bytes;
+use kv_protocol::command::backend::answer_bytes;
+use kv_protocol::command::{KvError, Outcome, ReadOutcome, Response, encode_answers};
+use kv_protocol::wire::requests::Answer;
 
 use super::cut;
-use crate::command::backend::answer_bytes;
-use crate::command::{KvError, Outcome, ReadOutcome, Response, encode_answers};
-use crate::wire::requests::Answer;
 
 fn value(length: usize) -> Option<Bytes> {
     Some(Bytes::from(vec![b'v'; length]))

@@ -1,0 +1,125 @@
+//! Reads all keys of a cluster, and asks how many it can hold.
+
+use fiber_rpc::{CallError, Code};
+use fiber_runtime::time;
+use kv_protocol::command::backend::Capacity;
+use kv_protocol::wire::Extent;
+use kv_protocol::wire::proto::{DumpRequest, KvBackupClient, KvClient, StatusRequest};
+use kv_protocol::wire::shards::{self, Listed};
+use kv_protocol::wire::{DUMP_TIME, Tagged, is_refusal};
+
+use super::{Clerk, ClerkError};
+
+/// Why a dump is not complete.
+#[derive(Debug, thiserror::Error)]
+pub enum DumpError {
+    /// No node has sent it to its end.
+    #[error(transparent)]
+    Clerk(#[from] ClerkError),
+    /// The receiver of the parts has failed.
+    #[error("cannot write: {0}")]
+    Write(#[from] std::io::Error),
+}
+
+impl Clerk {
+    /// Gives `take` all keys as they are at one moment, which is not before the call: commands of
+    /// Redis that make them, in parts. The last part is `ECHO` with the number of keys and a
+    /// checksum. In a cluster with shards, each shard has its own moment.
+    ///
+    /// # Errors
+    /// See [`DumpError`]. Parts may have been given before.
+    pub fn dump(&self, take: impl FnMut(&[u8]) -> std::io::Result<()>) -> Result<(), DumpError> {
+        self.dump_of(Extent::Whole, take)
+    }
+
+    #[doc(hidden)]
+    pub fn dump_of(
+        &self,
+        extent: Extent,
+        mut take: impl FnMut(&[u8]) -> std::io::Result<()>,
+    ) -> Result<(), DumpError> {
+        let mut attempts = self.attempts();
+        let mut parts = loop {
+            let request = |channel| {
+                let channel =
+                    Tagged::on(channel, shards::PARTIAL, (extent == Extent::Partial).then_some(true));
+                let mut parts =
+                    KvBackupClient::new(channel).dump(&DumpRequest {}, time::now() + DUMP_TIME)?;
+                let first = parts.recv()?;
+                Ok((first, parts))
+            };
+            match self.shared.endpoints.ask(request) {
+                Ok((first, parts)) => {
+                    if let Some(part) = first {
+                        take(&part.commands)?;
+                    }
+                    break parts;
+                }
+                Err(error) if error.status().is_some_and(is_refusal) => {
+                    return Err(ClerkError::Invalid { message: error.to_string() }.into());
+                }
+                Err(error) => attempts.note(error.to_string()),
+            }
+            if !attempts.pause() {
+                return Err(ClerkError::NotAppended { reason: attempts.reason }.into());
+            }
+        };
+        let broken = |error: CallError| ClerkError::NotAppended { reason: error.to_string() };
+        while let Some(part) = parts.recv().map_err(broken)? {
+            take(&part.commands)?;
+        }
+        Ok(())
+    }
+
+    /// Asks a node what it takes. `None` if it runs a release that does not report that.
+    ///
+    /// # Errors
+    /// No node answers.
+    #[doc(hidden)]
+    pub fn capacity(&self) -> Result<Option<Capacity>, ClerkError> {
+        #[derive(serde::Deserialize)]
+        struct Answer {
+            capacity: Capacity,
+        }
+        let mut attempts = self.attempts();
+        loop {
+            let deadline = attempts.deadline.min(time::now() + self.shared.config.attempt_timeout);
+            match self
+                .shared
+                .endpoints
+                .ask(|channel| KvClient::new(channel).status(&StatusRequest {}, deadline))
+            {
+                Ok(status) => {
+                    return Ok(serde_json::from_str(&status.json).ok().map(|Answer { capacity }| capacity));
+                }
+                Err(error) => attempts.note_silence(error.to_string()),
+            }
+            if !attempts.pause() {
+                return Err(ClerkError::NotAppended { reason: attempts.reason });
+            }
+        }
+    }
+
+    /// The shards with their slots and limits; none if the cluster has none.
+    ///
+    /// # Errors
+    /// No node answers.
+    #[doc(hidden)]
+    pub fn shard_capacities(&self) -> Result<Vec<Listed>, ClerkError> {
+        let mut attempts = self.attempts();
+        loop {
+            // The node waits for shards that are down.
+            let deadline = attempts.deadline.min(time::now() + self.shared.config.timeout / 2);
+            match self.shared.endpoints.ask(|channel| shards::list(channel, deadline)) {
+                Ok(report) => return Ok(if report.enabled { report.shards } else { Vec::new() }),
+                Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
+                    return Ok(Vec::new());
+                }
+                Err(error) => attempts.note_silence(error.to_string()),
+            }
+            if !attempts.pause() {
+                return Err(ClerkError::NotAppended { reason: attempts.reason });
+            }
+        }
+    }
+}

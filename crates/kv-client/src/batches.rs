@@ -1,0 +1,134 @@
+//! Batches of programs that are safe to retry, such as those of an import.
+//!
+//! The cost of a batch is not known in advance. So after an attempt that is late, the next one has
+//! half of the programs and twice the time.
+
+use std::time::Duration;
+
+use fiber_runtime::time;
+use kv_protocol::command::{Call, KvError, Program, Reply};
+use kv_protocol::wire::programs::Failure;
+
+use super::{Attempts, Clerk, ClerkError};
+
+/// A cluster that answers reads, but executes no program of a batch for so long, counts as gone.
+const MAX_STALL: Duration = Duration::from_secs(600);
+
+/// The time for an attempt grows up to this, or up to the clerk's timeout.
+const MAX_ATTEMPT: Duration = Duration::from_secs(60);
+
+/// A batch in progress.
+struct Batch<'a> {
+    /// The programs without a reply.
+    rest: &'a [Program],
+    replies: Vec<Reply>,
+    /// Most programs of the next attempt.
+    window: usize,
+    attempt_timeout: Duration,
+}
+
+impl Clerk {
+    /// Executes programs that may be executed more than once, such as `SET` of keys that no other
+    /// client writes. It sends fewer at a time if they are late. As long as the cluster answers
+    /// reads, it waits beyond the clerk's timeout: up to ten minutes without progress.
+    ///
+    /// # Errors
+    /// [`ClerkError::Invalid`] if one is refused, [`ClerkError::OutcomeUnknown`] if the deadline
+    /// passed. Some may have been executed.
+    pub fn repeat_until_done(&self, programs: &[Program]) -> Result<(), ClerkError> {
+        let mut batch = self.batch_of(programs);
+        let mut progress = time::now();
+        while let Some(next) = batch.rest.first() {
+            let mut attempts = self.attempts();
+            attempts.deadline = attempts.deadline.max(time::now() + batch.attempt_timeout);
+            match self.advance(&mut batch, attempts) {
+                Ok(()) => progress = time::now(),
+                Err(ClerkError::OutcomeUnknown { .. })
+                    if time::now() < progress + MAX_STALL && self.is_served(next) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// The same with the replies. It gives up after the clerk's timeout without progress.
+    ///
+    /// # Errors
+    /// As [`Clerk::repeat_until_done`].
+    #[doc(hidden)]
+    pub fn replies(&self, programs: &[Program]) -> Result<Vec<Reply>, ClerkError> {
+        let mut batch = self.batch_of(programs);
+        while !batch.rest.is_empty() {
+            self.advance(&mut batch, self.attempts())?;
+        }
+        Ok(batch.replies)
+    }
+
+    fn batch_of<'a>(&self, programs: &'a [Program]) -> Batch<'a> {
+        let attempt_timeout = self.shared.config.attempt_timeout.min(self.shared.config.timeout);
+        Batch { rest: programs, replies: Vec::new(), window: programs.len(), attempt_timeout }
+    }
+
+    /// Whether a leader answers a read of the first key of a program.
+    fn is_served(&self, program: &Program) -> bool {
+        let key = program.calls().first().and_then(|call| call.words.get(1)).cloned().unwrap_or_default();
+        self.replies(&[Program::Single(Call { database: 0, words: vec!["EXISTS".into(), key] })]).is_ok()
+    }
+
+    /// Makes attempts until a further program has its reply.
+    fn advance(&self, batch: &mut Batch<'_>, mut attempts: Attempts) -> Result<(), ClerkError> {
+        let rest = batch.rest;
+        loop {
+            let sent = &rest[..batch.window.min(rest.len())];
+            let began = time::now();
+            let deadline = attempts.deadline.min(began + batch.attempt_timeout);
+            let result = self.shared.endpoints.run(sent, deadline, self.read_mode);
+            if time::now() >= began + batch.attempt_timeout / 2 {
+                batch.window = sent.len().div_ceil(2);
+                batch.attempt_timeout =
+                    (2 * batch.attempt_timeout).min(MAX_ATTEMPT.max(self.shared.config.timeout));
+            }
+            match result {
+                Ok(answers) => batch.take(answers, &mut attempts)?,
+                Err(Failure::Refused(message)) => return Err(ClerkError::Invalid { message }),
+                Err(failure) => attempts.note_silence(failure.to_string()),
+            }
+            if batch.rest.len() < rest.len() {
+                return Ok(());
+            }
+            if !attempts.pause() {
+                return Err(ClerkError::OutcomeUnknown { reason: attempts.reason });
+            }
+        }
+    }
+}
+
+impl Batch<'_> {
+    /// Takes the replies up to the first program that must be retried.
+    fn take(
+        &mut self,
+        answers: Vec<Result<Reply, KvError>>,
+        attempts: &mut Attempts,
+    ) -> Result<(), ClerkError> {
+        for answer in answers {
+            match answer {
+                Ok(Reply::Error(message)) => {
+                    return Err(ClerkError::Invalid { message: message.into_owned() });
+                }
+                Ok(reply) => {
+                    self.replies.push(reply);
+                    self.rest = &self.rest[1..];
+                }
+                Err(KvError::Invalid { message }) => return Err(ClerkError::Invalid { message }),
+                Err(error) => {
+                    attempts.note(error.to_string());
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

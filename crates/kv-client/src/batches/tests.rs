@@ -1,0 +1,74 @@
+//! Batches against a slow server, on virtual time.
+
+use fiber_rpc::typed::TypedOutgoing;
+use fiber_rpc::{CallContext, Server, Status};
+use fiber_runtime::sim::{Host, Sim};
+use kv_protocol::command::program::{decode_programs, encode_answers};
+use kv_protocol::command::reply::Types;
+use kv_protocol::wire::proto::{ExecuteRequest, ExecuteResponse, KvProgram, KvProgramServer};
+
+use super::*;
+use crate::ClerkConfig;
+
+const SECOND: Duration = Duration::from_secs(1);
+const NEVER: Duration = Duration::from_secs(1_000_000);
+
+/// The time for each program.
+struct Slow {
+    write: Duration,
+    read: Duration,
+}
+
+impl KvProgram for Slow {
+    fn run(
+        &self,
+        _: &CallContext,
+        request: ExecuteRequest,
+        out: TypedOutgoing<ExecuteResponse>,
+    ) -> Result<(), Status> {
+        let programs = decode_programs(request.batch).unwrap();
+        let each = if programs[0].calls()[0].words[0] == "SET" { self.write } else { self.read };
+        let needed = each * programs.len() as u32;
+        let timeout = Duration::from_millis(request.timeout_ms).min(20 * SECOND);
+        time::sleep(needed.min(timeout));
+        let answer = if needed < timeout {
+            Ok(Reply::OK)
+        } else {
+            Err(KvError::OutcomeUnknown { reason: "late".into() })
+        };
+        let answers = encode_answers(&vec![answer; programs.len()], Types::Flat);
+        out.send(&ExecuteResponse { answers, leader: String::new() })?;
+        Ok(())
+    }
+}
+
+/// Returns whether 100 writes succeed, and the time that they take.
+fn load(server: Slow) -> (bool, Duration) {
+    let body = || {
+        let builder = Server::builder().service(KvProgramServer::new(server));
+        let server = builder.bind("127.0.0.1:0".parse().unwrap()).unwrap().spawn();
+        let clerk = Clerk::new(vec![server.local_addr()], ClerkConfig::default()).unwrap();
+        let program =
+            Program::Single(Call { database: 0, words: vec!["SET".into(), "k".into(), "v".into()] });
+        let began = time::now();
+        let result = clerk.repeat_until_done(&vec![program; 100]);
+        (result.is_ok(), time::now() - began)
+    };
+    Sim::new(1).hooks(false).stack_size(1 << 20).run(|| Host::new("both").spawn(body).join().unwrap())
+}
+
+#[test]
+fn a_late_batch_is_halved_until_it_fits() {
+    for write in [SECOND, 8 * SECOND] {
+        let (is_done, took) = load(Slow { write, read: Duration::ZERO });
+        assert!(is_done && took < 150 * write, "{write:?}: {is_done} after {took:?}");
+    }
+}
+
+#[test]
+fn a_batch_fails_soon_if_reads_fail_too_and_otherwise_after_the_longest_stall() {
+    for (read, expected) in [(NEVER, SECOND..11 * SECOND), (Duration::ZERO, MAX_STALL..2 * MAX_STALL)] {
+        let (is_done, took) = load(Slow { write: NEVER, read });
+        assert!(!is_done && expected.contains(&took), "{read:?}: {is_done} after {took:?}");
+    }
+}

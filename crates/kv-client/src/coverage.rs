@@ -1,0 +1,149 @@
+//! `Coverage`: which shard reports which slots of a watch. It is a pure state machine.
+//!
+//! A watch has one stream for each shard that holds some of its slots, and each stream reports the
+//! [`Holding`]s of its shard in the order of the log.
+//!
+//! ```text
+//!   source   changes ──► holding without the slots ──► changes of other slots
+//!                                  │ in transit
+//!   target   changes of other slots ──► holding with the slots, which waits for that ──► changes
+//! ```
+//!
+//! So the changes of a key keep their order when it moves.
+
+use std::collections::BTreeMap;
+
+use kv_protocol::slots::{Holding, ShardId, Slots};
+
+/// # Invariants
+/// Each watched slot is in one entry of `streams` or of `transit`.
+#[derive(Debug)]
+pub(super) struct Coverage {
+    watched: Slots,
+    streams: BTreeMap<ShardId, Slots>,
+    /// The moves that the stream of their source has passed, and that of their target has not.
+    transit: BTreeMap<u64, ShardId>,
+    /// For each shard, the last move to it that the watch has passed.
+    gained: BTreeMap<ShardId, u64>,
+    /// The same for all other shards.
+    first_move: u64,
+}
+
+impl Coverage {
+    /// Takes the first holding of each stream. `None` unless they have each watched slot once.
+    pub(super) fn begin<'a>(
+        watched: &Slots,
+        first: impl Iterator<Item = &'a Holding> + Clone,
+    ) -> Option<Coverage> {
+        let streams = first.clone().map(|it| (it.shard, it.slots.within(watched)));
+        watched.is_divided_among(first.clone().map(|it| &it.slots)).then(|| Coverage {
+            watched: watched.clone(),
+            streams: streams.filter(|(_, slots)| !slots.is_empty()).collect(),
+            transit: BTreeMap::new(),
+            gained: first.clone().map(|it| (it.shard, it.gained)).collect(),
+            first_move: first.map(|it| it.gained).max().unwrap_or(0),
+        })
+    }
+
+    /// Whether the stream of a shard is still needed.
+    pub(super) fn needs(&self, shard: ShardId) -> bool {
+        self.streams.contains_key(&shard)
+    }
+
+    /// Whether one shard reports all watched slots.
+    pub(super) fn is_whole(&self, shard: ShardId) -> bool {
+        self.streams.get(&shard) == Some(&self.watched)
+    }
+
+    /// Takes the next holding of a stream. Returns false if the stream must wait for another one.
+    ///
+    /// # Errors
+    /// The changes of some slots cannot be found.
+    pub(super) fn pass(&mut self, holding: &Holding) -> Result<bool, &'static str> {
+        let Some(former) = self.streams.get(&holding.shard) else { return Ok(true) };
+        let slots = holding.slots.within(&self.watched);
+        if !slots.without(former).is_empty() {
+            holding.last.ok_or("slots have lost their keys")?;
+            if self.transit.remove(&holding.gained).is_none() {
+                return Ok(false);
+            }
+            self.gained.insert(holding.shard, holding.gained);
+        } else if slots != *former {
+            let (number, target) = holding
+                .last
+                .ok_or("the shard was repaired, or the cluster has become a shard of another one")?;
+            if self.gained_by(target) >= number {
+                return Err("slots have moved while the watch began");
+            }
+            self.transit.insert(number, target);
+            if slots.is_empty() {
+                self.streams.remove(&holding.shard);
+                return Ok(true);
+            }
+        }
+        self.streams.insert(holding.shard, slots);
+        Ok(true)
+    }
+
+    /// Returns a shard that needs a stream and has none. That begins with its first gain after the
+    /// move with this number.
+    pub(super) fn next_stream(&mut self) -> Option<(ShardId, u64)> {
+        let (&number, &shard) = self.transit.iter().find(|(_, target)| !self.needs(**target))?;
+        self.streams.insert(shard, Slots::default());
+        // With several slots, another source may still have to report an earlier move to it.
+        Some((shard, if self.watched.len() == 1 { number - 1 } else { self.gained_by(shard) }))
+    }
+
+    fn gained_by(&self, shard: ShardId) -> u64 {
+        self.gained.get(&shard).copied().unwrap_or(self.first_move)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn holding(shard: ShardId, slots: &str, gained: u64, last: (u64, ShardId)) -> Holding {
+        Holding { index: 1, shard, slots: slots.parse().unwrap(), gained, last: Some(last) }
+    }
+
+    fn two_shards() -> Coverage {
+        let first = [holding(0, "0-9", 0, (1, 1)), holding(1, "10-16383", 1, (1, 1))];
+        Coverage::begin(&Slots::all(), first.iter()).unwrap()
+    }
+
+    #[test]
+    fn slots_that_arrive_without_a_move_end_the_watch() {
+        assert!(two_shards().pass(&Holding { last: None, ..holding(0, "0-16383", 1001, (0, 0)) }).is_err());
+    }
+
+    #[test]
+    fn a_target_waits_until_its_source_has_reported_all_changes() {
+        let (mut coverage, gain) = (two_shards(), holding(1, "5-16383", 2, (2, 1)));
+        assert_eq!(coverage.pass(&gain), Ok(false));
+        assert_eq!(coverage.pass(&holding(0, "0-4", 0, (2, 1))), Ok(true));
+        assert_eq!((coverage.next_stream(), coverage.pass(&gain)), (None, Ok(true)));
+    }
+
+    #[test]
+    fn a_new_stream_includes_a_move_whose_source_lags() {
+        let mut coverage = two_shards();
+        assert_eq!(coverage.pass(&holding(1, "20-16383", 1, (3, 2))), Ok(true));
+        assert_eq!(coverage.next_stream(), Some((2, 1)));
+        let earlier = holding(2, "0-9", 2, (2, 2));
+        assert_eq!(coverage.pass(&earlier), Ok(false));
+        assert_eq!(
+            coverage.pass(&Holding { slots: Slots::default(), ..holding(0, "0", 0, (2, 2)) }),
+            Ok(true)
+        );
+        assert_eq!((coverage.pass(&earlier), coverage.needs(0)), (Ok(true), false));
+        assert_eq!(coverage.pass(&holding(2, "0-19", 3, (3, 2))), Ok(true));
+    }
+
+    #[test]
+    fn a_move_that_its_target_has_passed_before_the_watch_began_is_an_error() {
+        let first = [holding(0, "0-9", 0, (1, 1)), holding(1, "10-16383", 2, (3, 2))];
+        let mut coverage = Coverage::begin(&Slots::all(), first.iter()).unwrap();
+        assert!(coverage.pass(&holding(0, "0-4", 0, (2, 1))).is_err());
+    }
+}

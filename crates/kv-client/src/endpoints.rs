@@ -1,0 +1,259 @@
+//! Which node to ask: the leader while it is known and answers, else one after the other.
+//!
+//! In a cluster with shards, each shard has its own leader to ask. Any node sends a request on to
+//! the right shard, so the map only saves a hop.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fiber_rpc::intercept::Intercepted;
+use fiber_rpc::tls::ClientTls;
+use fiber_rpc::trace::PassContext;
+use fiber_rpc::{CallError, Channel, ChannelConfig, Pool, PoolConfig, Target};
+use fiber_runtime::sync::Spin;
+use fiber_runtime::time;
+use kv_protocol::command::{Health, KvError, Program, ReadMode, Refusal, Request, Response};
+use kv_protocol::slots::{FIRST_SHARD, Map, ShardId, Slots};
+use kv_protocol::table::Route;
+use kv_protocol::wire::programs::ProgramAnswer;
+use kv_protocol::wire::proto::{KvClient, StatusRequest};
+use kv_protocol::wire::requests::{self, Answers, Failure, Options};
+use kv_protocol::wire::shards::{self, SHARD};
+use kv_protocol::wire::{Tagged, ask_health, programs};
+use serde::de::DeserializeOwned;
+
+use super::{ClerkError, Credentials, classify, is_refusal};
+
+/// The default of `max_frame_bytes`: the size of the largest frame that nodes take and send.
+const FRAME_BYTES: usize = 64 << 20;
+
+/// The map is asked for at most once in this time.
+const MAP_AGE: Duration = Duration::from_millis(20);
+
+/// How one attempt ended.
+#[derive(Debug)]
+pub(super) enum Attempt {
+    /// A node answered.
+    Answered(Result<Response, KvError>),
+    /// The request was certainly not executed.
+    NotSent(String),
+    /// The request may have been executed.
+    Lost(String),
+}
+
+/// The nodes of a cluster, as far as a clerk knows them.
+#[derive(Debug)]
+pub(super) struct Endpoints {
+    pool: Pool,
+    /// For watches: one that is slow fills its connection, and would hold up requests there.
+    watching: Pool,
+    /// Those that the clerk was given.
+    nodes: Vec<Target>,
+    known: Spin<Known>,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    /// For each shard, and under `None` for the cluster or shard of the given nodes.
+    turns: BTreeMap<Option<ShardId>, Turn>,
+    /// `None` until the clerk has met a shard.
+    map: Option<Arc<Map>>,
+    map_asked: Option<Instant>,
+    /// The members of each shard. Those of a removed one stay: it may have the outcome of a write.
+    members: BTreeMap<ShardId, Vec<Target>>,
+}
+
+#[derive(Debug, Default)]
+struct Turn {
+    leader: Option<SocketAddr>,
+    /// Without a leader: counts through the given nodes, and then the members of the shard.
+    next: usize,
+}
+
+impl Endpoints {
+    pub(super) fn new(nodes: Vec<SocketAddr>, tls: Option<ClientTls>, credentials: Credentials) -> Endpoints {
+        assert!(!nodes.is_empty(), "a clerk needs an endpoint");
+        let channel = ChannelConfig { tls, ..ChannelConfig::lan() };
+        let login = credentials.into_login(None);
+        let pool = || {
+            Pool::new(PoolConfig { channel: channel.clone(), ..PoolConfig::default() })
+                .with_login(login.clone())
+        };
+        let nodes = nodes.into_iter().map(Target::from).collect();
+        Endpoints { pool: pool(), watching: pool(), nodes, known: Spin::default() }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.nodes.len()
+    }
+
+    /// The way to a node that need not be one of the list.
+    pub(super) fn channel(&self, node: SocketAddr) -> Channel {
+        self.pool.channel(node)
+    }
+
+    /// The way to a node for watches.
+    pub(super) fn watching_channel(&self, node: &Target) -> Channel {
+        self.watching.channel_to(node)
+    }
+
+    /// Whether the clerk has learned that the cluster has shards.
+    pub(super) fn has_shards(&self) -> bool {
+        self.known.lock(|known| known.map.is_some())
+    }
+
+    /// The shard to ask first. `None` unless shards are known.
+    pub(super) fn owner(&self, route: Route) -> Option<ShardId> {
+        let map = self.known.lock(|known| known.map.clone())?;
+        if let Route::Slot(slot) = route { map.owner(slot) } else { Some(FIRST_SHARD) }
+    }
+
+    /// The shards that have some of these slots, as far as it is known.
+    pub(super) fn owners(&self, slots: &Slots) -> Vec<ShardId> {
+        let Some(map) = self.known.lock(|known| known.map.clone()) else { return vec![FIRST_SHARD] };
+        map.shards.iter().filter(|(_, it)| !it.slots.within(slots).is_empty()).map(|(id, _)| *id).collect()
+    }
+
+    /// The nodes of a shard, or else the given ones. There is at least one.
+    pub(super) fn members(&self, shard: ShardId) -> Vec<Target> {
+        self.known.lock(|known| known.members.get(&shard).cloned()).unwrap_or_else(|| self.nodes.clone())
+    }
+
+    /// Asks one node for its map, unless that has just been done. The map is only a hint, so a
+    /// failure changes nothing.
+    pub(super) fn ask_for_map(&self, deadline: Instant) {
+        let now = time::now();
+        let is_due = |known: &mut Known| {
+            known.map_asked.take_if(|asked| now >= *asked + MAP_AGE);
+            known.map_asked.is_none() && known.map_asked.replace(now).is_none()
+        };
+        if !self.known.lock(is_due) {
+            return;
+        }
+        let shard = self.owner(Route::Any);
+        let node = self.choose(shard);
+        let map = match shards::map(self.pool.channel_to(&node), deadline) {
+            Ok(Some(map)) if !map.shards.is_empty() => map,
+            Ok(_) | Err(CallError::Remote(_)) => return,
+            Err(_) => return self.pass_over(shard, &node),
+        };
+        let members = map.shards.iter().map(|(id, shard)| {
+            (*id, shard.nodes.iter().filter_map(|place| place.parse().ok()).collect::<Vec<Target>>())
+        });
+        let members: Vec<_> = members.filter(|(_, nodes)| !nodes.is_empty()).collect();
+        self.known.lock(|known| {
+            if known.map.as_ref().is_none_or(|former| former.rank() < map.rank()) {
+                known.members.extend(members);
+                known.map = Some(Arc::new(map));
+            }
+        });
+    }
+
+    /// Sends a batch of one request to the node that seems best for a shard, and notes what the
+    /// answer says about the leader.
+    pub(super) fn execute(
+        &self,
+        shard: Option<ShardId>,
+        batch: &[Request],
+        deadline: Instant,
+        read_mode: ReadMode,
+    ) -> Attempt {
+        assert_eq!(batch.len(), 1, "a clerk sends one request at a time");
+        let node = self.choose(shard);
+        let options = Options {
+            no_forward: false,
+            read_mode,
+            reply_bytes: FRAME_BYTES,
+            frame_bytes: FRAME_BYTES,
+            deadline,
+        };
+        let attempt = match requests::execute(&Tagged::on(self.in_trace(&node), SHARD, shard), batch, options)
+        {
+            Ok(Answers { mut answers, leader }) => {
+                let answer = answers.remove(0);
+                let stale =
+                    is_refusal(&answer, Refusal::LeaderUnreachable) || is_refusal(&answer, Refusal::NoLeader);
+                let leader = leader.parse().ok().filter(|_| !stale);
+                self.known.lock(|known| {
+                    let turn = known.turns.entry(shard).or_default();
+                    turn.leader = leader;
+                    // A node of another shard may not know the way.
+                    turn.next += usize::from(stale && shard.is_some());
+                });
+                return Attempt::Answered(answer);
+            }
+            Err(Failure::BadReply(reason)) => Attempt::Lost(reason),
+            Err(Failure::Call(error)) => classify(error),
+        };
+        self.pass_over(shard, &node);
+        attempt
+    }
+
+    /// Asks the best node of the given cluster or shard. If it does not answer, another one is
+    /// asked the next time.
+    pub(super) fn ask<T>(&self, call: impl FnOnce(Channel) -> Result<T, CallError>) -> Result<T, CallError> {
+        let node = self.choose(None);
+        call(self.pool.channel_to(&node)).inspect_err(|_| self.pass_over(None, &node))
+    }
+
+    /// Has the node that seems best execute the first of some programs.
+    pub(super) fn run(
+        &self,
+        batch: &[Program],
+        deadline: Instant,
+        read_mode: ReadMode,
+    ) -> Result<Vec<ProgramAnswer>, programs::Failure> {
+        let shard = self.owner(batch.first().map_or(Route::Any, |first| Route::of(first, true)));
+        let node = self.choose(shard);
+        programs::run(&self.in_trace(&node), batch, deadline, FRAME_BYTES, read_mode, false)
+            .inspect_err(|_| self.pass_over(shard, &node))
+    }
+
+    /// The way to a node for commands. They belong to the trace that the program works in, if there
+    /// is one.
+    fn in_trace(&self, node: &Target) -> Intercepted<Channel, PassContext> {
+        Intercepted::new(self.pool.channel_to(node), PassContext)
+    }
+
+    /// A node that did not answer is not the leader to ask next.
+    fn pass_over(&self, shard: Option<ShardId>, node: &Target) {
+        self.known.lock(|known| {
+            let turn = known.turns.entry(shard).or_default();
+            turn.leader.take_if(|leader| Some(*leader) == node.address());
+            turn.next += 1;
+        });
+    }
+
+    pub(super) fn status<T: DeserializeOwned>(
+        &self,
+        node: SocketAddr,
+        deadline: Instant,
+    ) -> Result<T, ClerkError> {
+        let lost = |error: CallError| ClerkError::NotAppended { reason: error.to_string() };
+        let response = self.client(node).status(&StatusRequest {}, deadline).map_err(lost)?;
+        serde_json::from_str(&response.json)
+            .map_err(|error| ClerkError::Invalid { message: format!("status cannot be decoded: {error}") })
+    }
+
+    pub(super) fn health(&self, node: SocketAddr, deadline: Instant) -> Result<Health, ClerkError> {
+        let lost = |error: CallError| ClerkError::NotAppended { reason: error.to_string() };
+        ask_health(self.pool.channel(node), deadline).map_err(lost)
+    }
+
+    fn choose(&self, shard: Option<ShardId>) -> Target {
+        self.known.lock(|Known { turns, members, .. }| {
+            let turn = turns.entry(shard).or_default();
+            turn.leader.map(Target::from).unwrap_or_else(|| {
+                let members = shard.and_then(|shard| members.get(&shard)).map_or(&[][..], Vec::as_slice);
+                let place = turn.next % (self.nodes.len() + members.len());
+                self.nodes.get(place).unwrap_or_else(|| &members[place - self.nodes.len()]).clone()
+            })
+        })
+    }
+
+    fn client(&self, node: SocketAddr) -> KvClient {
+        KvClient::new(self.pool.channel(node))
+    }
+}

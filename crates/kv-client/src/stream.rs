@@ -1,0 +1,170 @@
+//! The changes that one shard has for a watch. If a node is lost, another one continues.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use fiber_rpc::{CallError, Channel, Code};
+use fiber_runtime::sync::{channel, oneshot};
+use fiber_runtime::{time, with_timeout};
+use kv_protocol::command::Change;
+use kv_protocol::slots::{Holding, ShardId};
+use kv_protocol::wire::proto::{KvWatchClient, WatchRequest};
+use kv_protocol::wire::shards::{AFTER_MOVE, SHARD};
+use kv_protocol::wire::{SIGN_OF_LIFE, Tagged, change, holding, is_refusal};
+
+use super::{Clerk, WatchError, sessions};
+
+/// Time for one call. The next one continues it.
+const CALL_TIME: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// A node that says nothing for so long is left. A large value takes its time on a slow line; a
+/// connection that is broken ends earlier.
+const SILENCE: Duration = SIGN_OF_LIFE.saturating_mul(30);
+
+/// What a stream reports. It begins with a holding.
+pub(super) enum News {
+    /// The stream waits for the answer.
+    Holding(Holding, oneshot::Sender<()>),
+    /// With the revision that comes next.
+    Changes(Vec<Change>, u64),
+    Failed(WatchError),
+}
+
+pub(super) struct Stream {
+    pub(super) shard: ShardId,
+    /// Says where the next call continues.
+    pub(super) request: WatchRequest,
+    /// Until a revision is known: see [`AFTER_MOVE`].
+    pub(super) after_move: Option<u64>,
+    pub(super) news: channel::Sender<(ShardId, News)>,
+}
+
+/// How a call has ended without an error.
+enum End {
+    /// The watch wants no more.
+    Enough,
+    Compacted {
+        oldest: u64,
+    },
+    /// The node has ended it, or says nothing.
+    Other(&'static str),
+}
+
+/// How far a stream has come.
+#[derive(Default)]
+struct Progress {
+    /// The index of the last holding. Each call repeats it.
+    holding: Option<u64>,
+    has_news: bool,
+}
+
+impl Stream {
+    /// Reports until nothing listens any more, or no node continues.
+    pub(super) fn run(mut self, clerk: &Clerk) {
+        if let Err(error) = self.continue_at_any_node(clerk) {
+            // The watch may have ended.
+            let _ = self.news.send((self.shard, News::Failed(error)));
+        }
+    }
+
+    fn continue_at_any_node(&mut self, clerk: &Clerk) -> Result<(), WatchError> {
+        let endpoints = &clerk.shared.endpoints;
+        // Any node will do, so watches are spread over them.
+        let mut node = (sessions::fraction() * endpoints.members(self.shard).len() as f64) as usize;
+        let (mut attempts, mut progress) = (clerk.attempts(), Progress::default());
+        let (mut without, mut oldest) = (BTreeSet::new(), u64::MAX);
+        loop {
+            let members = endpoints.members(self.shard);
+            node = (node + 1) % members.len();
+            let end = self.follow(endpoints.watching_channel(&members[node]), &mut progress);
+            if std::mem::take(&mut progress.has_news) {
+                attempts = clerk.attempts();
+                (without, oldest) = (BTreeSet::new(), u64::MAX);
+            }
+            let is_other_shard =
+                matches!(&end, Err(CallError::Remote(it)) if it.code() == Code::InvalidArgument);
+            match end {
+                Ok(End::Enough) => return Ok(()),
+                Ok(End::Compacted { oldest: found }) => {
+                    oldest = oldest.min(found);
+                    without.insert(node);
+                    if without.len() < members.len() {
+                        // Another node may have more.
+                        continue;
+                    }
+                    return Err(WatchError::Compacted { from: self.request.from, oldest });
+                }
+                Ok(End::Other(reason)) => attempts.note_silence(reason.to_owned()),
+                Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
+                    attempts.note_silence("the node runs 0.1.0, which has no watches".to_owned());
+                }
+                Err(CallError::Remote(status)) if is_refusal(&status) => {
+                    return Err(WatchError::Refused { reason: status.to_string() });
+                }
+                Err(error) => attempts.note_silence(error.to_string()),
+            }
+            if is_other_shard || endpoints.has_shards() {
+                endpoints.ask_for_map(clerk.attempt_deadline(&attempts));
+            }
+            if !attempts.pause() {
+                return Err(match oldest {
+                    u64::MAX => WatchError::Lost { reason: attempts.reason, next: self.request.from },
+                    _ => WatchError::Compacted { from: self.request.from, oldest },
+                });
+            }
+        }
+    }
+
+    /// Takes the parts of one call.
+    fn follow(&mut self, channel: Channel, progress: &mut Progress) -> Result<End, CallError> {
+        // The pool may close a channel that nothing else holds.
+        let caller = Tagged::on(Tagged::on(channel, SHARD, Some(self.shard)), AFTER_MOVE, self.after_move);
+        let client = KvWatchClient::new(caller);
+        let mut parts = client.watch(&self.request, time::now() + CALL_TIME)?;
+        loop {
+            let Ok(part) = with_timeout(SILENCE, || parts.recv()) else {
+                return Ok(End::Other("the node does not answer"));
+            };
+            let Some(part) = part? else { return Ok(End::Other("the node has ended the watch")) };
+            if part.oldest > 0 {
+                return Ok(End::Compacted { oldest: part.oldest });
+            }
+            let (found, changes) = match part.changes.first().and_then(holding) {
+                Some(found) => (found, None),
+                None => match part.changes.into_iter().map(change).collect::<Option<Vec<Change>>>() {
+                    // Nodes before 0.3.0 have no shards, and report no holding.
+                    Some(changes) if progress.holding.is_none() => (Holding::of(0, None), Some(changes)),
+                    Some(changes) => {
+                        (self.request.from, self.request.skip) = (part.from, part.skip);
+                        progress.has_news = true;
+                        if self.tell(News::Changes(changes, part.from)) {
+                            continue;
+                        }
+                        return Ok(End::Enough);
+                    }
+                    None => {
+                        return Ok(End::Other(
+                            "the node runs a newer release, and reports changes that this one does not know",
+                        ));
+                    }
+                },
+            };
+            (self.request.from, self.request.skip, self.after_move) = (part.from, part.skip, None);
+            if progress.holding < Some(found.index) {
+                *progress = Progress { holding: Some(found.index), has_news: true };
+                let (answer, answered) = oneshot::channel();
+                if !self.tell(News::Holding(found, answer)) || answered.recv().is_err() {
+                    return Ok(End::Enough);
+                }
+            }
+            if changes.is_some_and(|changes| !self.tell(News::Changes(changes, part.from))) {
+                return Ok(End::Enough);
+            }
+        }
+    }
+
+    /// Returns whether the watch still listens.
+    fn tell(&self, news: News) -> bool {
+        self.news.send((self.shard, news)).is_ok()
+    }
+}

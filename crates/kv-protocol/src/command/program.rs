@@ -1,0 +1,514 @@
+//! Commands of Redis clients: the words that the client sent, and the reply.
+//!
+//! ```text
+//!   Program   what is executed as one: a command, or a transaction with the keys that its client watches
+//!   Call      one command: a database and words
+//!   Reply     what the client gets, before it is written in RESP2 or RESP3
+//! ```
+//!
+//! The log holds their effects (`effect.rs`). Releases before 0.3.0 wrote commands, in entries
+//! of two versions. Version 2 carries the leader's clock, by which keys expire:
+//!
+//! ```text
+//!   1 | session | write                                              as in the first release
+//!   2 | time (ms) | 0 | session | write
+//!   2 | time (ms) | 2 | largest value | session | write                 for a `Choice`, since version 4 of the application
+//!   2 | time (ms) | 1 | largest value | largest reply | programs     answered by the encoded replies
+//!   2 | time (ms) | 3 | largest value | largest reply | programs     the same with corrected `Rules`, since version 6
+//!   2 | time (ms) | 6                                                sets the time of the log back, since version 7
+//! ```
+//!
+//! In such entries a command keeps its meaning for ever, see `machine/old_entries.rs`.
+
+use bytes::Bytes;
+
+use super::backend::KvError;
+use super::binary_form::{put_answer, take_answer};
+use super::choice::Choice;
+use super::codec::{DecodeError, Reader, VERSION, put_bytes, put_varint};
+use super::effect::{self, Effects};
+pub use super::reply::Reply;
+use super::reply::Types;
+use super::since::CORRECTED_SINCE;
+use super::write::{Command, CommandError, Limits, MAX_KEY_BYTES, MAX_VALUE_BYTES};
+
+/// Databases that `SELECT` chooses from.
+pub const DATABASES: u8 = 16;
+
+/// Most programs in one entry of the log.
+pub const MAX_PROGRAMS: usize = 1024;
+
+/// Most commands in one transaction.
+pub const MAX_CALLS: usize = 1 << 20;
+
+/// Most commands in a transaction that members before version 5 of the application read. Also the
+/// most in a [`Choice`].
+pub const MAX_SHORT_CALLS: usize = 64 << 10;
+
+/// Most words of one command.
+const MAX_WORDS: usize = 1 << 20;
+
+/// Most keys of one command that a node may be configured to take.
+pub const MAX_COMMAND_KEYS: usize = 500_000;
+
+/// Most keys that a transaction depends on.
+pub(crate) const MAX_WATCHED: usize = 1 << 20;
+
+/// First byte of an entry with a time.
+const STAMPED: u8 = 2;
+
+/// Tag of [`Program::Limited`].
+const LIMITED: u8 = 4;
+
+/// One command: its name and arguments.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Call {
+    /// The database it works on, below [`DATABASES`].
+    pub database: u8,
+    /// The name first, in any case.
+    pub words: Vec<Bytes>,
+}
+
+/// A key that must not have changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Watched {
+    /// Its database.
+    pub database: u8,
+    /// The key.
+    pub key: Bytes,
+    /// What `WATCH` gave for it.
+    pub revision: u64,
+}
+
+/// Commands that are executed as one. Nothing else happens between them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Program {
+    /// One command. Gives its reply.
+    Single(Call),
+    /// All commands, or none if a watched key has changed. Gives an array of replies, or
+    /// [`Reply::NullArray`].
+    Transaction {
+        /// What the client watches.
+        watched: Vec<Watched>,
+        /// The commands, in order.
+        calls: Vec<Call>,
+    },
+    /// Commands that depend on conditions: all of the chosen ones or, if one of them fails, none.
+    /// Gives an array: 1 if the conditions hold, otherwise 0; the revision of the state; the array
+    /// of replies. If a command fails, gives its error.
+    Choice(Choice),
+    /// A program whose scripts have the rights of a user. Its own commands were checked before. The
+    /// log never has it: the leader runs scripts, and the log has what they did.
+    Limited {
+        /// The name of the user.
+        user: Bytes,
+        /// One of the other kinds.
+        program: Box<Program>,
+    },
+}
+
+impl Program {
+    /// The commands, in order.
+    pub fn calls(&self) -> &[Call] {
+        match self {
+            Program::Single(call) => std::slice::from_ref(call),
+            Program::Transaction { calls, .. } => calls,
+            Program::Choice(choice) => choice.calls(),
+            Program::Limited { program, .. } => program.calls(),
+        }
+    }
+
+    /// The keys that it depends on.
+    #[doc(hidden)]
+    pub fn watched(&self) -> &[Watched] {
+        match self {
+            Program::Single(_) => &[],
+            Program::Transaction { watched, .. } => watched,
+            Program::Choice(_) => &[],
+            Program::Limited { program, .. } => program.watched(),
+        }
+    }
+
+    /// Returns the size of the program, for the limits of queues and of the log.
+    pub fn payload_bytes(&self) -> usize {
+        match self {
+            Program::Single(call) => return call.payload_bytes(),
+            Program::Choice(choice) => return choice.payload_bytes(),
+            _ => {}
+        }
+        let watched = self.watched().iter().map(|watched| watched.key.len() + 16).sum::<usize>();
+        watched + self.calls().iter().map(Call::payload_bytes).sum::<usize>()
+    }
+
+    /// Checks the program against what a node is configured to take in. Lengths of keys and of
+    /// values that a command makes are checked when it is executed.
+    ///
+    /// # Errors
+    /// The first limit that is exceeded.
+    pub fn check(&self, limits: &Limits) -> Result<(), CommandError> {
+        // No node could read the entry.
+        if self.watched().iter().any(|watched| watched.key.len() > MAX_KEY_BYTES) {
+            return Err(CommandError::KeyTooLarge);
+        }
+        if self.watched().len() > MAX_WATCHED {
+            return Err(CommandError::TooManyKeys);
+        }
+        match self {
+            Program::Choice(choice) => choice.check(limits),
+            _ => check_calls(self.calls(), self.payload_bytes(), limits),
+        }
+    }
+
+    fn put(&self, out: &mut Vec<u8>) {
+        match self {
+            Program::Single(call) => {
+                out.push(1);
+                call.put(out);
+            }
+            Program::Transaction { watched, calls } => {
+                out.push(2);
+                put_varint(out, watched.len() as u64);
+                for Watched { database, key, revision } in watched {
+                    out.push(*database);
+                    put_bytes(out, key);
+                    put_varint(out, *revision);
+                }
+                put_varint(out, calls.len() as u64);
+                calls.iter().for_each(|call| call.put(out));
+            }
+            Program::Choice(choice) => {
+                out.push(3);
+                choice.put(out);
+            }
+            Program::Limited { user, program } => {
+                out.push(LIMITED);
+                put_bytes(out, user);
+                program.put(out);
+            }
+        }
+    }
+
+    fn take(reader: &mut Reader) -> Result<Program, DecodeError> {
+        match reader.byte()? {
+            LIMITED => {
+                let user = reader.bytes("user", MAX_VALUE_BYTES)?;
+                let tag = reader.byte()?;
+                Ok(Program::Limited { user, program: Box::new(Program::take_plain(reader, tag)?) })
+            }
+            tag => Program::take_plain(reader, tag),
+        }
+    }
+
+    fn take_plain(reader: &mut Reader, tag: u8) -> Result<Program, DecodeError> {
+        Ok(match tag {
+            1 => Program::Single(Call::take(reader)?),
+            2 => Program::Transaction {
+                watched: reader.list(MAX_WATCHED, |reader| {
+                    Ok(Watched {
+                        database: take_database(reader)?,
+                        key: reader.bytes("key", MAX_KEY_BYTES)?,
+                        revision: reader.varint()?,
+                    })
+                })?,
+                calls: reader.list(MAX_CALLS, Call::take)?,
+            },
+            3 => Program::Choice(Choice::take(reader)?),
+            tag => return Err(DecodeError::Tag { what: "program", tag }),
+        })
+    }
+}
+
+/// Whether the word at `place` of a command holds many elements. Only the limit on commands applies
+/// to it, and its command checks each element. `word` returns the words before it.
+pub fn is_payload<'a>(place: usize, word: impl Fn(usize) -> &'a [u8]) -> bool {
+    let is = |place, name: &str| word(place).eq_ignore_ascii_case(name.as_bytes());
+    match place {
+        3 => is(0, "restore"),
+        4 => is(0, "records"),
+        6 => is(0, "once") && is(3, "restore"),
+        _ => false,
+    }
+}
+
+/// Checks the commands of a program that weighs `payload_bytes`.
+pub(super) fn check_calls(calls: &[Call], payload_bytes: usize, limits: &Limits) -> Result<(), CommandError> {
+    let longest = limits.value_bytes.max(limits.key_bytes);
+    let has_long_value = |Call { words, .. }: &Call| {
+        let is_value = |place: usize| !is_payload(place, |before| &words[before]);
+        words.iter().enumerate().any(|(place, word)| word.len() > longest && is_value(place))
+    };
+    if calls.iter().any(has_long_value) {
+        return Err(CommandError::ValueTooLarge);
+    }
+    if calls.iter().any(|call| call.words.len() > 2 * limits.keys + 16) {
+        return Err(CommandError::TooManyKeys);
+    }
+    if payload_bytes > limits.command_bytes || calls.len() > MAX_CALLS {
+        return Err(CommandError::CommandTooLarge);
+    }
+    Ok(())
+}
+
+impl Call {
+    /// Returns the size of the command, for the limits of queues and of the log.
+    pub fn payload_bytes(&self) -> usize {
+        self.words.iter().map(|word| word.len() + 4).sum::<usize>() + 4
+    }
+
+    pub(super) fn put(&self, out: &mut Vec<u8>) {
+        out.push(self.database);
+        put_varint(out, self.words.len() as u64);
+        self.words.iter().for_each(|word| put_bytes(out, word));
+    }
+
+    pub(super) fn take(reader: &mut Reader) -> Result<Call, DecodeError> {
+        Ok(Call {
+            database: take_database(reader)?,
+            words: reader.list(MAX_WORDS, |reader| reader.bytes("word", MAX_VALUE_BYTES))?,
+        })
+    }
+}
+
+pub(super) fn take_database(reader: &mut Reader) -> Result<u8, DecodeError> {
+    match reader.byte()? {
+        database if database < DATABASES => Ok(database),
+        tag => Err(DecodeError::Tag { what: "database", tag }),
+    }
+}
+
+/// The binary form of programs, for forwarding.
+pub fn encode_programs(programs: &[Program]) -> Bytes {
+    let mut out = vec![VERSION];
+    put_programs(&mut out, programs);
+    Bytes::from(out)
+}
+
+/// Reads what [`encode_programs`] wrote.
+///
+/// # Errors
+/// The first thing that is not as it would have been written.
+pub fn decode_programs(bytes: Bytes) -> Result<Vec<Program>, DecodeError> {
+    let mut reader = Reader::new(bytes);
+    reader.version()?;
+    let programs = reader.list(MAX_PROGRAMS, Program::take)?;
+    reader.finish()?;
+    Ok(programs)
+}
+
+fn put_programs(out: &mut Vec<u8>, programs: &[Program]) {
+    out.reserve(programs.iter().map(Program::payload_bytes).sum::<usize>() + 16);
+    put_varint(out, programs.len() as u64);
+    programs.iter().for_each(|program| program.put(out));
+}
+
+/// The binary form of replies, in the types of RESP2.
+pub fn encode_replies(replies: &[Reply]) -> Bytes {
+    encode_replies_with(replies, Types::Flat)
+}
+
+pub fn encode_replies_with(replies: &[Reply], types: Types) -> Bytes {
+    let mut out = Vec::with_capacity(replies.iter().map(Reply::bytes).sum::<usize>() + 16);
+    put_varint(&mut out, replies.len() as u64);
+    replies.iter().for_each(|reply| reply.put(&mut out, types));
+    Bytes::from(out)
+}
+
+/// Reads what [`encode_replies`] wrote.
+///
+/// # Errors
+/// The first thing that is not as it would have been written.
+pub fn decode_replies(bytes: Bytes) -> Result<Vec<Reply>, DecodeError> {
+    decode_replies_with(bytes, Types::Flat)
+}
+
+pub fn decode_replies_with(bytes: Bytes, types: Types) -> Result<Vec<Reply>, DecodeError> {
+    let mut reader = Reader::new(bytes);
+    let replies = reader.list(MAX_PROGRAMS, |reader| Reply::take(reader, types))?;
+    reader.finish()?;
+    Ok(replies)
+}
+
+/// The binary form of what a node answers to programs.
+pub fn encode_answers(answers: &[Result<Reply, KvError>], types: Types) -> Bytes {
+    let mut out = Vec::new();
+    put_varint(&mut out, answers.len() as u64);
+    for answer in answers {
+        match answer {
+            Ok(reply) => {
+                out.push(1);
+                reply.put(&mut out, types);
+            }
+            Err(error) => {
+                out.push(0);
+                put_answer(&mut out, &Err(error.clone()));
+            }
+        }
+    }
+    Bytes::from(out)
+}
+
+/// Reads what [`encode_answers`] wrote.
+pub fn decode_answers(bytes: Bytes) -> Result<Vec<Result<Reply, KvError>>, DecodeError> {
+    let mut reader = Reader::new(bytes);
+    let answers = reader.list(MAX_PROGRAMS, |reader| {
+        if reader.flag()? {
+            return Ok(Ok(Reply::take(reader, Types::All)?));
+        }
+        match take_answer(reader)? {
+            Err(error) => Ok(Err(error)),
+            Ok(_) => Err(DecodeError::Tag { what: "answer to a program", tag: 0 }),
+        }
+    })?;
+    reader.finish()?;
+    Ok(answers)
+}
+
+/// How the programs of an entry are executed. Old entries keep their outcomes for ever.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Rules {
+    /// A transaction that reaches a limit keeps its changes so far. `SCAN` and `RANDOMKEY` miss the
+    /// keys that the entry has added.
+    Original,
+    /// Such a transaction changes nothing, and these keys are found.
+    Corrected,
+}
+
+impl Rules {
+    /// Returns the newest rules that members with this version of the application read.
+    #[doc(hidden)]
+    pub fn of_version(version: u16) -> Rules {
+        if version >= CORRECTED_SINCE { Rules::Corrected } else { Rules::Original }
+    }
+}
+
+/// Programs as one entry of the log, with what the leader decides about them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Batch {
+    pub rules: Rules,
+    /// No value becomes longer than this.
+    pub value_bytes: usize,
+    /// The programs behind those whose replies have taken so many bytes are not started.
+    pub reply_bytes: usize,
+    /// The programs, in order.
+    pub programs: Vec<Program>,
+}
+
+/// One entry of the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// The leader's clock, in milliseconds since 1970. Entries of the first release have none.
+    pub time: Option<u64>,
+    pub body: Body,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Body {
+    Effects(Effects),
+    Command(Command),
+    /// A command that executes others. No value becomes longer than `value_bytes`.
+    Bounded {
+        value_bytes: usize,
+        command: Command,
+    },
+    Programs(Batch),
+    /// See [`set_back`].
+    SetBack,
+}
+
+impl Entry {
+    pub fn decode(bytes: Bytes) -> Result<Entry, DecodeError> {
+        if bytes.first() == Some(&effect::EFFECTS) {
+            let mut reader = Reader::new(bytes);
+            reader.byte()?;
+            let (time, effects) = effect::take_entry(reader)?;
+            return Ok(Entry { time, body: Body::Effects(effects) });
+        }
+        if bytes.first() != Some(&STAMPED) {
+            return Ok(Entry { time: None, body: Body::Command(Command::decode(bytes)?) });
+        }
+        let mut reader = Reader::new(bytes.slice(1..));
+        let time = Some(reader.varint()?);
+        let body = match reader.byte()? {
+            0 => Body::Command(Command::take(&mut reader)?),
+            tag @ (1 | 3) => Body::Programs(Batch {
+                rules: if tag == 1 { Rules::Original } else { Rules::Corrected },
+                value_bytes: usize::try_from(reader.varint()?).unwrap_or(usize::MAX),
+                reply_bytes: usize::try_from(reader.varint()?).unwrap_or(usize::MAX),
+                programs: reader.list(MAX_PROGRAMS, Program::take)?,
+            }),
+            2 => Body::Bounded {
+                value_bytes: usize::try_from(reader.varint()?).unwrap_or(usize::MAX),
+                command: Command::take(&mut reader)?,
+            },
+            // 4 and 5 stay unused: development builds have written them.
+            6 => Body::SetBack,
+            tag => return Err(DecodeError::Tag { what: "entry", tag }),
+        };
+        reader.finish()?;
+        Ok(Entry { time, body })
+    }
+}
+
+/// The entry of a command that is applied at `time`. Only nodes that know [`Program`]s can read it.
+pub fn stamped(time: u64, command: &Command) -> Bytes {
+    let mut out = Vec::with_capacity(command.write.payload_bytes() + 64);
+    out.push(STAMPED);
+    put_varint(&mut out, time);
+    out.push(0);
+    command.put(&mut out);
+    Bytes::from(out)
+}
+
+/// As [`stamped`]; no value becomes longer than `value_bytes`. For a [`Choice`].
+pub fn bounded(time: u64, value_bytes: usize, command: &Command) -> Bytes {
+    let mut out = Vec::with_capacity(command.write.payload_bytes() + 64);
+    out.push(STAMPED);
+    put_varint(&mut out, time);
+    out.push(2);
+    put_varint(&mut out, value_bytes as u64);
+    command.put(&mut out);
+    Bytes::from(out)
+}
+
+/// The entry that sets the time of the log back to `time`. No other entry does that. While expired
+/// keys wait for their removal, it only removes some of them: they would exist again.
+pub fn set_back(time: u64) -> Bytes {
+    let mut out = vec![STAMPED];
+    put_varint(&mut out, time);
+    out.push(6);
+    Bytes::from(out)
+}
+
+/// The entry of programs that are executed at `time`. The outcome is
+/// [`Outcome::Stored`](super::Outcome::Stored), with the [replies](decode_replies) as the value. No
+/// value becomes longer than `value_bytes`; the programs behind those whose replies have taken
+/// `reply_bytes` are not started.
+pub fn entry(time: u64, value_bytes: usize, reply_bytes: usize, programs: &[Program]) -> Bytes {
+    entry_with(Rules::Original, time, value_bytes, reply_bytes, programs)
+}
+
+/// As [`entry`], with a choice of the rules. Only nodes that know them can read it.
+pub fn entry_with(
+    rules: Rules,
+    time: u64,
+    value_bytes: usize,
+    reply_bytes: usize,
+    programs: &[Program],
+) -> Bytes {
+    let mut out = Vec::with_capacity(programs.iter().map(Program::payload_bytes).sum::<usize>() + 64);
+    out.push(STAMPED);
+    put_varint(&mut out, time);
+    out.push(match rules {
+        Rules::Original => 1,
+        Rules::Corrected => 3,
+    });
+    put_varint(&mut out, value_bytes as u64);
+    put_varint(&mut out, reply_bytes as u64);
+    put_programs(&mut out, programs);
+    Bytes::from(out)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,82 @@
+//! Keys of the last database in which the server keeps its own data. Clients do not see them, and
+//! no command that removes all keys removes them.
+//!
+//! ```text
+//!   kind        name       value
+//!   users                  all users, see `acl`
+//!   library     name       code
+//!   function    name       digest of the code, rights, name of the library; the name is in lower case
+//!   script      digest     the text of SCRIPT LOAD
+//!   evaluated   digest     generation, and the text of EVAL; without a name, the counts of all
+//!   setting     name       the number of CONFIG SET
+//!   shard       own, map   see `slots`
+//!   reply       ticket     what a blocked client has taken, until its node has it
+//! ```
+
+use bytes::Bytes;
+
+use crate::command::program::DATABASES;
+
+/// All such keys begin with this.
+pub const RESERVED: &[u8] = b"\xffmoon\xff";
+
+/// Their database.
+pub const RESERVED_DATABASE: u8 = DATABASES - 1;
+
+/// The key that holds the users.
+pub const USERS: &[u8] = b"\xffmoon\xffusers";
+
+/// The keys that hold the [`Ownership`](crate::slots::Ownership) and the
+/// [`Map`](crate::slots::Map).
+pub const OWNERSHIP: &[u8] = b"\xffmoon\xffshard\xffown";
+pub const MAP: &[u8] = b"\xffmoon\xffshard\xffmap";
+
+const SHARD: &str = "shard";
+pub const LIBRARY: &str = "library";
+pub const FUNCTION: &str = "function";
+pub const SCRIPT: &str = "script";
+pub const EVALUATED: &str = "evaluated";
+pub const SETTING: &str = "setting";
+pub const REPLY: &str = "reply";
+
+/// The key of a kind and a name.
+pub fn key(kind: &str, name: &[u8]) -> Bytes {
+    Bytes::from([RESERVED, kind.as_bytes(), b"\xff", name].concat())
+}
+
+/// The key that holds the reply to a blocked client.
+pub fn reply_key(ticket: u64) -> Bytes {
+    key(REPLY, &ticket.to_be_bytes())
+}
+
+/// The bytes of a key and its value that count as data. The value of a reply does not: a blocking
+/// read must evict no key, and the replies of a node that has died must cause no `OOM`.
+#[inline]
+pub fn counted_bytes(database: u8, key: &[u8], value_bytes: usize) -> u64 {
+    let is_reply = database == RESERVED_DATABASE && name(REPLY, key).is_some();
+    (key.len() + if is_reply { 0 } else { value_bytes }) as u64
+}
+
+/// The name in `key`, if it is of this kind.
+pub fn name<'a>(kind: &str, key: &'a [u8]) -> Option<&'a [u8]> {
+    key.strip_prefix(RESERVED)?.strip_prefix(kind.as_bytes())?.strip_prefix(b"\xff")
+}
+
+/// Whether a key is one of these.
+pub fn is_hidden(database: u8, key: &[u8]) -> bool {
+    database == RESERVED_DATABASE && key.starts_with(RESERVED)
+}
+
+/// Whether a key is data, which a backup has. The others belong to this cluster and its
+/// connections.
+pub fn is_data(database: u8, key: &[u8]) -> bool {
+    !is_hidden(database, key)
+        || [EVALUATED, SETTING, SHARD, REPLY].iter().all(|kind| name(kind, key).is_none())
+}
+
+/// Whether a key of the last database is one that all shards copy from shard 0.
+pub fn is_shared(key: &[u8]) -> bool {
+    key.starts_with(RESERVED)
+        && key != OWNERSHIP
+        && [EVALUATED, REPLY].iter().all(|kind| name(kind, key).is_none())
+}

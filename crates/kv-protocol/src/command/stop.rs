@@ -1,0 +1,75 @@
+//! Why a command, a transaction or a script is stopped before its end. It has then changed nothing.
+
+use super::elsewhere::Elsewhere;
+
+/// The error at `max_memory`. Client libraries know it, because Redis sends the same.
+pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
+
+/// What errors say of a request that is refused at `memory_budget`.
+pub const OVER_BUDGET: &str =
+    "needs more memory than memory_budget has left: ask for less at a time, or raise that setting";
+
+/// See the module's documentation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    /// `SCRIPT KILL`.
+    Killed,
+    /// A script took longer than it may.
+    Late,
+    /// It would pass `max_memory`.
+    Memory,
+    /// It copies or looks at too many bytes.
+    Work,
+    /// A write holds the executor for too long.
+    Time,
+    /// Its effects are too large for one entry of the log.
+    Effects,
+    /// Its replies are too large together.
+    Replies,
+    /// It holds the most memory, and the node's budget is used up.
+    Budget,
+    /// Lua has no room for a further value.
+    Values,
+    /// The function of a command has panicked.
+    Panic,
+    /// A member could not read its effects.
+    Version,
+    /// It has a key that this shard does not serve.
+    Elsewhere(Elsewhere),
+}
+
+impl Stop {
+    /// The error of a single command or script; `what` says which.
+    pub fn error(self, what: &str) -> String {
+        let cause = match self {
+            Stop::Memory => return OUT_OF_MEMORY.to_owned(),
+            Stop::Killed => "Script killed by user with SCRIPT KILL".to_owned(),
+            Stop::Late => "Script stopped: it took longer than request_timeout_ms".to_owned(),
+            Stop::Work => format!("the {what} does too much at once: split it"),
+            Stop::Time => format!("the {what} takes more than half of request_timeout_ms: split it"),
+            Stop::Effects => {
+                format!("the {what} changes too much at once, more than twice max_command_bytes")
+            }
+            Stop::Replies => format!("the reply of the {what} is too large"),
+            Stop::Budget => format!("the {what} {OVER_BUDGET}"),
+            Stop::Values => format!("the {what} uses too many values at once"),
+            Stop::Panic => "internal error in a command, see the log of the node".to_owned(),
+            Stop::Elsewhere(elsewhere) => elsewhere.to_string(),
+            Stop::Version => format!("the {what} needs a newer release on all nodes"),
+        };
+        format!("ERR {cause}. It has changed nothing.")
+    }
+
+    /// The error of a transaction. Its code tells client libraries that nothing was changed.
+    pub fn transaction_error(self) -> String {
+        let cause = match self {
+            Stop::Replies => "its replies are too large".to_owned(),
+            Stop::Budget => format!("it {OVER_BUDGET}"),
+            Stop::Work => "it takes too long".to_owned(),
+            Stop::Time => "it takes more than half of request_timeout_ms".to_owned(),
+            Stop::Effects => "it changes too much at once".to_owned(),
+            _ => format!("of: {}", self.error("script").trim_start_matches("ERR ")),
+        };
+        format!("EXECABORT Transaction discarded because {cause}")
+    }
+}

@@ -1,0 +1,38 @@
+//! `Lineup`: the nodes of a shard, as cluster clients are told them. The map has one for each
+//! shard, so `CLUSTER SLOTS` needs no other node.
+
+use serde::{Deserialize, Serialize};
+
+use crate::command::Member;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Lineup {
+    /// Empty in a map that a node of 0.3.0 has written.
+    pub members: Vec<Member>,
+    pub leader: Option<u64>,
+    pub term: u64,
+    /// The members that are not up.
+    pub down: Vec<u64>,
+    /// The setting `cluster_port_offset`.
+    pub port_offset: u16,
+}
+
+impl Lineup {
+    /// The same members, when none of them answers.
+    pub fn silent(self) -> Lineup {
+        Lineup { leader: None, down: self.members.iter().map(|member| member.id).collect(), ..self }
+    }
+
+    /// Stands in for a silent shard whose client ports are not known. Some clients refuse a layout
+    /// with a gap, and these ports are as dead as the right ones.
+    pub fn of_peer_ports(places: &[String]) -> Lineup {
+        let member = |(id, place): (u64, &String)| Member {
+            id,
+            rpc: place.clone(),
+            resp: place.clone(),
+            http: String::new(),
+        };
+        Lineup { members: (0..).zip(places).map(member).collect(), ..Lineup::default() }.silent()
+    }
+}

@@ -1,0 +1,63 @@
+//! What a program needs of the node that executes it, whatever the state.
+
+use bytes::Bytes;
+
+use super::flags::LUA;
+use super::{AsWords, Signature, find};
+use crate::command::program::{Call, MAX_SHORT_CALLS, Program};
+use crate::command::since::{CHOICE_SINCE, LONG_TRANSACTIONS_SINCE, USERS_SINCE};
+
+/// What commands need, whatever the state.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Needs {
+    /// One of them may change something.
+    pub writes: bool,
+    /// One of them runs scripts or manages them.
+    pub lua: bool,
+}
+
+impl Needs {
+    /// What one command needs.
+    pub fn of(words: &[Bytes]) -> Needs {
+        find(&words).map_or(Needs::default(), |spec| Needs { writes: spec.writes(), lua: spec.has(LUA) })
+    }
+
+    /// What both need together.
+    pub fn with(self, other: Needs) -> Needs {
+        Needs { writes: self.writes || other.writes, lua: self.lua || other.lua }
+    }
+}
+
+pub fn needs(calls: &[Call]) -> Needs {
+    calls.iter().map(|call| Needs::of(&call.words)).fold(Needs::default(), Needs::with)
+}
+
+/// Whether a program runs scripts, whose commands are not known before.
+pub fn runs_scripts(program: &Program) -> bool {
+    let runs = |spec: &Signature| spec.has(LUA) && !spec.key_specs.is_empty();
+    program.calls().iter().filter_map(|call| find(&&call.words[..])).any(runs)
+}
+
+/// Whether a program changes nothing, whatever the state.
+pub fn only_reads(program: &Program) -> bool {
+    !needs(program.calls()).writes
+}
+
+impl Program {
+    /// The first version of the application that understands this program.
+    pub fn since(&self) -> u16 {
+        let form = match self {
+            _ if self.calls().len() > MAX_SHORT_CALLS => LONG_TRANSACTIONS_SINCE,
+            Program::Choice(_) => CHOICE_SINCE,
+            Program::Limited { .. } => USERS_SINCE,
+            Program::Single(_) | Program::Transaction { .. } => Program::SINCE,
+        };
+        self.calls().iter().map(|call| since(&&call.words[..])).fold(form, u16::max)
+    }
+}
+
+fn since(words: &impl AsWords) -> u16 {
+    let Some(spec) = find(words) else { return Program::SINCE };
+    let inner = spec.inner(words).and_then(|inner| find(&inner));
+    spec.since.max(inner.map_or(0, |inner| inner.since))
+}

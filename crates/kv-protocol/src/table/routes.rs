@@ -1,0 +1,135 @@
+//! `Route`: where a sharded cluster executes a program. It follows from the rows of its commands.
+
+use super::flags::{ALL_SHARDS, CUT, LUA, SHARED};
+use super::{AsWords, Signature, find};
+use crate::command::reserved::is_hidden;
+use crate::command::{Program, Read, Request, Write};
+use crate::slots::{Slots, slot};
+
+/// The error for [`Route::Refused`]. Client libraries know it, because Redis sends the same.
+pub const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// It names no key.
+    Any,
+    /// At the owner of this slot.
+    Slot(u16),
+    /// One command with keys of several slots, each of which can be executed alone.
+    Cut,
+    /// One command about all keys or all scripts.
+    All,
+    /// At shard 0: it changes what all shards have a copy of.
+    Shared,
+    /// It needs several slots at one moment, also if they are in one shard now: a move must not
+    /// change what works.
+    Refused,
+}
+
+impl Route {
+    /// With `is_whole`, a command about all keys means those of all shards.
+    pub fn of(program: &Program, is_whole: bool) -> Route {
+        let (calls, watched) = (program.calls(), program.watched());
+        let is_single = match program {
+            Program::Limited { program, .. } => matches!(**program, Program::Single(_)),
+            other => matches!(other, Program::Single(_)),
+        };
+        let compares = if let Program::Choice(choice) = program { choice.compares() } else { &[] };
+        // Nodes up to 0.3.0 mark a `WATCH` that has failed with the revision 0.
+        let watched =
+            watched.iter().filter(|it| it.revision != 0).map(|it| Route::of_key(it.database, &it.key));
+        let compares = compares.iter().map(|it| Route::of_key(it.database, &it.key));
+        let calls = calls.iter().map(|call| {
+            let words = &call.words[..];
+            match find(&words).map_or(Route::Any, |spec| spec.route(call.database, &words)) {
+                Route::All if !is_whole => Route::Any,
+                Route::Cut if !is_whole => Route::Refused,
+                Route::All | Route::Cut if !is_single => Route::Refused,
+                // Each shard has a copy.
+                Route::Shared if is_single && words[0].eq_ignore_ascii_case(b"get") => Route::Any,
+                route => route,
+            }
+        });
+        calls.chain(watched).chain(compares).fold(Route::Any, Route::with)
+    }
+
+    /// The same for the request of a clerk.
+    pub fn of_request(request: &Request) -> Route {
+        let keys = |keys: &mut dyn Iterator<Item = &bytes::Bytes>| {
+            keys.map(|key| Route::Slot(slot(key))).fold(Route::Any, Route::with)
+        };
+        match request {
+            Request::Read(Read::Get { key } | Read::Length { key }) => Route::Slot(slot(key)),
+            Request::Read(Read::MultiGet { keys: all } | Read::Exists { keys: all }) => {
+                keys(&mut all.iter()).cut()
+            }
+            Request::Read(Read::Count | Read::Scan { .. }) => Route::All,
+            Request::Write(command) => match &command.write {
+                Write::Put { key, .. }
+                | Write::Append { key, .. }
+                | Write::CompareAndSwap { key, .. }
+                | Write::PutIf { key, .. }
+                | Write::Increment { key, .. }
+                | Write::Take { key } => Route::Slot(slot(key)),
+                Write::Delete { keys: all } => keys(&mut all.iter()).cut(),
+                Write::PutMany { pairs, .. } => keys(&mut pairs.iter().map(|(key, _)| key)),
+                Write::OpenSession => Route::Any,
+                Write::Choose(choice) => Route::of(&Program::Choice(choice.clone()), true),
+            },
+        }
+    }
+
+    fn of_key(database: u8, key: &[u8]) -> Route {
+        if is_hidden(database, key) { Route::Shared } else { Route::Slot(slot(key)) }
+    }
+
+    /// That of two things which are executed as one.
+    pub fn with(self, other: Route) -> Route {
+        match (self, other) {
+            (Route::Any, route) | (route, Route::Any) => route,
+            _ if self == other => self,
+            _ => Route::Refused,
+        }
+    }
+
+    fn cut(self) -> Route {
+        if self == Route::Refused { Route::Cut } else { self }
+    }
+}
+
+impl Program {
+    /// The slots of the keys that it names or watches. A command about all keys has all slots.
+    #[doc(hidden)]
+    pub fn slots(&self) -> Slots {
+        let mut slots: Vec<u16> = self.watched().iter().map(|it| slot(&it.key)).collect();
+        for words in self.calls().iter().map(|call| &call.words[..]) {
+            let Some(spec) = find(&words) else { continue };
+            if spec.has(ALL_SHARDS) && !spec.has(LUA) {
+                return Slots::all();
+            }
+            slots.extend(spec.all_keys_of(&words).map(|(place, _)| slot(&words[place])));
+        }
+        slots.into_iter().collect()
+    }
+}
+
+impl Signature {
+    /// The route of a request for which this row was found.
+    pub fn route(&self, database: u8, words: &impl AsWords) -> Route {
+        if self.has(SHARED | ALL_SHARDS) {
+            return if self.has(SHARED) { Route::Shared } else { Route::All };
+        }
+        if self.inner(words).and_then(|inner| find(&inner)).is_some_and(|inner| inner.has(ALL_SHARDS)) {
+            return Route::Refused;
+        }
+        let keys = self.all_keys_of(words).map(|(place, _)| Route::of_key(database, words.word(place)));
+        let mut route = Route::Any;
+        for key in keys {
+            route = route.with(key);
+            if route == Route::Refused {
+                break;
+            }
+        }
+        if self.has(CUT) && self.fits(words.count()) { route.cut() } else { route }
+    }
+}

@@ -1,0 +1,120 @@
+//! Has a node execute programs.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use fiber_rpc::typed::TypedReceiver;
+use fiber_rpc::{CallError, Caller, Code, Status};
+use fiber_runtime::time;
+
+use super::proto::{self, ExecuteRequest, ExecuteResponse, KvProgramClient};
+use super::requests::Options;
+use super::{TRANSFER, is_refusal};
+use crate::command::program::{decode_answers, encode_programs};
+use crate::command::{KvError, Program, ReadMode, Refusal, Reply};
+
+/// The reply to one program.
+pub type ProgramAnswer = Result<Reply, KvError>;
+
+/// Name of the metadata with which a node asks for replies in the types of RESP3. Other callers
+/// get flat replies, and nodes before 0.3.0 ignore it.
+pub const TYPED: &str = "typed";
+
+/// Name of the metadata with the `Origin` of a batch. The field `leader` of the last part of the
+/// answers then has an index that they do not go beyond.
+pub const ORIGIN: &str = "origin";
+
+/// Name of the metadata with the deadline for the start of a batch, in ticks of the receiver. The
+/// index in the field `leader` is then followed by a blank and the present ticks. Nodes up to 0.3.0
+/// ignore it.
+pub const START_BY: &str = "start-by";
+
+/// Why there are no answers.
+#[derive(Debug, thiserror::Error)]
+pub enum Failure {
+    /// Nothing was executed, and nothing will be.
+    #[error("{0}")]
+    NotStarted(Refusal),
+    /// The same: there is no connection, for this reason.
+    #[error("{0}")]
+    Unreachable(String),
+    /// The same: the caller has not logged in, or lacks a right.
+    #[error("{0}")]
+    Refused(String),
+    /// The same: the node runs an older release, which does not know the request.
+    #[error("{0}")]
+    Unsupported(String),
+    /// The programs may have been executed.
+    #[error("{0}")]
+    Unknown(String),
+}
+
+impl From<CallError> for Failure {
+    fn from(error: CallError) -> Failure {
+        match &error {
+            CallError::NotSent { .. } => Failure::Unreachable(error.to_string()),
+            CallError::Remote(status) if is_refusal(status) => Failure::Refused(status.to_string()),
+            CallError::Remote(status)
+                if matches!(
+                    status.code(),
+                    Code::UnknownService | Code::UnknownMethod | Code::InvalidArgument
+                ) =>
+            {
+                Failure::Unsupported(format!("this needs a newer release on all nodes: {status}"))
+            }
+            _ if !error.is_not_executed() => Failure::Unknown(error.to_string()),
+            _ => Failure::NotStarted(match error.status().map(Status::code) {
+                Some(Code::Overloaded) => Refusal::Overloaded,
+                Some(Code::DeadlineExceeded) => Refusal::DeadlineExceeded,
+                _ => Refusal::LeaderUnreachable,
+            }),
+        }
+    }
+}
+
+/// Has a node execute the first of some programs. If it must not lead, it may send them on to the
+/// leader. The replies are flat.
+pub fn run<C: Caller + Clone>(
+    caller: &C,
+    programs: &[Program],
+    deadline: Instant,
+    reply_bytes: usize,
+    read_mode: ReadMode,
+    must_lead: bool,
+) -> Result<Vec<ProgramAnswer>, Failure> {
+    // Answers come in parts, so no frame limits them.
+    let options =
+        Options { no_forward: must_lead, read_mode, reply_bytes, frame_bytes: usize::MAX, deadline };
+    let mut parts = send(caller, programs, options)?;
+    let mut answers = Vec::new();
+    while let Some(part) = parts.recv()? {
+        answers.extend_from_slice(&part.answers);
+    }
+    decode(answers, programs)
+}
+
+/// Sends programs, and returns the stream of the parts of their answers.
+pub fn send<C: Caller + Clone>(
+    caller: &C,
+    programs: &[Program],
+    options: Options,
+) -> Result<TypedReceiver<ExecuteResponse>, CallError> {
+    let Options { deadline, reply_bytes, read_mode, no_forward, .. } = options;
+    let request = ExecuteRequest {
+        batch: encode_programs(programs),
+        no_forward,
+        reply_bytes: reply_bytes as u64,
+        timeout_ms: deadline.saturating_duration_since(time::now()).as_millis().max(1) as u64,
+        read_mode: proto::ReadMode::from(read_mode).into(),
+    };
+    KvProgramClient::new(caller.clone()).run(&request, deadline + TRANSFER)
+}
+
+/// Reads the joined parts: the answers to the first of `programs`.
+pub fn decode(answers: Vec<u8>, programs: &[Program]) -> Result<Vec<ProgramAnswer>, Failure> {
+    match decode_answers(Bytes::from(answers)) {
+        Ok(answers) if (1..=programs.len()).contains(&answers.len()) => Ok(answers),
+        Ok(answers) => Err(Failure::Unknown(format!("{} answers to {}", answers.len(), programs.len()))),
+        Err(error) => Err(Failure::Unknown(format!("the answers cannot be decoded: {error}"))),
+    }
+}

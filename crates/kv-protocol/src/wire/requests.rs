@@ -1,0 +1,179 @@
+//! Has a node execute the requests of clerks.
+//!
+//! A batch whose answers are small is one call with one reply. Answers of any size come as a stream
+//! of parts, and a write that returns a value is always sent that way: once it was executed, its
+//! answer must arrive.
+//!
+//! ```text
+//!   Kv.Execute            batch ──►   ◄── answers to its first requests, as many as fit
+//!   KvStream.Execute      batch ──►   ◄── part ◄── part ◄── part of the answers
+//! ```
+//!
+//! Servers of the last release know the first form only, and answer the whole batch.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use fiber_rpc::{CallError, Caller, Code};
+use fiber_runtime::time;
+
+use super::TRANSFER;
+use super::proto::{self, ExecuteRequest, KvClient, KvStreamClient};
+use crate::command::{
+    KvError, Read, ReadMode, ReadOutcome, Request, Response, decode_answers, encode_requests,
+};
+
+/// The answer to one request.
+pub type Answer = Result<Response, KvError>;
+
+/// The size of a reply of one frame without its value.
+const OVERHEAD: usize = 64 << 10;
+
+/// Answers to the first requests of a batch, at least one; the others were not started.
+#[derive(Debug)]
+pub struct Answers {
+    pub answers: Vec<Answer>,
+    /// Where the leader listens for clerks, as far as the node knows; empty if it does not.
+    pub leader: String,
+}
+
+/// Why there are no answers.
+#[derive(Debug)]
+pub enum Failure {
+    Call(CallError),
+    /// The node executed the batch and answered with something else.
+    BadReply(String),
+}
+
+impl From<CallError> for Failure {
+    fn from(error: CallError) -> Failure {
+        Failure::Call(error)
+    }
+}
+
+/// How a batch is to be executed.
+#[derive(Clone, Copy, Debug)]
+pub struct Options {
+    /// The node must lead, or refuse.
+    pub no_forward: bool,
+    pub read_mode: ReadMode,
+    /// About how many bytes of answers are wanted.
+    pub reply_bytes: usize,
+    /// The largest frame that both sides take.
+    pub frame_bytes: usize,
+    pub deadline: Instant,
+}
+
+/// The first requests of a batch, as many as go into one call. The others are not sent with them,
+/// so nothing that happens to the call concerns them.
+pub fn one_call(batch: &[Request]) -> &[Request] {
+    match batch.iter().position(returns_value) {
+        None | Some(0) => batch,
+        Some(place) => &batch[..place],
+    }
+}
+
+/// Sends what [`one_call`] has chosen to a node.
+pub fn execute<C: Caller + Clone>(
+    caller: &C,
+    batch: &[Request],
+    options: Options,
+) -> Result<Answers, Failure> {
+    if !returns_value(&batch[0]) {
+        let answers = in_one_frame(caller, batch, options)?;
+        if !answers.answers.is_empty() {
+            return Ok(answers);
+        }
+        // The first answer does not fit into a frame.
+    }
+    let answers = match in_parts(caller, batch, options) {
+        Err(Failure::Call(CallError::Remote(status)))
+            if matches!(status.code(), Code::UnknownService | Code::UnknownMethod) =>
+        {
+            from_last_release(caller, &batch[0], options)?
+        }
+        result => result?,
+    };
+    if answers.answers.is_empty() {
+        return Err(Failure::BadReply("no answer".to_owned()));
+    }
+    Ok(answers)
+}
+
+/// Whether a request changes the store and its answer carries a value: it cannot be repeated if the
+/// answer is lost.
+fn returns_value(request: &Request) -> bool {
+    matches!(request, Request::Write(command) if command.write.returns_values())
+}
+
+fn in_one_frame<C: Caller + Clone>(
+    caller: &C,
+    batch: &[Request],
+    options: Options,
+) -> Result<Answers, Failure> {
+    let request = ExecuteRequest {
+        batch: encode_requests(batch),
+        no_forward: options.no_forward,
+        reply_bytes: options.reply_bytes as u64,
+        timeout_ms: 0,
+        read_mode: proto::ReadMode::from(options.read_mode).into(),
+    };
+    let reply = KvClient::new(caller.clone()).execute(&request, options.deadline)?;
+    checked(reply.answers, reply.leader, batch.len())
+}
+
+fn in_parts<C: Caller + Clone>(caller: &C, batch: &[Request], options: Options) -> Result<Answers, Failure> {
+    let timeout = options.deadline.saturating_duration_since(time::now());
+    let request = ExecuteRequest {
+        batch: encode_requests(batch),
+        no_forward: options.no_forward,
+        reply_bytes: options.reply_bytes as u64,
+        timeout_ms: timeout.as_millis() as u64,
+        read_mode: proto::ReadMode::from(options.read_mode).into(),
+    };
+    let mut parts = KvStreamClient::new(caller.clone()).execute(&request, options.deadline + TRANSFER)?;
+    let mut answers = Vec::new();
+    let mut leader = String::new();
+    while let Some(part) = parts.recv()? {
+        answers.extend_from_slice(&part.answers);
+        leader = part.leader;
+    }
+    checked(Bytes::from(answers), leader, batch.len())
+}
+
+/// Has a node of the last release execute a write that returns a value. It would lose a value that
+/// does not fit into its reply, so the length is asked first.
+fn from_last_release<C: Caller + Clone>(
+    caller: &C,
+    request: &Request,
+    options: Options,
+) -> Result<Answers, Failure> {
+    if let Request::Write(command) = request
+        && let Some(key) = command.write.returned_key()
+    {
+        let length = Request::Read(Read::Length { key: key.clone() });
+        let answers = in_one_frame(caller, &[length], options)?;
+        match answers.answers.first() {
+            Some(Ok(Response::Read(ReadOutcome::Length(length))))
+                if *length as usize + OVERHEAD > options.frame_bytes =>
+            {
+                let message = format!(
+                    "the value of {length} bytes exceeds max_frame_bytes, and the leader runs an older release"
+                );
+                return Ok(Answers { answers: vec![Err(KvError::Invalid { message })], ..answers });
+            }
+            Some(Ok(_)) => {}
+            _ => return Ok(answers),
+        }
+    }
+    in_one_frame(caller, std::slice::from_ref(request), options)
+}
+
+fn checked(answers: Bytes, leader: String, requests: usize) -> Result<Answers, Failure> {
+    let answers = decode_answers(answers)
+        .map_err(|error| Failure::BadReply(format!("the answers cannot be decoded: {error}")))?;
+    if answers.len() > requests {
+        return Err(Failure::BadReply(format!("{} answers to {requests} requests", answers.len())));
+    }
+    Ok(Answers { answers, leader })
+}

@@ -1,0 +1,207 @@
+//! The calling side of `KvShards`, and what its JSON holds.
+
+use std::time::Instant;
+
+use fiber_rpc::{CallError, Caller, Code, Status};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::proto::{
+    KvRelayClient, KvShardsClient, NoticesRequest, RelayRequest, RelayResponse, ShardsRequest, ShardsResponse,
+};
+use crate::command::{Health, Member, NodeStatus};
+use crate::slots::{self, Breach, Lineup, Loss, Map, Ownership, ShardId, Slots, Wish};
+
+/// Name of the metadata with which a caller names a shard.
+///
+/// - `Execute`: the id of the shard that has the sessions, by default 0. The answer names its
+///   leader.
+/// - `Watch`: the id of the node's shard. The watch gets its holdings.
+/// - `Dump`: the identity of the node's shard. It gets the text of the slots, and then their keys.
+pub const SHARD: &str = "shard";
+
+/// Name of the metadata with which a `Dump` may lack the slots that no shard serves.
+pub const PARTIAL: &str = "partial";
+
+/// Name of the metadata with the number of a move. The watch begins with the entry with which the
+/// shard has gained slots first after it.
+pub const AFTER_MOVE: &str = "after-move";
+
+/// What one node says about its shard, or about its cluster before that is one.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Description {
+    /// The key `cluster` of its conf file.
+    pub name: String,
+    /// The node that answers.
+    pub node: u64,
+    pub leader: Option<u64>,
+    pub term: u64,
+    pub members: Vec<Member>,
+    /// The members that are not up.
+    pub down: Vec<u64>,
+    /// The index that the log of each member has reached.
+    pub offsets: Vec<(u64, u64)>,
+    /// Its setting `cluster_port_offset`.
+    pub port_offset: u16,
+    /// Its conf file has a password.
+    pub has_password: bool,
+    /// Without foreign ones.
+    pub keys: u64,
+    pub used_memory: u64,
+    pub max_memory: u64,
+    /// Before it is a shard: what this node has counted of the requests that shards change.
+    pub hazards: Option<Vec<(String, u64)>>,
+    /// The clock of its cluster, in milliseconds since 1970. `None` from 0.3.0.
+    pub clock_ms: Option<u64>,
+    /// `None` if it is no shard.
+    pub ownership: Option<Ownership>,
+}
+
+impl Description {
+    /// What any backend knows. It has no name and no ownership.
+    pub fn of(status: NodeStatus, health: &Health) -> Description {
+        Description {
+            node: status.id,
+            leader: status.leader_id,
+            term: status.term,
+            members: status.members,
+            down: health.members.iter().filter(|it| !it.is_up).map(|it| it.id).collect(),
+            offsets: health.members.iter().map(|it| (it.id, it.match_index)).collect(),
+            keys: status.keys,
+            ..Description::default()
+        }
+    }
+
+    pub fn lineup(&self) -> Lineup {
+        let Description { leader, term, port_offset, .. } = *self;
+        Lineup { members: self.members.clone(), leader, term, down: self.down.clone(), port_offset }
+    }
+
+    /// The peer port of the leader.
+    pub fn leader_place(&self) -> Option<&str> {
+        self.members.iter().find(|member| Some(member.id) == self.leader).map(|member| &*member.rpc)
+    }
+
+    /// The peer ports of all members.
+    pub fn places(&self) -> Vec<String> {
+        self.members.iter().map(|member| member.rpc.clone()).filter(|place| !place.is_empty()).collect()
+    }
+}
+
+/// All shards: `kvctl shard list --json`, and `/shards`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// If not, the cluster is listed as shard 0.
+    pub enabled: bool,
+    /// That of the map.
+    pub version: u64,
+    pub slots_to_move: usize,
+    /// Whether the goal is reached: no slot moves, no shard leaves, no foreign key is left, and no
+    /// slot waits for a repair.
+    pub is_settled: bool,
+    /// The first breach, or why the last attempt has failed.
+    pub problem: String,
+    pub breaches: Vec<Breach>,
+    /// The last slots that were emptied, oldest first.
+    pub losses: Vec<Loss>,
+    /// The last slots that may lack the writes of a lost target, oldest first.
+    pub rollbacks: Vec<Loss>,
+    pub warnings: Vec<String>,
+    #[serde(rename = "move")]
+    pub moving: Option<Progress>,
+    /// What is left to move, as far as the sources have reported its size.
+    pub planned: Vec<Planned>,
+    pub shards: Vec<Listed>,
+}
+
+/// The memory of the keys that one shard is to give to another.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Planned {
+    pub from: ShardId,
+    pub to: ShardId,
+    pub bytes: u64,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Progress {
+    pub number: u64,
+    pub from: ShardId,
+    pub to: ShardId,
+    pub slots: Slots,
+    /// How many the target has got.
+    pub keys: u64,
+}
+
+/// One shard of a [`Report`]. The options are `None` if none of its nodes answers.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Listed {
+    pub id: ShardId,
+    pub cluster: String,
+    pub nodes: Vec<String>,
+    pub leader: Option<String>,
+    pub slots: Slots,
+    pub slot_count: usize,
+    /// The slots that it is to have.
+    pub goal: Slots,
+    pub is_leaving: bool,
+    pub keys: Option<u64>,
+    pub used_memory: Option<u64>,
+    pub max_memory: Option<u64>,
+    /// The part of `used_memory` that an import has taken so far.
+    pub imported_bytes: u64,
+    /// How far its clock is ahead of that of the first shard, at least.
+    pub clock_offset_ms: Option<i64>,
+}
+
+pub fn read<T: DeserializeOwned>(response: ShardsResponse) -> Result<T, CallError> {
+    slots::decode(&response.json).map_err(|problem| CallError::Remote(Status::new(Code::Internal, problem)))
+}
+
+pub fn describe(caller: impl Caller, deadline: Instant) -> Result<Description, CallError> {
+    read(KvShardsClient::new(caller).describe(&ShardsRequest::default(), deadline)?)
+}
+
+/// The node's own copy of the map. `None` if it knows of no shards.
+pub fn map(caller: impl Caller, deadline: Instant) -> Result<Option<Map>, CallError> {
+    read(KvShardsClient::new(caller).known_map(&ShardsRequest::default(), deadline)?)
+}
+
+/// The map is that of shard 0 if it answers, and otherwise the node's copy.
+pub fn list(caller: impl Caller, deadline: Instant) -> Result<Report, CallError> {
+    read(KvShardsClient::new(caller).list(&ShardsRequest::default(), deadline)?)
+}
+
+/// A wish that cannot be granted is refused with `InvalidArgument`; `Unavailable` may pass.
+pub fn change(
+    caller: impl Caller,
+    wish: &Wish,
+    dry_run: bool,
+    deadline: Instant,
+) -> Result<Report, CallError> {
+    read(
+        KvShardsClient::new(caller)
+            .change(&ShardsRequest { json: slots::encode(wish), dry_run }, deadline)?,
+    )
+}
+
+/// A leader of 0.3.0 sends all its notices, and names no cluster.
+pub fn fetch_notices(
+    caller: impl Caller + Clone,
+    request: &RelayRequest,
+    deadline: Instant,
+) -> Result<RelayResponse, CallError> {
+    match KvRelayClient::new(caller.clone()).fetch(request, deadline) {
+        Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
+            let RelayRequest { after, wants_changes, wait_ms, .. } = *request;
+            let all = KvShardsClient::new(caller)
+                .notices(&NoticesRequest { after, wants_changes, wait_ms }, deadline)?;
+            Ok(RelayResponse { notices: all.notices, until: all.until, ..RelayResponse::default() })
+        }
+        answer => answer,
+    }
+}

@@ -1,0 +1,142 @@
+//! The key of the store that holds the users: reading and changing it through the log.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv_protocol::command::{Call, KvError, Program, Reply, Watched};
+use kv_protocol::password::Password;
+
+use super::Directory;
+use crate::keyspace::{RESERVED_DATABASE, USERS};
+
+/// How often a change is tried while others change the users, too.
+const TRIES: usize = 1000;
+
+/// Reads the record of the users. `run` executes a program at the leader.
+///
+/// # Errors
+/// Those of `run`.
+pub fn read(run: impl FnOnce(Program) -> Result<Reply, KvError>) -> Result<Option<Bytes>, KvError> {
+    match run(Program::Single(call("GET", None)))? {
+        Reply::Bulk(record) => Ok(Some(record)),
+        Reply::Null => Ok(None),
+        reply => Err(unexpected(&reply)),
+    }
+}
+
+/// The users in a record. `conf` is the password of the conf file.
+///
+/// # Errors
+/// [`KvError::Invalid`] if it cannot be read.
+pub fn parse(record: Option<&Bytes>, conf: &Password) -> Result<Directory, KvError> {
+    Directory::read(record, conf).map_err(|error| KvError::Invalid {
+        message: format!("the users cannot be read ({error}): a newer release may have written them"),
+    })
+}
+
+/// Changes the users. `edit` is asked again if others have changed them meanwhile. It gives `None`
+/// in place of the users if there is nothing to change.
+///
+/// # Errors
+/// That of `edit` as [`KvError::Invalid`], and those of [`read`] and [`parse`]. Then nothing is
+/// changed.
+pub fn change<T>(
+    run: impl Fn(Program) -> Result<Reply, KvError>,
+    conf: &Password,
+    edit: impl Fn(&Directory) -> Result<(Option<Directory>, T), String>,
+) -> Result<(Arc<Directory>, T), KvError> {
+    change_parsed(run, |record| parse(record, conf), edit)
+}
+
+/// Gives the user `default` its initial rights, see [`Directory::unlock`]. Other users stay as they
+/// are. If they cannot be read, `deletes_unreadable` says that all of them are deleted.
+///
+/// # Errors
+/// As [`change`].
+pub fn unlock(
+    run: impl Fn(Program) -> Result<Reply, KvError>,
+    deletes_unreadable: bool,
+) -> Result<(), KvError> {
+    // The nodes know the password.
+    let conf = Password::default();
+    let parse = |record: Option<&Bytes>| match parse(record, &conf) {
+        Err(_) if deletes_unreadable => parse(None, &conf),
+        Err(KvError::Invalid { message }) => Err(KvError::Invalid {
+            message: format!(
+                "{message}. Use its kvctl, or delete all users but default with kvctl unlock --delete-unreadable"
+            ),
+        }),
+        users => users,
+    };
+    change_parsed(run, parse, |users| Ok((Some(users.unlock()), ()))).map(drop)
+}
+
+/// Replaces all users by those of another `record`, for example of a backup.
+///
+/// # Errors
+/// As [`change`].
+pub fn replace(run: impl Fn(Program) -> Result<Reply, KvError>, record: &Bytes) -> Result<(), KvError> {
+    let conf = Password::default();
+    let others = parse(Some(record), &conf)?;
+    change(run, &conf, |users| Ok((Some(users.replaced_by(&others)), ()))).map(drop)
+}
+
+fn change_parsed<T>(
+    run: impl Fn(Program) -> Result<Reply, KvError>,
+    parse: impl Fn(Option<&Bytes>) -> Result<Directory, KvError>,
+    edit: impl Fn(&Directory) -> Result<(Option<Directory>, T), String>,
+) -> Result<(Arc<Directory>, T), KvError> {
+    for _ in 0..TRIES {
+        let calls = vec![call("WATCH", None), call("GET", None)];
+        let reply = run(Program::Transaction { watched: Vec::new(), calls })?;
+        let (revision, record) = seen(&reply).ok_or_else(|| unexpected(&reply))?;
+        let users = parse(record.as_ref())?;
+        let (changed, result) = edit(&users).map_err(|message| KvError::Invalid { message })?;
+        // Without a change the record is written again. This may be the retry of a change that some
+        // shard lacks, and only a write waits for all of them.
+        let Some(record) = changed.as_ref().map(Directory::record).or(record) else {
+            return Ok((Arc::new(users), result));
+        };
+        let key = Bytes::from_static(USERS);
+        let watched = vec![Watched { database: RESERVED_DATABASE, key, revision }];
+        let calls = vec![call("SET", Some(record))];
+        match run(Program::Transaction { watched, calls })? {
+            Reply::Array(replies) if replies == [Reply::OK] => {
+                return Ok((Arc::new(changed.unwrap_or(users)), result));
+            }
+            Reply::NullArray => {}
+            reply => return Err(unexpected(&reply)),
+        }
+    }
+    Err(KvError::Invalid { message: "others change the users all the time".to_owned() })
+}
+
+fn call(command: &'static str, value: Option<Bytes>) -> Call {
+    let words = [Bytes::from_static(command.as_bytes()), Bytes::from_static(USERS)];
+    Call { database: RESERVED_DATABASE, words: words.into_iter().chain(value).collect() }
+}
+
+/// The revision and the value in the reply to `WATCH` and `GET`.
+fn seen(reply: &Reply) -> Option<(u64, Option<Bytes>)> {
+    let Reply::Array(replies) = reply else { return None };
+    let [Reply::Array(revisions), record] = &replies[..] else { return None };
+    let [Reply::Integer(revision)] = revisions[..] else { return None };
+    match record {
+        Reply::Bulk(record) => Some((revision as u64, Some(record.clone()))),
+        Reply::Null => Some((revision as u64, None)),
+        _ => None,
+    }
+}
+
+/// The error for a reply that another command would have.
+fn unexpected(reply: &Reply) -> KvError {
+    let message = match reply {
+        Reply::Error(text) => text.trim_start_matches("ERR ").to_owned(),
+        Reply::Array(replies) => match replies.first() {
+            Some(reply) => return unexpected(reply),
+            None => "the users cannot be changed".to_owned(),
+        },
+        _ => "the users cannot be changed".to_owned(),
+    };
+    KvError::Invalid { message }
+}

@@ -1,0 +1,204 @@
+//! Rules and what they come to. `tests/tests/system/redis.rs` compares the replies with those of
+//! Redis.
+
+use kv_protocol::command::{Program, Reply};
+
+use super::*;
+
+fn rules(line: &str) -> Vec<Vec<u8>> {
+    line.split(' ').map(|rule| rule.as_bytes().to_vec()).collect()
+}
+
+fn initial() -> Directory {
+    Directory::read(None, &Password::default()).unwrap()
+}
+
+fn shown(users: &Directory, name: &str) -> String {
+    String::from_utf8(users.user(name.as_bytes()).unwrap().describe(name.as_bytes())).unwrap()
+}
+
+/// What `ACL LIST` shows after some rules.
+fn after(line: &str) -> String {
+    let users = initial().change(b"u", &rules(line)).unwrap_or_else(|error| panic!("{line}: {error}"));
+    let again = Directory::read(Some(&users.record()), &Password::default()).unwrap();
+    assert_eq!(shown(&users, "u"), shown(&again, "u"), "the log has another user");
+    shown(&users, "u")
+}
+
+fn may(users: &Directory, line: &str) -> bool {
+    let words: Vec<Bytes> = line.split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
+    users.user(b"u").unwrap().check(&&words[..]).is_ok()
+}
+
+#[test]
+fn rules_are_shown_as_redis_shows_them() {
+    for (line, expected) in [
+        ("", "user u off resetchannels -@all"),
+        ("on nopass allkeys allchannels allcommands", "user u on nopass ~* &* +@all"),
+        ("~k* %R~r* %RW~b &c* +get +@read", "user u off ~k* %R~r* ~b resetchannels &c* -@all +get +@read"),
+        ("%R~a %W~a", "user u off ~a resetchannels -@all"),
+        ("%RW~*", "user u off ~* resetchannels -@all"),
+        ("+GET -get +get", "user u off resetchannels -@all +get"),
+        ("+config|get -config", "user u off resetchannels -@all -config"),
+        ("+get +@all -@dangerous +keys", "user u off resetchannels +@all -@dangerous +keys"),
+        ("+lpush +select|0", "user u off resetchannels -@all +lpush +select|0"),
+        (
+            "(+get ~x) (~y %R~z +set )",
+            "user u off resetchannels -@all (~x resetchannels -@all +get) (~y %R~z resetchannels -@all +set)",
+        ),
+        ("(+get ~x) clearselectors", "user u off resetchannels -@all"),
+        ("on ~a +get >p reset", "user u off sanitize-payload resetchannels -@all"),
+        (">p >p nopass", "user u off nopass resetchannels -@all"),
+    ] {
+        assert_eq!(after(line), expected, "{line}");
+    }
+    let hash = "2d711642b726b04401627ca9fbac32f5c8530fb1903cc4db02258717921a4881";
+    assert_eq!(after("nopass >x"), format!("user u off #{hash} resetchannels -@all"));
+    assert_eq!(after(&format!("#{hash} <x")), "user u off resetchannels -@all");
+}
+
+#[test]
+fn errors_do_not_show_passwords() {
+    let error = initial().change(b"u", &rules("<secret")).unwrap_err();
+    assert!(!error.contains("secret") && error.contains("does not exist"), "{error}");
+    assert!(initial().change(b"u", &rules("(+get")).unwrap_err().starts_with("Unmatched parenthesis"));
+    assert!(initial().change(b"a b", &[]).is_err());
+}
+
+#[test]
+fn a_request_is_allowed_by_the_rules_of_one_set() {
+    let users = initial().change(b"u", &rules("+get +select|1 ~a* %R~r* (+set %W~w*) (+client|id)")).unwrap();
+    for (line, expected) in [
+        ("GET a1", true),
+        ("GET r1", true),
+        ("GET w1", false),
+        ("SET w1 x", true),
+        ("SET w1 x GET", false),
+        ("SET a1 x", false),
+        ("SELECT 1", true),
+        ("SELECT 2", false),
+        ("CLIENT ID", true),
+        ("CLIENT LIST", false),
+        ("AUTH u x", true),
+        ("DEL a1", false),
+    ] {
+        assert_eq!(may(&users, line), expected, "{line}");
+    }
+}
+
+#[test]
+fn the_default_user_has_the_password_of_the_conf_file_until_it_gets_another_one() {
+    let read = |record: Option<&Bytes>, conf: &str| Directory::read(record, &Password::new(conf)).unwrap();
+    let users = read(None, "one");
+    assert!(users.log_in(DEFAULT, b"one").is_some() && users.log_in(DEFAULT, b"two").is_none());
+    let record = users.change(DEFAULT, &rules("-flushall")).unwrap().record();
+    let changed = read(Some(&record), "two");
+    assert!(changed.log_in(DEFAULT, b"two").is_some() && changed.log_in(DEFAULT, b"one").is_none());
+    assert!(read(Some(&record), "").default_user().is_open());
+    let record = changed.change(DEFAULT, &rules(">three")).unwrap().record();
+    let own = read(Some(&record), "four");
+    assert!(own.log_in(DEFAULT, b"three").is_some() && own.log_in(DEFAULT, b"two").is_some());
+    assert!(own.log_in(DEFAULT, b"four").is_none());
+    let record = own.change(DEFAULT, &rules("reset")).unwrap().unlock().record();
+    let unlocked = read(Some(&record), "four");
+    assert!(unlocked.log_in(DEFAULT, b"four").is_some() && unlocked.default_user().is_free());
+}
+
+#[test]
+fn a_user_that_is_off_or_deleted_cannot_log_in() {
+    let users = initial().change(b"u", &rules("on >p")).unwrap();
+    assert!(users.log_in(b"u", b"p").is_some() && users.log_in(b"u", b"q").is_none());
+    assert!(users.change(b"u", &rules("off")).unwrap().log_in(b"u", b"p").is_none());
+    let (without, count) = users.remove(&rules("u nobody")).unwrap();
+    assert_eq!((count, without.log_in(b"u", b"p").is_none()), (1, true));
+    assert!(users.remove(&rules("u default")).is_err());
+    let another = without.change(b"u", &rules("on >p")).unwrap();
+    assert!(!another.user(b"u").unwrap().is(users.user(b"u").unwrap()), "connections of the first one end");
+}
+
+#[test]
+fn users_that_cannot_be_read_leave_no_rights() {
+    let cache = Cache::default();
+    let users = cache.directory(Some(Bytes::from_static(&[9, 9])), &Password::default());
+    assert!(!users.default_user().is_open() && !users.default_user().is_free());
+}
+
+#[test]
+fn rules_of_a_newer_release_are_kept() {
+    let mut record = initial().change(b"u", &rules("+get")).unwrap().record().to_vec();
+    let place = record.windows(4).position(|part| part == b"+get").unwrap();
+    record[place + 1..place + 4].copy_from_slice(b"new");
+    let users = Directory::read(Some(&record.into()), &Password::default()).unwrap();
+    assert_eq!(shown(&users, "u"), "user u off resetchannels -@all +new");
+}
+
+/// `record` with other rules in place of one, which are as long.
+fn replaced(record: &Bytes, rule: &str, other: &str) -> Bytes {
+    assert_eq!(rule.len(), other.len());
+    let mut record = record.to_vec();
+    let place = record.windows(rule.len()).position(|part| part == rule.as_bytes()).unwrap();
+    record[place..place + rule.len()].copy_from_slice(other.as_bytes());
+    record.into()
+}
+
+/// A command that has come meanwhile may have no subcommands.
+#[test]
+fn rules_of_an_older_release_can_be_read() {
+    for line in ["-hset|x", "-get|x", "(-hset|x)"] {
+        assert!(initial().change(b"u", &rules(line)).is_err(), "{line}");
+    }
+    assert_eq!(after("+hset|x -xgroup|destroy"), "user u off resetchannels -@all +hset|x -xgroup|destroy");
+    let record = initial().change(b"u", &rules("+@all -getdel")).unwrap().record();
+    let record = replaced(&record, "-getdel", "-get|ab");
+    let users = Directory::read(Some(&record), &Password::default()).unwrap();
+    assert_eq!(shown(&users, "u"), "user u off resetchannels +@all -get|ab");
+}
+
+#[test]
+fn users_that_could_not_be_read_again_are_refused() {
+    // The rule that is kept is longer than the one of the request.
+    let selector = [&b"(~"[..], &vec![b'k'; MAX_RULE_BYTES - 8][..], b")"].concat();
+    assert!(initial().change(b"u", &[selector]).unwrap_err().starts_with("too many rules"));
+}
+
+#[test]
+fn users_that_cannot_be_read_are_not_replaced() {
+    let written = std::cell::RefCell::new(Vec::new());
+    let run = |program: Program| {
+        Ok(match program.calls() {
+            [_, _] => {
+                let record = Reply::Bulk(Bytes::from_static(&[9, 9]));
+                Reply::Array(vec![Reply::Array(vec![Reply::Integer(1)]), record])
+            }
+            calls => {
+                written.borrow_mut().push(calls[0].words[2].clone());
+                Reply::Array(vec![Reply::OK])
+            }
+        })
+    };
+    let edit = |users: &Directory| Ok((Some(users.unlock()), ()));
+    let error = record::change(run, &Password::default(), edit).unwrap_err().to_string();
+    assert!(error.starts_with("the users cannot be read"), "{error}");
+    let error = record::unlock(run, false).unwrap_err().to_string();
+    assert!(error.contains("--delete-unreadable"), "{error}");
+    assert!(written.borrow().is_empty());
+    record::unlock(run, true).unwrap();
+    let users = Directory::read(written.borrow().first(), &Password::default()).unwrap();
+    assert!(users.default_user().is_free() && users.default_user().is_open());
+}
+
+#[test]
+fn a_category_takes_the_place_of_earlier_rules() {
+    let users = initial().change(b"u", &rules("+select|0 +echo -@connection")).unwrap();
+    assert!(!may(&users, "SELECT 0") && !may(&users, "ECHO x"));
+}
+
+#[test]
+fn the_command_behind_once_needs_its_own_rights() {
+    let users = initial().change(b"u", &rules("on +once +incr ~request:* ~n")).unwrap();
+    assert!(may(&users, "ONCE request:1 10 INCR n"));
+    assert!(!may(&users, "ONCE request:1 10 DEL n"), "another command");
+    assert!(!may(&users, "ONCE request:1 10 INCR m"), "another key");
+    assert!(!may(&users, "ONCE m 10 INCR n"), "a reply in another key");
+    may(&users, &("ONCE request:1 10 ".repeat(40_000) + "INCR n"));
+}

@@ -1,0 +1,565 @@
+//! One user: whether it may log in, its passwords, and its rights as rules of `ACL SETUSER` have
+//! made them.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kv_protocol::command::glob;
+use sha2::{Digest, Sha256};
+use subtle::{Choice, ConstantTimeEq as _};
+
+use super::catalog::{self, Named, Rights, UNKNOWN};
+use crate::redis::spec::{ACCESS, DELETE, INSERT, NO_AUTH, PATTERNS, UPDATE};
+use crate::redis::{self, AsWords};
+
+/// The rights to a key.
+const READ: u8 = 1;
+const WRITE: u8 = 2;
+
+const SYNTAX: &str = "Syntax error";
+const NO_HASH: &str =
+    "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters";
+const NO_PASSWORD: &str = "The password you are trying to remove from the user does not exist";
+
+/// The hash of a password, as Redis shows it: SHA-256 in 64 hexadecimal digits.
+pub fn hash(password: &[u8]) -> String {
+    Sha256::digest(password).iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Why a user may not do something.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Denied {
+    /// The command or subcommand with this name.
+    Command(&'static str),
+    /// One of its keys.
+    Key(Bytes),
+    /// One of its channels.
+    Channel(Bytes),
+}
+
+/// See the module's documentation.
+#[derive(Clone, Debug)]
+pub struct User {
+    /// The number of the change that has made the user. Another user of the same name has another
+    /// one.
+    pub(super) since: u64,
+    is_on: bool,
+    takes_any_password: bool,
+    /// Shown only; there is nothing to sanitize.
+    sanitizes: Option<bool>,
+    /// Hashes.
+    passwords: Vec<String>,
+    /// The password is that of the conf file, which is not part of the replicated state.
+    follows_conf: bool,
+    rights: Selector,
+    /// Further sets of rules. A request is allowed if one of all sets allows it.
+    selectors: Vec<Selector>,
+}
+
+/// Where a rule comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    Client,
+    /// It was checked when it was new. A newer release may know commands that are not here.
+    Log,
+}
+
+/// A set of rules.
+#[derive(Clone, Debug)]
+struct Selector {
+    /// Patterns with what may be done with the keys.
+    keys: Patterns,
+    has_all_keys: bool,
+    channels: Patterns,
+    has_all_channels: bool,
+    /// The rules about commands, in order. The first is `+@all` or `-@all`.
+    commands: Vec<String>,
+    /// What they come to.
+    allowed: Rights,
+    has_all_commands: bool,
+    /// Commands that are allowed with a certain first argument.
+    first: Vec<(usize, String)>,
+}
+
+/// Patterns with their rights, each once, in the order of their rules.
+#[derive(Clone, Debug, Default)]
+struct Patterns {
+    list: Vec<(u8, Bytes)>,
+    places: BTreeMap<Bytes, usize>,
+}
+
+impl Patterns {
+    /// Adds rights to a pattern, and returns all that it has.
+    fn grant(&mut self, pattern: &[u8], rights: u8) -> u8 {
+        let pattern = Bytes::copy_from_slice(pattern);
+        let place = *self.places.entry(pattern.clone()).or_insert(self.list.len());
+        if place == self.list.len() {
+            self.list.push((0, pattern));
+        }
+        self.list[place].0 |= rights;
+        self.list[place].0
+    }
+
+    fn clear(&mut self) {
+        *self = Patterns::default();
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &(u8, Bytes)> {
+        self.list.iter()
+    }
+}
+
+impl User {
+    /// A user that `ACL SETUSER` makes.
+    pub(super) fn new(since: u64) -> User {
+        User {
+            since,
+            is_on: false,
+            takes_any_password: false,
+            sanitizes: None,
+            passwords: Vec::new(),
+            follows_conf: false,
+            rights: Selector::new(),
+            selectors: Vec::new(),
+        }
+    }
+
+    /// A user without any right.
+    pub fn without_rights() -> User {
+        User::new(0)
+    }
+
+    /// The user `default` until it is changed. Its password is that of the conf file.
+    pub(super) fn initial(conf: Option<&str>) -> User {
+        let mut rights = Selector::new();
+        for rule in ["~*", "&*", "+@all"] {
+            rights.apply(rule.as_bytes(), Origin::Log).expect("the rule is one of Redis");
+        }
+        let mut user = User { is_on: true, rights, ..User::new(0) };
+        user.follow_conf(conf);
+        user
+    }
+
+    fn follow_conf(&mut self, conf: Option<&str>) {
+        self.follows_conf = true;
+        self.takes_any_password = conf.is_none();
+        self.passwords = conf.iter().map(|password| hash(password.as_bytes())).collect();
+    }
+
+    /// A user from the rules that [`User::stored`] gave.
+    pub(super) fn restore(
+        since: u64,
+        follows_conf: bool,
+        rules: &[Bytes],
+        conf: Option<&str>,
+    ) -> Result<User, &'static str> {
+        let mut user = User::new(since);
+        rules.iter().try_for_each(|rule| user.apply_from(rule, Origin::Log))?;
+        if follows_conf {
+            user.follow_conf(conf);
+        }
+        Ok(user)
+    }
+
+    /// Whether the password is that of the conf file, and the rules that make the user.
+    pub(super) fn stored(&self) -> (bool, Vec<Bytes>) {
+        let mut rules = self.flags().into_iter().map(str::to_owned).collect::<Vec<_>>();
+        if self.follows_conf {
+            rules.retain(|rule| rule != "nopass");
+        } else {
+            rules.extend(self.passwords.iter().map(|hash| format!("#{hash}")));
+        }
+        let mut rules: Vec<Bytes> = rules.into_iter().map(Bytes::from).collect();
+        rules.extend(self.rights.rules());
+        rules.extend(self.selectors.iter().map(|selector| Bytes::from(selector.enclosed())));
+        (self.follows_conf, rules)
+    }
+
+    /// Applies one rule of `ACL SETUSER`.
+    ///
+    /// # Errors
+    /// Redis' text. The user may have changed in part.
+    pub(super) fn apply(&mut self, rule: &[u8]) -> Result<(), &'static str> {
+        self.apply_from(rule, Origin::Client)
+    }
+
+    fn apply_from(&mut self, rule: &[u8], origin: Origin) -> Result<(), &'static str> {
+        let lower = rule.to_ascii_lowercase();
+        match &lower[..] {
+            b"" => {}
+            b"on" | b"off" => self.is_on = lower == b"on",
+            b"nopass" | b"resetpass" => {
+                self.takes_any_password = lower == b"nopass";
+                self.passwords.clear();
+                self.follows_conf = false;
+            }
+            b"sanitize-payload" | b"skip-sanitize-payload" => {
+                self.sanitizes = Some(lower == b"sanitize-payload");
+            }
+            b"clearselectors" => self.selectors.clear(),
+            b"reset" => *self = User { sanitizes: Some(true), ..User::new(self.since) },
+            [b'>', ..] => self.add_password(hash(&rule[1..])),
+            [b'<', ..] => self.remove_password(&hash(&rule[1..]))?,
+            [b'#' | b'!', ..] => {
+                let hash = std::str::from_utf8(&rule[1..]).ok().filter(|hash| {
+                    hash.len() == 64 && hash.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+                });
+                let hash = hash.ok_or(NO_HASH)?;
+                match rule[0] {
+                    b'#' => self.add_password(hash.to_owned()),
+                    _ => self.remove_password(hash)?,
+                }
+            }
+            [b'(', rules @ .., b')'] => {
+                let mut selector = Selector::new();
+                let rules = &rule[1..=rules.len()];
+                let rules = rules.split(|byte| is_space(*byte)).filter(|rule| !rule.is_empty());
+                for rule in rules {
+                    selector.apply(rule, origin)?;
+                }
+                self.selectors.push(selector);
+            }
+            _ => self.rights.apply(rule, origin)?,
+        }
+        Ok(())
+    }
+
+    fn add_password(&mut self, hash: String) {
+        if !self.passwords.contains(&hash) {
+            self.passwords.push(hash);
+        }
+        (self.takes_any_password, self.follows_conf) = (false, false);
+    }
+
+    fn remove_password(&mut self, hash: &str) -> Result<(), &'static str> {
+        let place = self.passwords.iter().position(|own| own == hash).ok_or(NO_PASSWORD)?;
+        self.passwords.remove(place);
+        self.follows_conf = false;
+        Ok(())
+    }
+
+    /// Whether a client that knows a password with this hash may log in. The time does not tell how
+    /// much of a hash is right.
+    pub(super) fn admits(&self, hash: &str) -> bool {
+        let is_known = self
+            .passwords
+            .iter()
+            .fold(Choice::from(0), |any, own| any | own.as_bytes().ct_eq(hash.as_bytes()));
+        self.is_on && (self.takes_any_password || bool::from(is_known))
+    }
+
+    /// Whether a client that has logged in as this user at an `earlier` time could do so now with
+    /// the same password.
+    pub fn still_admits(&self, earlier: &User) -> bool {
+        let has = |hash| self.passwords.contains(hash);
+        self.is_on
+            && (self.takes_any_password || !earlier.takes_any_password && earlier.passwords.iter().all(has))
+    }
+
+    /// Whether this is the same user at another time, and not another one with its name.
+    pub fn is(&self, other: &User) -> bool {
+        self.since == other.since
+    }
+
+    /// Whether clients are this user without logging in, if it is `default`.
+    pub fn is_open(&self) -> bool {
+        self.is_on && self.takes_any_password
+    }
+
+    /// Whether any password is right.
+    pub fn takes_any_password(&self) -> bool {
+        self.takes_any_password
+    }
+
+    /// Whether the user may do everything.
+    pub fn is_free(&self) -> bool {
+        self.has_all_data() && self.rights.has_all_channels
+    }
+
+    /// The same, but maybe for channels.
+    pub(super) fn has_all_data(&self) -> bool {
+        self.rights.has_all_commands && self.rights.has_all_keys
+    }
+
+    /// Checks a request whose command exists. Any other one fails without this.
+    ///
+    /// # Errors
+    /// What the user may not do.
+    pub fn check(&self, words: &impl AsWords) -> Result<(), Denied> {
+        if self.is_free() {
+            return Ok(());
+        }
+        // The set that allows most of the request tells why it is denied.
+        let (mut furthest, mut denied) = match self.rights.check(words) {
+            Ok(()) => return Ok(()),
+            Err(denied) => denied,
+        };
+        for selector in &self.selectors {
+            match selector.check(words) {
+                Ok(()) => return Ok(()),
+                Err((place, reason)) if place > furthest => (furthest, denied) = (place, reason),
+                Err(_) => {}
+            }
+        }
+        Err(denied)
+    }
+
+    /// Whether the user may `GET` every key that begins with `prefix`.
+    pub(super) fn reads_all_with(&self, prefix: &[u8]) -> bool {
+        let get = [Bytes::from_static(b"get"), Bytes::copy_from_slice(prefix)];
+        // A last star takes any continuation, unless it is escaped or inside brackets.
+        let covers = |(used, pattern): &(u8, Bytes)| {
+            let is_plain = !pattern.iter().any(|byte| matches!(byte, b'[' | b'\\'));
+            used & READ != 0 && is_plain && pattern.ends_with(b"*") && glob::matches(pattern, prefix)
+        };
+        [&self.rights].into_iter().chain(&self.selectors).any(|selector| {
+            selector.check(&&get[..]).is_ok() && (selector.has_all_keys || selector.keys.iter().any(covers))
+        })
+    }
+
+    /// `on` and its like, as `ACL GETUSER` shows them.
+    pub fn flags(&self) -> Vec<&'static str> {
+        let mut flags = vec![if self.is_on { "on" } else { "off" }];
+        if self.takes_any_password {
+            flags.push("nopass");
+        }
+        match self.sanitizes {
+            Some(true) => flags.push("sanitize-payload"),
+            Some(false) => flags.push("skip-sanitize-payload"),
+            None => {}
+        }
+        flags
+    }
+
+    /// The hashes of the passwords.
+    pub fn passwords(&self) -> &[String] {
+        &self.passwords
+    }
+
+    /// Commands, keys and channels as `ACL GETUSER` shows them: those of the user, then those of
+    /// its selectors.
+    pub fn rights(&self) -> impl Iterator<Item = [Vec<u8>; 3]> {
+        [&self.rights].into_iter().chain(&self.selectors).map(Selector::parts)
+    }
+
+    /// The line of `ACL LIST`.
+    pub fn describe(&self, name: &[u8]) -> Vec<u8> {
+        let mut words = vec![b"user".to_vec(), name.to_vec()];
+        words.extend(self.flags().into_iter().map(|flag| flag.as_bytes().to_vec()));
+        words.extend(self.passwords.iter().map(|hash| format!("#{hash}").into_bytes()));
+        words.push(self.rights.rules().join(&b" "[..]));
+        words.extend(self.selectors.iter().map(Selector::enclosed));
+        words.join(&b" "[..])
+    }
+}
+
+impl Selector {
+    fn new() -> Selector {
+        Selector {
+            keys: Patterns::default(),
+            has_all_keys: false,
+            channels: Patterns::default(),
+            has_all_channels: false,
+            commands: vec!["-@all".to_owned()],
+            allowed: Rights::default(),
+            has_all_commands: false,
+            first: Vec::new(),
+        }
+    }
+
+    fn apply(&mut self, rule: &[u8], origin: Origin) -> Result<(), &'static str> {
+        let lower = rule.to_ascii_lowercase();
+        match &lower[..] {
+            b"allkeys" | b"~*" | b"resetkeys" => {
+                self.has_all_keys = lower != b"resetkeys";
+                self.keys.clear();
+            }
+            b"allchannels" | b"&*" | b"resetchannels" => {
+                self.has_all_channels = lower != b"resetchannels";
+                self.channels.clear();
+            }
+            b"allcommands" | b"+@all" => self.allow_all(true),
+            b"nocommands" | b"-@all" => self.allow_all(false),
+            [b'~' | b'%', ..] => {
+                if self.has_all_keys {
+                    return Err(
+                        "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any effect. Try 'resetkeys' to start with an empty list of patterns",
+                    );
+                }
+                let (used, pattern) = key_pattern(rule).ok_or(SYNTAX)?;
+                let used = self.keys.grant(pattern, used);
+                // Written as `~*`, which is the rule for all keys.
+                if used == READ | WRITE && pattern == b"*" {
+                    self.has_all_keys = true;
+                    self.keys.clear();
+                }
+            }
+            [b'&', ..] => {
+                if self.has_all_channels {
+                    return Err(
+                        "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have any effect. Try 'resetchannels' to start with an empty list of channels",
+                    );
+                }
+                if rule.iter().any(|byte| is_space(*byte)) {
+                    return Err(SYNTAX);
+                }
+                self.channels.grant(&rule[1..], READ | WRITE);
+            }
+            [sign @ (b'+' | b'-'), name @ ..] => {
+                let name = std::str::from_utf8(name).unwrap_or_default();
+                self.allow(name, *sign == b'+', origin)?;
+            }
+            _ => return Err(SYNTAX),
+        }
+        Ok(())
+    }
+
+    fn allow_all(&mut self, is_allowed: bool) {
+        self.has_all_commands = is_allowed;
+        self.allowed.set_all(is_allowed);
+        self.first.clear();
+        self.commands = vec![if is_allowed { "+@all" } else { "-@all" }.to_owned()];
+    }
+
+    /// Applies a rule about a command or a category, whose name is in lower case.
+    fn allow(&mut self, name: &str, is_allowed: bool, origin: Origin) -> Result<(), &'static str> {
+        match catalog::find(name) {
+            Ok(Named::Rows(rows)) => {
+                self.first.retain(|(row, _)| !rows.contains(row));
+                rows.into_iter().for_each(|row| self.allowed.set(row, is_allowed));
+            }
+            Ok(Named::First(row, argument)) if is_allowed => self.first.push((row, argument)),
+            // Another release knows the name. An error would make all users unreadable.
+            _ if origin == Origin::Log => {}
+            Ok(Named::First(..)) => return Err(UNKNOWN),
+            Err(error) => return Err(error),
+        }
+        self.has_all_commands &= is_allowed;
+        // A later rule about the same command, or about all of it, takes the place of this one.
+        self.commands.retain(|rule| {
+            let rest = rule[1..].strip_prefix(name);
+            !rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('|'))
+        });
+        self.commands.push(format!("{}{name}", if is_allowed { '+' } else { '-' }));
+        Ok(())
+    }
+
+    /// Checks a request. An error has the place of the word that is not allowed.
+    fn check(&self, words: &impl AsWords) -> Result<(), (usize, Denied)> {
+        let Some(spec) = redis::find(words) else { return Ok(()) };
+        let is_named = |(row, argument): &(usize, String)| {
+            *row == spec.id && words.count() > 1 && words.word(1).eq_ignore_ascii_case(argument.as_bytes())
+        };
+        if !(self.has_all_commands
+            || spec.has(NO_AUTH)
+            || self.allowed.has(spec.id)
+            || self.first.iter().any(is_named))
+        {
+            return Err((0, Denied::Command(spec.name)));
+        }
+        // The command behind ONCE has keys of its own, which are checked with it. Another ONCE
+        // there is refused later.
+        if let Some(inner) = spec.inner(words)
+            && redis::find(&inner).is_none_or(|other| other.id != spec.id)
+        {
+            self.check(&inner).map_err(|(place, denied)| (place + inner.1, denied))?;
+        }
+        for (place, is_pattern) in spec.channels_of(words).filter(|_| !self.has_all_channels) {
+            let name = words.word(place);
+            // A pattern must be one of the rules, letter by letter.
+            if !self
+                .channels
+                .iter()
+                .any(|(_, own)| if is_pattern { own == name } else { glob::matches(own, name) })
+            {
+                return Err((place, Denied::Channel(Bytes::copy_from_slice(name))));
+            }
+        }
+        if self.has_all_keys {
+            return Ok(());
+        }
+        if let Some(place) = spec.has(PATTERNS).then(|| redis::first_pattern(words)).flatten() {
+            return Err((place, Denied::Key(Bytes::copy_from_slice(words.word(place)))));
+        }
+        for (place, uses) in spec.keys_of(words) {
+            let right = |needs: u8, right: u8| if uses & needs != 0 { right } else { 0 };
+            let (key, needed) =
+                (words.word(place), right(ACCESS, READ) | right(UPDATE | INSERT | DELETE, WRITE));
+            if !self.keys.iter().any(|(own, pattern)| own & needed == needed && glob::matches(pattern, key)) {
+                return Err((place, Denied::Key(Bytes::copy_from_slice(key))));
+            }
+        }
+        Ok(())
+    }
+
+    /// The rules that make it, in the order and form of `ACL LIST`.
+    fn rules(&self) -> Vec<Bytes> {
+        let mut rules = self.key_rules();
+        if !self.has_all_channels {
+            rules.push(Bytes::from_static(b"resetchannels"));
+        }
+        rules.extend(self.channel_rules());
+        rules.extend(self.commands.iter().map(|rule| Bytes::copy_from_slice(rule.as_bytes())));
+        rules
+    }
+
+    /// The same as one rule of a user.
+    fn enclosed(&self) -> Vec<u8> {
+        let rules = self.rules().join(&b" "[..]);
+        [&b"("[..], &rules[..], &b")"[..]].concat()
+    }
+
+    fn key_rules(&self) -> Vec<Bytes> {
+        if self.has_all_keys {
+            return vec![Bytes::from_static(b"~*")];
+        }
+        let rule = |(used, pattern): &(u8, Bytes)| {
+            let start: &[u8] = match *used {
+                READ => b"%R~",
+                WRITE => b"%W~",
+                _ => b"~",
+            };
+            Bytes::from([start, &pattern[..]].concat())
+        };
+        self.keys.iter().map(rule).collect()
+    }
+
+    fn channel_rules(&self) -> Vec<Bytes> {
+        if self.has_all_channels {
+            return vec![Bytes::from_static(b"&*")];
+        }
+        self.channels.iter().map(|(_, pattern)| Bytes::from([&b"&"[..], &pattern[..]].concat())).collect()
+    }
+
+    fn parts(&self) -> [Vec<u8>; 3] {
+        [self.commands.join(" ").into_bytes(), self.key_rules().join(&b' '), self.channel_rules().join(&b' ')]
+    }
+}
+
+/// Whether Redis takes a byte for a space, or for the end of a text.
+pub(super) fn is_space(byte: u8) -> bool {
+    matches!(byte, 0 | b' ' | 9..=13)
+}
+
+/// What `~pattern` or `%RW~pattern` allows, and the pattern.
+fn key_pattern(rule: &[u8]) -> Option<(u8, &[u8])> {
+    let (used, pattern) = if rule[0] == b'~' {
+        (READ | WRITE, &rule[1..])
+    } else {
+        let end = rule.iter().position(|byte| *byte == b'~').unwrap_or(rule.len());
+        let mut used = 0;
+        for letter in &rule[1..end] {
+            let bit = match letter {
+                b'R' | b'r' => READ,
+                b'W' | b'w' => WRITE,
+                _ => return None,
+            };
+            if used & bit != 0 {
+                return None;
+            }
+            used |= bit;
+        }
+        (used, rule.get(end + 1..).unwrap_or_default())
+    };
+    (used != 0 && !pattern.iter().any(|byte| is_space(*byte))).then_some((used, pattern))
+}

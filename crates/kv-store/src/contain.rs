@@ -1,0 +1,51 @@
+//! A panic in a command's function is an error for its client. Any other panic ends the node.
+
+use std::any::Any;
+use std::cell::Cell;
+use std::panic::{self, AssertUnwindSafe};
+
+use fiber_runtime::fiber_local;
+use fiber_runtime::sim::is_simulated;
+
+fiber_local! {
+    /// Not a thread-local, because a long command lets other fibers run.
+    static IS_IN_COMMAND: Cell<bool> = Cell::new(false);
+}
+
+/// Runs a command's function. Returns `None` if it panics; the caller then undoes its changes.
+#[inline]
+pub fn contain<T>(function: impl FnOnce() -> T) -> Option<T> {
+    IS_IN_COMMAND.with(|is_in_command| {
+        let outer = is_in_command.replace(true);
+        let result = panic::catch_unwind(AssertUnwindSafe(function));
+        is_in_command.set(outer);
+        match result {
+            Ok(value) => Some(value),
+            Err(payload) if message(&*payload).is_some() && !is_simulated() => None,
+            Err(payload) => panic::resume_unwind(payload),
+        }
+    })
+}
+
+/// For a panic hook: whether [`contain`] will catch this panic.
+pub fn is_contained(payload: &(dyn Any + Send)) -> bool {
+    IS_IN_COMMAND.try_with(Cell::get) == Ok(true) && message(payload).is_some()
+}
+
+/// The text of a panic. A cancellation has none.
+pub fn message(payload: &(dyn Any + Send)) -> Option<&str> {
+    payload.downcast_ref::<String>().map(String::as_str).or(payload.downcast_ref().copied())
+}
+
+/// A fault on purpose: once a test has set this word, a command with it panics when its function
+/// has done its work.
+#[cfg(feature = "sim")]
+pub static FATAL_WORD: std::sync::OnceLock<&[u8]> = std::sync::OnceLock::new();
+
+#[cfg(feature = "sim")]
+#[inline]
+pub fn provoke<W: AsRef<[u8]>>(words: impl IntoIterator<Item = W>) {
+    if let Some(fatal) = FATAL_WORD.get() {
+        assert!(words.into_iter().all(|word| word.as_ref() != *fatal), "provoked by a test");
+    }
+}

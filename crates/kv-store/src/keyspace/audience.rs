@@ -1,0 +1,50 @@
+//! `Audience`: what the leader knows of the subscribers of all nodes. It is no part of the state.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kv_protocol::command::events::{Events, Topic};
+
+use crate::hash::HashMap;
+
+#[derive(Default)]
+pub struct Audience {
+    /// The keyspace notifications that are on.
+    pub events: Events,
+    /// For each topic and name: the subscribers of each node, by its lease.
+    subscribers: [HashMap<Bytes, BTreeMap<u64, u64>>; Topic::ALL.len()],
+}
+
+impl Audience {
+    pub fn set(&mut self, lease: u64, topic: Topic, name: &[u8], count: u64) {
+        let names = &mut self.subscribers[topic as usize];
+        let nodes = names.entry(Bytes::copy_from_slice(name)).or_default();
+        if count > 0 {
+            nodes.insert(lease, count)
+        } else {
+            nodes.remove(&lease)
+        };
+        if nodes.is_empty() {
+            names.remove(name);
+        }
+    }
+
+    /// Removes the subscribers of a node.
+    pub fn forget(&mut self, lease: u64) {
+        for names in &mut self.subscribers {
+            names.retain(|_, nodes| {
+                nodes.remove(&lease);
+                !nodes.is_empty()
+            });
+        }
+    }
+
+    pub(crate) fn count(&self, topic: Topic, name: &[u8]) -> u64 {
+        self.subscribers[topic as usize].get(name).map_or(0, |nodes| nodes.values().sum())
+    }
+
+    /// The names that have subscribers, in no order.
+    pub(crate) fn names(&self, topic: Topic) -> impl ExactSizeIterator<Item = &Bytes> {
+        self.subscribers[topic as usize].keys()
+    }
+}

@@ -1,0 +1,496 @@
+//! The latest changes of keys, for watches.
+//!
+//! ```text
+//!   the writer notes changes ──► Fresh ──► publish ──► batch, batch, batch ──► copies of some changes ──► a watch
+//!                                  ▲                   the oldest ones go
+//!                                  └───── memory ──────┘
+//! ```
+//!
+//! A watch knows the next revision that it needs. It holds one part of the changes while it waits
+//! for its client, and the writer never waits for it. If the changes that it needs are gone, it is
+//! told so.
+//!
+//! Each node has the changes that it has applied since its start or its last snapshot from a
+//! leader, as many as the limit allows. They are no part of the state.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use fiber_runtime::sync::{Notified, Notify, Semaphore, Spin};
+use kv_protocol::command::change::{Change, Event, Scope};
+use kv_protocol::slots::Holding;
+
+use super::contents::{Item, Value};
+use crate::budget::{Budget, Charge, Part};
+
+/// Bytes of changes that are kept unless the node says otherwise.
+const DEFAULT_LIMIT: usize = 32 << 20;
+
+/// Values from here on are shared with the store, not copied.
+const LARGE_BYTES: usize = 1 << 10;
+
+/// The changes of several publications become one batch until it has so many bytes. They are copied
+/// while readers wait.
+const JOINED_BYTES: usize = 64 << 10;
+
+/// Most bytes that are reserved for a publication before it begins.
+const MAX_RESERVED: usize = 1 << 20;
+
+/// At least so many batches fit into the limit, unless single publications are larger.
+const MIN_BATCHES: usize = 16;
+
+/// Most bytes of changes between two publications.
+const MAX_FRESH_BYTES: usize = 1 << 30;
+
+/// What a batch takes beside its changes, about.
+const BATCH_BYTES: usize = 256;
+
+/// Most holdings that are kept. A watch that needs an older one is told that its changes are gone.
+const MAX_HOLDINGS: usize = 1024;
+
+/// Most large values that watches send at a time: each is a copy. Further ones wait.
+const MAX_LARGE_PARTS: usize = 8;
+
+/// One change. Its key stands in [`Batch::packed`] from `start` on, and its value behind the key.
+#[derive(Debug)]
+struct Record {
+    revision: u64,
+    deadline: u64,
+    start: u32,
+    key_bytes: u32,
+    /// Of a [`Kind::SetLarge`]: its place in [`Batch::large`].
+    value_bytes: u32,
+    kind: Kind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Set,
+    /// The value stands in [`Batch::large`].
+    SetLarge,
+    /// A collection. Its versions are not kept.
+    Changed,
+    Removed,
+    AllRemoved,
+}
+
+/// Changes in the order of their revisions.
+#[derive(Debug, Default)]
+struct Batch {
+    records: Vec<Record>,
+    packed: Vec<u8>,
+    large: Vec<Value>,
+    large_bytes: usize,
+}
+
+impl Batch {
+    /// Memory that it takes.
+    fn bytes(&self) -> usize {
+        let records = self.records.capacity() * size_of::<Record>();
+        records + self.packed.capacity() + self.large_bytes + BATCH_BYTES
+    }
+
+    /// Bytes of its changes.
+    fn filled_bytes(&self) -> usize {
+        size_of_val(&self.records[..]) + self.packed.len() + self.large_bytes
+    }
+
+    fn last_revision(&self) -> u64 {
+        self.records.last().map_or(0, |record| record.revision)
+    }
+
+    fn push(&mut self, revision: u64, kind: Kind, key: &[u8], deadline: u64, value: &[u8]) {
+        let (start, key_bytes, value_bytes) =
+            (self.packed.len() as u32, key.len() as u32, value.len() as u32);
+        self.packed.extend_from_slice(key);
+        self.packed.extend_from_slice(value);
+        self.records.push(Record { revision, deadline, start, key_bytes, value_bytes, kind });
+    }
+
+    fn push_large(&mut self, revision: u64, key: &[u8], deadline: u64, value: &Value) {
+        self.push(revision, Kind::SetLarge, key, deadline, &[]);
+        if let Some(record) = self.records.last_mut() {
+            record.value_bytes = self.large.len() as u32;
+        }
+        self.large_bytes += value.len() + size_of::<Bytes>();
+        self.large.push(value.clone());
+    }
+
+    /// Adds the changes of a later batch, which is empty then.
+    fn append(&mut self, later: &mut Batch) {
+        let (start, large) = (self.packed.len() as u32, self.large.len() as u32);
+        self.records.extend(later.records.drain(..).map(|record| Record {
+            start: record.start + start,
+            value_bytes: record.value_bytes + if record.kind == Kind::SetLarge { large } else { 0 },
+            ..record
+        }));
+        self.packed.append(&mut later.packed);
+        self.large.append(&mut later.large);
+        self.large_bytes += std::mem::take(&mut later.large_bytes);
+    }
+
+    /// An empty batch with room for as many changes, within limits.
+    fn as_large(&self) -> Batch {
+        let records = self.records.len().min(MAX_RESERVED / size_of::<Record>());
+        Batch {
+            records: Vec::with_capacity(records),
+            packed: Vec::with_capacity(self.packed.len().min(MAX_RESERVED)),
+            ..Batch::default()
+        }
+    }
+
+    /// Removes all changes, and keeps the memory for others.
+    fn clear(&mut self) {
+        self.records.clear();
+        self.packed.clear();
+        self.large.clear();
+        self.large_bytes = 0;
+    }
+
+    /// Copies changes of `scope` from `place` on, until they take about `bytes`. Gives where to go
+    /// on.
+    #[deny(clippy::wildcard_enum_match_arm)]
+    fn read(&self, place: Place, scope: &Scope, bytes: usize) -> (Vec<Change>, Place) {
+        let (mut found, mut gathered) = (Vec::new(), 0);
+        // Changes of the scope at the revision that is looked at.
+        let (mut revision, mut seen) = (0, 0);
+        let first = self.records.partition_point(|record| record.revision < place.revision);
+        for record in &self.records[first..] {
+            let start = record.start as usize;
+            let key = &self.packed[start..start + record.key_bytes as usize];
+            if record.kind != Kind::AllRemoved && !scope.has(key) {
+                continue;
+            }
+            if record.revision != revision {
+                (revision, seen) = (record.revision, 0);
+            }
+            if revision == place.revision && seen < place.seen {
+                seen += 1;
+                continue;
+            }
+            if gathered >= bytes {
+                return (found, Place { revision, seen });
+            }
+            seen += 1;
+            let event = self.event(record, Bytes::copy_from_slice(key));
+            gathered += 32
+                + match &event {
+                    Event::Set { key, value, .. } => key.len() + value.len(),
+                    Event::Changed { key } | Event::Removed { key } => key.len(),
+                    Event::AllRemoved => 0,
+                    _ => kv_protocol::unknown_variant(),
+                };
+            found.push(Change { revision, event });
+        }
+        (found, Place::at(self.last_revision() + 1))
+    }
+
+    fn event(&self, record: &Record, key: Bytes) -> Event {
+        let deadline = record.deadline;
+        match record.kind {
+            Kind::Set => {
+                let start = (record.start + record.key_bytes) as usize;
+                let value = Bytes::copy_from_slice(&self.packed[start..start + record.value_bytes as usize]);
+                Event::Set { key, value, deadline }
+            }
+            Kind::SetLarge => Event::Set {
+                key,
+                value: self.large[record.value_bytes as usize].string().unwrap_or_default(),
+                deadline,
+            },
+            Kind::Changed => Event::Changed { key },
+            Kind::Removed => Event::Removed { key },
+            Kind::AllRemoved => Event::AllRemoved,
+        }
+    }
+}
+
+/// Changes of entries that are not published yet.
+#[derive(Debug, Default)]
+pub(crate) struct Fresh {
+    batch: Batch,
+    /// Changes until this revision were too many to keep.
+    lost: u64,
+    holdings: Vec<Arc<Holding>>,
+}
+
+impl Fresh {
+    /// The shard has gained or lost slots.
+    pub(crate) fn note_holding(&mut self, holding: Holding) {
+        self.holdings.push(Arc::new(holding));
+    }
+
+    pub(crate) fn note_set(&mut self, revision: u64, key: &[u8], item: &Item) {
+        match &item.value {
+            Value::String(value) if value.len() < LARGE_BYTES => {
+                self.batch.push(revision, Kind::Set, key, item.deadline, value);
+            }
+            value if value.string_len().is_some() => {
+                self.batch.push_large(revision, key, item.deadline, value)
+            }
+            _ => self.batch.push(revision, Kind::Changed, key, 0, &[]),
+        }
+    }
+
+    pub(crate) fn note_removed(&mut self, revision: u64, key: &[u8]) {
+        self.batch.push(revision, Kind::Removed, key, 0, &[]);
+    }
+
+    pub(crate) fn note_all_removed(&mut self, revision: u64) {
+        self.batch.push(revision, Kind::AllRemoved, &[], 0, &[]);
+    }
+
+    /// Called before each entry, because many of them may be applied at once: forgets the changes
+    /// until `revision`, the entry before, if they take more than twice the limit.
+    pub(crate) fn bound(&mut self, revision: u64, limit: usize) {
+        if self.batch.filled_bytes() > limit.saturating_mul(2).min(MAX_FRESH_BYTES) {
+            (self.batch, self.lost) = (Batch::default(), revision);
+        }
+    }
+}
+
+/// Where a watch goes on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Place {
+    /// Its next revision.
+    pub revision: u64,
+    /// How many changes of that revision it has seen.
+    pub seen: usize,
+}
+
+impl Place {
+    pub fn at(revision: u64) -> Place {
+        Place { revision, seen: 0 }
+    }
+}
+
+/// The changes that a watch needs are gone. Those from `oldest` on are there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Compacted {
+    pub oldest: u64,
+}
+
+/// The changes that this node has published.
+#[derive(Debug)]
+pub struct Changes {
+    limit: AtomicUsize,
+    kept: Spin<Kept>,
+    budget: Arc<Budget>,
+    charge: Spin<Charge>,
+    watches: AtomicUsize,
+    /// From the writer to the fiber that calls [`Changes::relay`].
+    news: Notify,
+    /// From there to the watches.
+    told: Notify,
+    /// A watch holds a permit while it sends a large value.
+    pub large_parts: Semaphore,
+}
+
+/// Counts a watch until it is dropped.
+#[derive(Debug)]
+pub struct Watching<'a>(&'a Changes);
+
+impl Drop for Watching<'_> {
+    fn drop(&mut self) {
+        self.0.watches.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+/// # Invariants
+/// All changes of the revisions from `oldest` up to `next` are in `batches`, in order. `next` is
+/// not among them.
+#[derive(Debug)]
+struct Kept {
+    batches: VecDeque<Arc<Batch>>,
+    bytes: usize,
+    oldest: u64,
+    next: u64,
+    /// In the order of the log, and never none. What has led to the first one is not known.
+    holdings: VecDeque<Arc<Holding>>,
+    /// Memory of a batch that is gone.
+    spare: Batch,
+}
+
+impl Kept {
+    /// No changes up to the entry of `holding`.
+    fn after(holding: Holding) -> Kept {
+        let (next, holdings) = (holding.index + 1, [Arc::new(holding)].into());
+        Kept { batches: VecDeque::new(), bytes: 0, oldest: next, next, holdings, spare: Batch::default() }
+    }
+
+    /// Adds the changes of a publication: to the last batch, if that has at most `joined` bytes
+    /// then and no reader looks at it. `batch` is empty afterwards.
+    fn add(&mut self, batch: &mut Batch, joined: usize) {
+        let bytes = batch.filled_bytes();
+        let last = self.batches.back_mut().filter(|last| last.filled_bytes() + bytes <= joined);
+        let has_room = last.is_some();
+        if let Some(last) = last.and_then(Arc::get_mut) {
+            self.bytes -= last.bytes();
+            last.append(batch);
+            self.bytes += last.bytes();
+            return;
+        }
+        let new = if bytes > joined {
+            // The next publication is likely to be as large, and need not grow step by step.
+            let next = batch.as_large();
+            std::mem::replace(batch, next)
+        } else {
+            // The memory is for a batch that others will join.
+            let mut new = if has_room { Batch::default() } else { std::mem::take(&mut self.spare) };
+            new.append(batch);
+            new
+        };
+        self.bytes += new.bytes();
+        self.batches.push_back(Arc::new(new));
+    }
+}
+
+impl Changes {
+    pub(super) fn new(budget: &Arc<Budget>) -> Changes {
+        Changes {
+            budget: Arc::clone(budget),
+            charge: Spin::new(budget.charge(Part::History)),
+            limit: AtomicUsize::new(DEFAULT_LIMIT),
+            kept: Spin::new(Kept::after(Holding::of(0, None))),
+            watches: AtomicUsize::new(0),
+            news: Notify::new(),
+            told: Notify::new(),
+            large_parts: Semaphore::new(MAX_LARGE_PARTS),
+        }
+    }
+
+    /// Keeps about so many bytes from now on, and the newest batch in any case.
+    pub fn set_limit(&self, bytes: usize) {
+        self.limit.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn limit(&self) -> usize {
+        self.limit.load(Ordering::Relaxed).min(self.budget.share())
+    }
+
+    /// Another state takes the place of the present one. What has led to it is not known.
+    pub(crate) fn restart(&self, applied: Holding) {
+        let fresh = Kept::after(applied);
+        let old = self.kept.lock(|kept| std::mem::replace(kept, fresh));
+        drop(old);
+        self.charge.lock(|charge| charge.set(0));
+        self.tell();
+    }
+
+    /// Everything until entry `index` is applied, and `fresh` has the changes since the last call.
+    pub(crate) fn publish(&self, index: u64, fresh: &mut Fresh) {
+        let lost = std::mem::take(&mut fresh.lost);
+        let has_news = !fresh.batch.records.is_empty() || lost > 0 || !fresh.holdings.is_empty();
+        let limit = self.limit();
+        let joined = JOINED_BYTES.min(limit / MIN_BATCHES);
+        // Freed behind the lock.
+        let mut gone = Vec::new();
+        self.kept.lock(|kept| {
+            kept.next = kept.next.max(index + 1);
+            kept.holdings.extend(fresh.holdings.drain(..));
+            kept.holdings.drain(..kept.holdings.len().saturating_sub(MAX_HOLDINGS));
+            if lost > 0 {
+                gone.extend(kept.batches.drain(..));
+                (kept.bytes, kept.oldest) = (0, lost + 1);
+            }
+            if !fresh.batch.records.is_empty() {
+                kept.add(&mut fresh.batch, joined);
+            }
+            while kept.bytes > limit && kept.batches.len() > 1 {
+                let oldest = kept.batches.pop_front().expect("there are two");
+                kept.bytes -= oldest.bytes();
+                kept.oldest = oldest.last_revision() + 1;
+                gone.push(oldest);
+            }
+            self.charge.lock(|charge| charge.set(kept.bytes));
+        });
+        // Memory that is used again need not come from the system.
+        let spare = gone.pop().and_then(Arc::into_inner).filter(|batch| batch.bytes() <= 3 * joined);
+        if let Some(mut spare) = spare {
+            spare.clear();
+            let old = self.kept.lock(|kept| std::mem::replace(&mut kept.spare, spare));
+            drop(old);
+        }
+        drop(gone);
+        // A watch that begins now looks after it is counted.
+        if has_news && self.watches.load(Ordering::SeqCst) > 0 {
+            self.tell();
+        }
+    }
+
+    /// Has the watches look for changes, and ends the wait in [`Changes::relay`].
+    pub fn tell(&self) {
+        self.news.notify_one();
+    }
+
+    /// Waits for changes and wakes all watches; gives how many there are. A fiber of its own does
+    /// so again and again: the writer wakes only this one, however many watches there are.
+    pub fn relay(&self) -> usize {
+        self.news.wait();
+        self.wake_all();
+        self.watches.load(Ordering::SeqCst)
+    }
+
+    /// Wakes all watches.
+    pub fn wake_all(&self) {
+        self.told.notify_all();
+    }
+
+    /// Begins a watch. `None` if there are `most` already.
+    pub fn begin_watch(&self, most: usize) -> Option<Watching<'_>> {
+        let watching = Watching(self);
+        // Dropped if it is one too many.
+        (self.watches.fetch_add(1, Ordering::SeqCst) < most).then_some(watching)
+    }
+
+    /// A wait for changes: it sees those that are published from now on.
+    pub fn told(&self) -> Notified<'_> {
+        self.told.notified()
+    }
+
+    /// The holding after the one with the index `known`. Without that, the last one before `place`.
+    ///
+    /// # Errors
+    /// If holdings from `place` on are gone.
+    pub fn next_holding(&self, known: Option<u64>, place: Place) -> Result<Option<Arc<Holding>>, Compacted> {
+        self.kept.lock(|Kept { holdings, oldest, .. }| {
+            let Some(before) = holdings.partition_point(|it| it.index < place.revision).checked_sub(1) else {
+                return Err(Compacted { oldest: (*oldest).max(holdings[0].index + 1) });
+            };
+            let next = known.map_or(before, |known| holdings.partition_point(|it| it.index <= known));
+            Ok(holdings.get(next).cloned())
+        })
+    }
+
+    /// The entry with which the shard has gained slots first after the move with this number.
+    pub fn first_gain_after(&self, number: u64) -> Option<u64> {
+        self.kept.lock(|kept| kept.holdings.iter().find(|it| it.gained > number).map(|it| it.index))
+    }
+
+    /// Some changes of `scope` from `place` on, and where to go on. If there is nothing new, that
+    /// is `place` itself.
+    ///
+    /// # Errors
+    /// If changes from there on are gone.
+    pub fn after(
+        &self,
+        place: Place,
+        scope: &Scope,
+        bytes: usize,
+    ) -> Result<(Vec<Change>, Place), Compacted> {
+        let (batch, next) = self.kept.lock(|kept| {
+            if place.revision < kept.oldest {
+                return Err(Compacted { oldest: kept.oldest });
+            }
+            let first = kept.batches.partition_point(|batch| batch.last_revision() < place.revision);
+            Ok((kept.batches.get(first).cloned(), kept.next))
+        })?;
+        match batch {
+            Some(batch) => Ok(batch.read(place, scope, bytes)),
+            None if next > place.revision => Ok((Vec::new(), Place::at(next))),
+            None => Ok((Vec::new(), place)),
+        }
+    }
+}

@@ -1,0 +1,521 @@
+//! The keys of one database: what they hold now, and what they held as long as a reader may ask for
+//! it.
+//!
+//! ```text
+//!   newest (by hash)      "a": 9 "x"      "b": 7 removed      "c": 5 "u"
+//!   recent, past          "a": 4 "w"      "b": 2 "v"
+//!   a read at revision 6: "a" holds "w"   "b" holds "v"       "c" holds "u"
+//! ```
+//!
+//! The writer copies a version to the recent ones before it replaces it, so a reader that finds a
+//! version which is too new always finds the one before. With the next publication most recent
+//! versions are useless. The others move to the past.
+
+use std::fmt;
+use std::ops::{Bound, Range};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use fiber_runtime::sync::Spin;
+use kv_protocol::command::KeyPage;
+use kv_protocol::command::position::{POSITION_BITS, hash};
+use kv_protocol::command::read::KeyPageBuilder;
+
+use super::contents::{Datum, Item};
+use super::deadlines::{self, Due};
+use super::footprint::Footprint;
+use super::keyset::{KeySet, Sorter};
+use super::page::{Held, HeldValue, Version};
+use super::past::Past;
+use super::pins::Horizon;
+use super::recent::{Moved, Recent};
+use super::table::{PREFETCH_KEYS, Table};
+
+/// Other fibers of the worker get their turn after so many keys. Many of those that a removal of
+/// all keys has left in memory may lie between two others.
+const TURN_KEYS: usize = 4096;
+
+/// More keys are not prefetched at once: the first ones would leave the cache before their use.
+const MAX_PREFETCHED_KEYS: usize = 512;
+
+/// The last walk of a pin reports its progress after so many keys.
+const PASS_KEYS: usize = 128;
+
+/// The revision of a record whose value is [withdrawn](Database::withdraw).
+const WITHDRAWN: u64 = u64::MAX;
+
+/// The keys of one database.
+///
+/// # Invariants
+/// - `newest` and `keys` have the same keys: all that exist at a revision which can be read, and
+///   maybe others.
+/// - The version of a key in `newest` is newer than those in `recent`, and these are newer than
+///   those in `past`.
+pub struct Database {
+    newest: Table,
+    /// Versions that were replaced since the last publication.
+    recent: Recent,
+    /// Versions that were replaced before.
+    past: Past,
+    /// All keys in ascending order.
+    keys: KeySet,
+    /// The entries that [`Deadlines`](deadlines::Deadlines) has for the keys with a TTL.
+    volatile: Spin<Arc<KeySet>>,
+    /// The newest revision that has removed all keys at once. Versions before it are removed later,
+    /// see [`Database::sweep`].
+    emptied: AtomicU64,
+    /// All such revisions that a reader may need, in ascending order.
+    emptied_before: Spin<Vec<u64>>,
+    /// A pin of this revision needs no key any more whose hash is below the second number.
+    passed: Spin<(u64, u64)>,
+}
+
+/// What an insertion has replaced.
+pub(crate) struct Replaced {
+    /// The share of the value, if the key existed.
+    pub(crate) share: Option<Share>,
+    /// Whether [`Database::settle`] is to be called before the next change.
+    pub(crate) must_settle: bool,
+}
+
+/// What a key adds to the counts and the hash of its database.
+pub(crate) struct Share {
+    pub(crate) bytes: u64,
+    /// See [`Footprint::bytes`].
+    pub(crate) memory_bytes: u64,
+    pub(crate) deadline: u64,
+    pub(crate) due: Due,
+    pub(crate) hash: u64,
+}
+
+/// A replaced value that a reader may still need.
+#[derive(Clone, Debug)]
+pub(crate) struct Retained {
+    pub(crate) key: Arc<[u8]>,
+    pub(crate) revision: u64,
+    pub(crate) replaced_at: u64,
+}
+
+/// What one step through an emptied database has done.
+#[derive(Default)]
+pub(crate) struct Swept {
+    /// The hash to go on from; `None` at the end.
+    pub(crate) next: Option<u64>,
+    pub(crate) freed_bytes: u64,
+}
+
+/// The keys that [`Database::load`] has added, until [`Database::end_load`].
+#[derive(Default)]
+pub(crate) struct Load(Sorter);
+
+/// The next keys of a walk, which are prefetched together.
+#[derive(Default)]
+struct Gathered {
+    bytes: Vec<u8>,
+    /// Where each key is in `bytes`.
+    keys: Vec<Range<usize>>,
+    hashes: Vec<u64>,
+}
+
+impl Gathered {
+    fn push(&mut self, key: &[u8]) {
+        self.keys.push(self.bytes.len()..self.bytes.len() + key.len());
+        self.bytes.extend_from_slice(key);
+        self.hashes.push(hash(key));
+    }
+
+    /// Removes all keys. Calls `visit` for each with its hash, until it returns false.
+    fn drain(&mut self, mut visit: impl FnMut(u64, &[u8]) -> bool) -> bool {
+        let mut all = self.hashes.drain(..).zip(self.keys.drain(..));
+        let goes_on = all.all(|(hash, key)| visit(hash, &self.bytes[key]));
+        self.bytes.clear();
+        goes_on
+    }
+}
+
+impl Database {
+    pub(crate) fn new() -> Database {
+        Database {
+            newest: Table::new(),
+            recent: Recent::new(),
+            past: Past::new(),
+            keys: KeySet::new(),
+            volatile: Spin::new(Arc::new(KeySet::new())),
+            emptied: AtomicU64::new(0),
+            emptied_before: Spin::new(Vec::new()),
+            passed: Spin::default(),
+        }
+    }
+
+    /// Versions in memory.
+    pub(crate) fn versions(&self) -> usize {
+        self.newest.len() + self.recent.len() + self.past.len()
+    }
+
+    /// The share that `live` keys have in the index of names. It also has removed ones for a while.
+    pub(crate) fn index_bytes(&self, live: u64) -> u64 {
+        let all = (self.newest.len() as u64).max(live).max(1);
+        (u128::from(self.keys.memory_bytes()) * u128::from(live) / u128::from(all)) as u64
+    }
+
+    /// The memory of the replaced versions that readers still need.
+    pub(crate) fn past_bytes(&self) -> u64 {
+        self.past.memory_bytes() as u64
+    }
+
+    pub(super) fn set_volatile(&self, entries: Arc<KeySet>) {
+        self.volatile.lock(|volatile| *volatile = entries);
+    }
+
+    /// Returns a random one of all keys, or of those with a TTL. It may have changed or be gone.
+    /// The caller has a pin, so that the index is not [discarded](deadlines::Deadlines::discard).
+    pub fn sample(&self, needs_ttl: bool) -> Option<Bytes> {
+        if !needs_ttl {
+            return self.keys.sample().map(Bytes::from);
+        }
+        let entry = self.volatile.lock(|entries| Arc::clone(entries)).sample()?;
+        Some(Bytes::copy_from_slice(deadlines::parts(&entry).1))
+    }
+
+    /// Calls `visit` for each key that [`Database::sample`] may return, until it returns false.
+    pub fn visit_names(&self, needs_ttl: bool, mut visit: impl FnMut(&[u8]) -> bool) {
+        if !needs_ttl {
+            return self.keys.visit(Bound::Unbounded, visit);
+        }
+        let entries = self.volatile.lock(|entries| Arc::clone(entries));
+        entries.visit(Bound::Unbounded, |entry| visit(deadlines::parts(entry).1));
+    }
+
+    /// The last revision until `at` that has removed all keys: older versions are gone then.
+    fn emptied(&self, at: u64) -> u64 {
+        match self.emptied.load(Ordering::Acquire) {
+            newest if newest <= at => newest,
+            _ => {
+                self.emptied_before.lock(|all| all.iter().rev().find(|one| **one <= at).copied().unwrap_or(0))
+            }
+        }
+    }
+
+    /// Calls `read` with the value of a key at a revision, if it has one, and with the revision
+    /// that has set it.
+    fn read<T>(
+        &self,
+        hash: u64,
+        key: &[u8],
+        at: u64,
+        read: impl FnOnce(u64, HeldValue<'_>) -> T,
+    ) -> Option<T> {
+        // Without a record the key has no past either that could still be read.
+        self.newest.read(hash, key, |newest| self.resolve(key, newest, at, read))?
+    }
+
+    /// The same for a key whose record is at hand.
+    fn resolve<T>(
+        &self,
+        key: &[u8],
+        newest: Held<'_>,
+        at: u64,
+        read: impl FnOnce(u64, HeldValue<'_>) -> T,
+    ) -> Option<T> {
+        let older;
+        let (revision, string) = if newest.revision <= at {
+            (newest.revision, newest.string?)
+        } else {
+            let hash = hash(key);
+            older = self.recent.newest(hash, key, at).or_else(|| self.past.newest(hash, key, at))?;
+            (older.0, HeldValue::of(older.1.as_ref()?))
+        };
+        (revision >= self.emptied(at)).then(|| read(revision, string))
+    }
+
+    /// The first deadline of a key and its fields now.
+    pub(crate) fn due(&self, key: &[u8]) -> Due {
+        let due = |_, held: HeldValue<'_>| Due { time: held.due(), has_ttl: held.deadline != 0 };
+        self.read(hash(key), key, u64::MAX, due).unwrap_or_default()
+    }
+
+    /// The sizes of what a key holds at a revision, without a copy of it.
+    pub(crate) fn footprint(&self, key: &[u8], at: u64) -> Option<Footprint> {
+        self.read(hash(key), key, at, |_, held| held.footprint())
+    }
+
+    /// What a key holds at a revision, with the revision that has set it.
+    pub(crate) fn get(&self, key: &[u8], at: u64) -> Option<(u64, Datum)> {
+        self.read(hash(key), key, at, |revision, string| (revision, string.datum()))
+    }
+
+    /// Loads the records of keys into the cache, which are about to be read or changed.
+    pub(crate) fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a Bytes>) {
+        if self.newest.exceeds_cache() {
+            let hashes: Vec<u64> = keys.take(MAX_PREFETCHED_KEYS).map(|key| hash(key)).collect();
+            hashes.chunks(PREFETCH_KEYS).for_each(|some| self.newest.prefetch(some));
+        }
+    }
+
+    /// Calls `visit` for the keys of a revision in ascending order, until it returns false.
+    pub(crate) fn visit(
+        &self,
+        from: Bound<&Bytes>,
+        at: u64,
+        mut visit: impl FnMut(&[u8], u64, HeldValue<'_>) -> bool,
+    ) {
+        let mut visit_all = |gathered: &mut Gathered| {
+            self.newest.prefetch(&gathered.hashes);
+            gathered.drain(|hash, key| {
+                self.read(hash, key, at, |revision, string| visit(key, revision, string)).unwrap_or(true)
+            })
+        };
+        let (mut gathered, mut visited) = (Gathered::default(), 0_usize);
+        self.keys.visit(from.map(|key| &key[..]), |key| {
+            visited += 1;
+            if visited.is_multiple_of(TURN_KEYS) {
+                fiber_runtime::yield_now();
+            }
+            gathered.push(key);
+            // The first groups are small, because many walks end early.
+            let is_due = visited.is_multiple_of(PREFETCH_KEYS) || visited.is_power_of_two();
+            !is_due || visit_all(&mut gathered)
+        });
+        visit_all(&mut gathered);
+    }
+
+    /// The same for all keys in the order of their hashes, which needs no lookups.
+    ///
+    /// With `others` it is the last use of its pin: a version that only this pin needs is freed
+    /// once it is visited. `others` gives what the other readers need. [`Database::end_pass`] must
+    /// follow before the pin is dropped.
+    pub(crate) fn visit_stored(
+        &self,
+        at: u64,
+        others: Option<&dyn Fn() -> Horizon>,
+        mut visit: impl FnMut(&[u8], u64, HeldValue<'_>) -> bool,
+    ) {
+        let (mut visited, mut needed) = (0_usize, None);
+        self.newest.visit(0, |place, key, newest| {
+            if let Some(others) = others.filter(|_| visited.is_multiple_of(PASS_KEYS)) {
+                self.passed.lock(|passed| *passed = (at, place));
+                needed = Some(others());
+            }
+            visited += 1;
+            if visited.is_multiple_of(TURN_KEYS) {
+                fiber_runtime::yield_now();
+            }
+            let Some((revision, goes_on)) =
+                self.resolve(key, newest, at, |revision, held| (revision, visit(key, revision, held)))
+            else {
+                return true;
+            };
+            if newest.revision > at && needed.as_ref().is_some_and(|it| !it.sees(revision, newest.revision)) {
+                self.remove(key, revision);
+            }
+            goes_on
+        });
+    }
+
+    /// Calls `visit` for the newest versions of about `limit` keys, from a hash on. Returns the
+    /// hash to go on from; `None` at the end.
+    pub(crate) fn visit_from(
+        &self,
+        from: u64,
+        limit: usize,
+        mut visit: impl FnMut(&[u8], u64, HeldValue<'_>),
+    ) -> Option<u64> {
+        let mut visited = 0;
+        let mut last = from;
+        let mut next = None;
+        self.newest.visit(from, |hash, key, newest| {
+            if visited >= limit && hash > last {
+                next = Some(hash);
+                return false;
+            }
+            visited += 1;
+            last = hash;
+            self.resolve(key, newest, u64::MAX, |revision, held| visit(key, revision, held));
+            true
+        });
+        next
+    }
+
+    pub(crate) fn end_pass(&self) {
+        self.passed.lock(|passed| *passed = (0, 0));
+    }
+
+    /// Drops the newest version of a key, which no reader can see. [`Database::put`] must follow
+    /// before the next publication.
+    pub(crate) fn withdraw(&self, key: &[u8]) {
+        self.newest.put(hash(key), key, (WITHDRAWN, None), |_| ());
+    }
+
+    /// Sets what a key holds since a revision, or marks it as removed. `share` computes the share
+    /// of the value that this replaces.
+    pub(crate) fn put(
+        &self,
+        key: &[u8],
+        version: Version,
+        share: impl FnOnce(u64, HeldValue<'_>) -> Share,
+    ) -> Replaced {
+        let (hash, revision) = (hash(key), version.0);
+        let found = self.newest.put(hash, key, version, |held| {
+            let below = held.revision;
+            if below == WITHDRAWN {
+                return Replaced { share: None, must_settle: false };
+            }
+            assert!(below < revision, "entry {revision} finds its key at revision {below}");
+            let must_settle = !self.recent.push(hash, key, held, revision);
+            let existing = held.string.filter(|_| below >= self.emptied(revision));
+            Replaced { share: existing.map(|string| share(below, string)), must_settle }
+        });
+        found.unwrap_or_else(|| {
+            // No reader can see this version before it is published.
+            self.keys.insert(key);
+            Replaced { share: None, must_settle: false }
+        })
+    }
+
+    /// Removes the recent versions. Those that a reader may need move to the past. `moved` is
+    /// called for each value among them.
+    pub(crate) fn settle(&self, horizon: &Horizon, mut moved: impl FnMut(Retained)) {
+        if self.recent.len() == 0 {
+            return;
+        }
+        let (pinned, passed) = self.passed.lock(|passed| *passed);
+        let others = (passed > 0).then(|| horizon.clone().without(pinned));
+        for place in self.recent.needed(|hash| others.as_ref().filter(|_| hash < passed).unwrap_or(horizon)) {
+            let Moved { hash, key, version, replaced_at } = self.recent.copy(place);
+            let (revision, is_value) = (version.0, version.1.is_some());
+            let bytes = version.1.as_ref().map_or(0, |old| self.unshared_bytes(&key, &old.item));
+            self.past.insert(hash, Arc::clone(&key), version, bytes);
+            if is_value {
+                moved(Retained { key, revision, replaced_at });
+            }
+        }
+        self.recent.clear();
+    }
+
+    /// The memory that a replaced value certainly does not share with the present one.
+    fn unshared_bytes(&self, key: &[u8], old: &Item) -> usize {
+        let Some(tree_bytes) = old.value.tree_bytes() else { return old.value.len() };
+        tree_bytes.saturating_sub(self.footprint(key, u64::MAX).and_then(|new| new.tree_bytes).unwrap_or(0))
+    }
+
+    /// Adds a key of a snapshot to a database that has no other keys. False if it comes twice. Keys
+    /// in the order of their hashes fill one page after the other.
+    pub(crate) fn load(&self, load: &mut Load, key: &[u8], revision: u64, datum: Datum) -> bool {
+        load.0.push(key);
+        self.newest.put(hash(key), key, (revision, Some(datum)), |_| ()).is_none()
+    }
+
+    pub(crate) fn end_load(&self, Load(keys): Load) {
+        self.keys.fill(keys.finish());
+    }
+
+    /// Removes a version that was replaced and that no reader can see any more.
+    pub(crate) fn remove(&self, key: &[u8], revision: u64) {
+        self.past.remove(hash(key), key, revision);
+    }
+
+    /// Removes the mark of a removed key. No reader can see a version before it.
+    pub(crate) fn remove_tombstone(&self, key: &[u8], revision: u64) {
+        let hash = hash(key);
+        if self.newest.remove(hash, key, revision) {
+            self.keys.remove(key);
+        } else {
+            self.past.remove(hash, key, revision);
+        }
+    }
+
+    /// Removes all keys at a revision, in constant time. Readers of earlier revisions still see
+    /// them. `horizon` is the oldest revision that can be read.
+    pub(crate) fn empty(&self, revision: u64, horizon: u64) {
+        self.emptied_before.lock(|all| {
+            let needed = all.iter().rposition(|one| *one <= horizon).unwrap_or(0);
+            all.drain(..needed);
+            all.push(revision);
+        });
+        self.emptied.store(revision, Ordering::Release);
+    }
+
+    /// Removes keys that were set before `before`, the revision that has emptied the database: no
+    /// reader can see them any more. Looks at `limit` keys from a hash on.
+    pub(crate) fn sweep(&self, from: u64, before: u64, limit: usize) -> Swept {
+        let (old, swept) = self.select(from, limit, |held| held.revision < before);
+        for (key, revision) in old {
+            self.newest.remove(hash(&key), &key, revision);
+            self.keys.remove(&key);
+        }
+        swept
+    }
+
+    /// The same while a pin is older than the last flush: frees the flushed values that no reader
+    /// sees. Their records stay, because they lead to older versions.
+    pub(crate) fn sweep_values(&self, from: u64, horizon: &Horizon, limit: usize) -> Swept {
+        let emptied = self.emptied(u64::MAX);
+        let (old, swept) = self.select(from, limit, |Held { revision, string }| {
+            revision < emptied && !horizon.sees(revision, emptied) && string.is_some_and(|it| it.bytes() > 0)
+        });
+        for (key, revision) in old {
+            let empty = Datum { item: Item::lasting(Bytes::new()), hash: None };
+            self.newest.put(hash(&key), &key, (revision, Some(empty)), |_| ());
+        }
+        swept
+    }
+
+    /// Returns the keys and revisions that `is_dead` chooses among `limit` records from a hash on.
+    fn select(
+        &self,
+        from: u64,
+        limit: usize,
+        is_dead: impl Fn(Held<'_>) -> bool,
+    ) -> (Vec<(Bytes, u64)>, Swept) {
+        let mut left = limit;
+        let mut dead = Vec::new();
+        let mut swept = Swept::default();
+        self.newest.visit(from, |hash, key, held| {
+            if left == 0 {
+                swept.next = Some(hash);
+                return false;
+            }
+            left -= 1;
+            if is_dead(held) {
+                swept.freed_bytes += held.string.map_or(0, |value| value.footprint().bytes(0, key));
+                dead.push((Bytes::copy_from_slice(key), held.revision));
+            }
+            true
+        });
+        (dead, swept)
+    }
+
+    /// A page of about `limit` keys in the order of their positions, from `position` on. `exists`
+    /// says which of them to take. The others count, too, so that the cost of a page has a bound,
+    /// unless the page `is_exact`: which of them are still there differs between the nodes.
+    pub(crate) fn scan(
+        &self,
+        position: u64,
+        limit: u32,
+        is_exact: bool,
+        exists: impl Fn(&Bytes) -> bool,
+    ) -> KeyPage {
+        const UNUSED_BITS: u32 = 64 - POSITION_BITS;
+        let mut page = KeyPageBuilder::new(limit);
+        let mut visited = 0_usize;
+        self.newest.visit(position << UNUSED_BITS, |hash, key, _| {
+            visited += 1;
+            if visited.is_multiple_of(TURN_KEYS) {
+                fiber_runtime::yield_now();
+            }
+            let key = Some(Bytes::copy_from_slice(key)).filter(&exists);
+            if is_exact && key.is_none() {
+                return true;
+            }
+            page.push(hash >> UNUSED_BITS, || key)
+        });
+        page.finish()
+    }
+}
+
+impl fmt::Debug for Database {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Database").field("versions", &self.versions()).finish_non_exhaustive()
+    }
+}

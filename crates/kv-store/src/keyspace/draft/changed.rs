@@ -1,0 +1,94 @@
+//! The keys that one entry changes. Most entries change one, and that needs no allocation.
+
+use bytes::Bytes;
+use smallvec::SmallVec;
+
+use crate::hash::HashMap;
+use crate::keyspace::contents::Item;
+
+/// More keys than this are not searched one by one.
+const SEARCHED: usize = 16;
+
+/// A database, a key, and what it holds now; `None` if it is removed.
+pub(crate) type Change = (u8, Bytes, Option<Item>);
+
+/// # Invariants
+/// Each key is in `list` once. `places` has all of them, or is `None`.
+#[derive(Clone, Default)]
+pub struct Changed {
+    list: SmallVec<[Change; 1]>,
+    places: Option<HashMap<(u8, Bytes), usize>>,
+}
+
+impl Changed {
+    pub fn len(&self) -> usize {
+        self.list.len()
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.list.clear();
+        self.places = None;
+    }
+
+    fn place(&self, database: u8, key: &Bytes) -> Option<usize> {
+        match &self.places {
+            Some(places) => places.get(&(database, key.clone())).copied(),
+            // Keys of one command mostly have one prefix.
+            None => self
+                .list
+                .iter()
+                .position(|(own, other, _)| other.last() == key.last() && *own == database && other == key),
+        }
+    }
+
+    pub(super) fn get(&self, database: u8, key: &Bytes) -> Option<&Option<Item>> {
+        self.place(database, key).map(|place| &self.list[place].2)
+    }
+
+    pub(super) fn get_mut(&mut self, database: u8, key: &Bytes) -> Option<&mut Option<Item>> {
+        self.place(database, key).map(|place| &mut self.list[place].2)
+    }
+
+    pub(super) fn insert(&mut self, database: u8, key: Bytes, item: Option<Item>) {
+        if let Some(place) = self.place(database, &key) {
+            self.list[place].2 = item;
+            return;
+        }
+        self.list.push((database, key, item));
+        if self.list.len() > SEARCHED {
+            let places = self.places.get_or_insert_default();
+            let missing = self.list.iter().enumerate().skip(places.len());
+            places.extend(missing.map(|(place, (database, key, _))| ((*database, key.clone()), place)));
+        }
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Change> {
+        self.list.iter()
+    }
+
+    /// Those of a database, in no order.
+    pub(super) fn of(&self, database: u8) -> impl Iterator<Item = (&Bytes, Option<&Item>)> {
+        self.list.iter().filter(move |change| change.0 == database).map(|(_, key, item)| (key, item.as_ref()))
+    }
+
+    /// Turns the changes of a database into removals, or with `forgets` into no changes.
+    pub(super) fn empty(&mut self, database: u8, forgets: bool) {
+        self.list.iter_mut().filter(|change| change.0 == database).for_each(|change| change.2 = None);
+        if forgets {
+            let others = std::mem::take(self).list.into_iter().filter(|change| change.0 != database);
+            others.for_each(|(database, key, item)| self.insert(database, key, item));
+        }
+    }
+
+    /// Takes all changes, in no order.
+    pub(crate) fn drain(&mut self) -> impl Iterator<Item = Change> {
+        self.places = None;
+        self.list.drain(..)
+    }
+
+    /// The same by databases and keys: watches report them in this order.
+    pub(crate) fn drain_sorted(&mut self) -> impl Iterator<Item = Change> {
+        self.list.sort_unstable_by(|one, other| (one.0, &one.1).cmp(&(other.0, &other.1)));
+        self.drain()
+    }
+}

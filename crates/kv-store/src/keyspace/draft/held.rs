@@ -1,0 +1,61 @@
+//! The memory that a command holds while it runs: its reply, and copies. It counts against the
+//! node's [budget](crate::budget), and a command that does not fit is stopped.
+
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+
+use kv_protocol::command::stop::Stop;
+
+use super::{Draft, MAX_REPLY_BYTES};
+use crate::budget::{Budget, Part, SMALL_BYTES, Scratch};
+
+#[derive(Default)]
+pub(super) struct Held<'a> {
+    /// `None` in the state machine, which refuses nothing.
+    budget: Option<&'a Arc<Budget>>,
+    bytes: Cell<usize>,
+    scratch: RefCell<Scratch>,
+}
+
+impl<'a> Draft<'a> {
+    pub fn with_budget(mut self, budget: &'a Arc<Budget>) -> Draft<'a> {
+        self.held.budget = Some(budget);
+        self
+    }
+
+    pub fn budget(&self) -> Option<&'a Arc<Budget>> {
+        self.held.budget
+    }
+
+    /// Counts memory until the command ends. Returns whether the command may go on.
+    #[inline]
+    pub(crate) fn hold(&self, bytes: usize) -> bool {
+        self.set_held(self.held().saturating_add(bytes));
+        self.is_old() || self.stopped().is_none()
+    }
+
+    /// What the command holds, with the earlier replies of its transaction.
+    #[inline]
+    pub fn held(&self) -> usize {
+        self.held.bytes.get()
+    }
+
+    /// Counts `bytes` in place of all that was held.
+    #[inline]
+    pub fn set_held(&self, bytes: usize) {
+        let before = self.held.bytes.replace(bytes);
+        if (before | bytes) >= SMALL_BYTES {
+            self.charge_held(bytes);
+        }
+    }
+
+    fn charge_held(&self, bytes: usize) {
+        let Some(budget) = self.held.budget else { return };
+        // A reply is held twice: as it is, and encoded.
+        if bytes / 2 > self.bounds.reply_bytes.max(MAX_REPLY_BYTES) {
+            self.stop(Stop::Replies);
+        } else if !self.held.scratch.borrow_mut().set(budget, Part::Replies, bytes) {
+            self.stop(Stop::Budget);
+        }
+    }
+}

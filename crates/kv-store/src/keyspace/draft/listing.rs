@@ -1,0 +1,186 @@
+//! Questions about all keys of a database: those of the store, and those that are not stored yet.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use bytes::Bytes;
+use kv_protocol::command::KeyPage;
+use kv_protocol::command::Reply;
+use kv_protocol::command::position::position;
+use kv_protocol::command::program::{DATABASES, Rules};
+use kv_protocol::command::read::{KeyPageBuilder, MAX_SCAN_KEYS};
+
+use super::{CHANGE_WORK, Draft, KEY_WORK, MAX_REPLY_BYTES};
+use crate::keyspace::contents::Item;
+use crate::keyspace::pending::Pending;
+use crate::keyspace::reserved::{RESERVED, RESERVED_DATABASE, is_hidden};
+
+/// Changed keys by their databases and positions. Without it, a script that scans and writes in
+/// turns would look at all its changes for each page.
+#[derive(Default)]
+pub(super) struct ByPosition(BTreeSet<(u8, u64, Bytes)>);
+
+impl ByPosition {
+    pub(super) fn insert(&mut self, database: u8, key: &Bytes) {
+        self.0.insert((database, position(key), key.clone()));
+    }
+}
+
+impl Draft<'_> {
+    /// The keys of a database that differ from the store, with what they hold, in no order.
+    pub fn unstored(&self, database: u8) -> impl Iterator<Item = (&Bytes, Option<&Item>)> {
+        let pending = self.pending().filter(|_| !self.changes.has_emptied(database));
+        let pending = pending.into_iter().flat_map(move |pending| pending.changes(database));
+        self.changes
+            .keys
+            .of(database)
+            .chain(pending.filter(move |(key, _)| self.changed(database, key).is_none()))
+    }
+
+    /// How many there are in all databases, at most.
+    fn unstored_count(&self) -> usize {
+        self.changes.keys.len() + self.pending().map_or(0, Pending::len)
+    }
+
+    /// The [`RESERVED`] keys of a database.
+    pub(super) fn reserved(&self, database: u8) -> Vec<(Bytes, Item)> {
+        if database != RESERVED_DATABASE {
+            return Vec::new();
+        }
+        let mut found = BTreeMap::new();
+        if !self.is_emptied(database) {
+            let keys = self.contents.database(database);
+            keys.visit(Bound::Included(&Bytes::from_static(RESERVED)), self.revision, |key, _, string| {
+                let is_reserved = key.starts_with(RESERVED);
+                if is_reserved {
+                    found.insert(Bytes::copy_from_slice(key), Some(string.datum().item));
+                }
+                is_reserved
+            });
+        }
+        let changed = self.unstored(database).filter(|(key, _)| key.starts_with(RESERVED));
+        found.extend(changed.map(|(key, item)| (key.clone(), item.cloned())));
+        found.into_iter().filter_map(|(key, item)| Some((key, item?))).collect()
+    }
+
+    /// How many keys the database has, with those that have expired and were not removed yet.
+    pub(crate) fn len(&self) -> u64 {
+        self.count_work(self.unstored_count() * KEY_WORK);
+        let is_emptied = self.is_emptied(self.database);
+        let stored = if is_emptied { 0 } else { self.counts[usize::from(self.database)].keys };
+        let foreign = if is_emptied { 0 } else { self.foreign_keys() };
+        let own =
+            self.unstored(self.database).filter(|(key, _)| is_hidden(self.database, key) || self.serves(key));
+        let all = own.fold(stored, |count, (key, item)| {
+            let was_there = !is_emptied && self.stored(self.database, key).is_some();
+            count + u64::from(item.is_some()) - u64::from(was_there)
+        });
+        (all - self.reserved(self.database).len() as u64).saturating_sub(foreign)
+    }
+
+    /// The keys with a prefix that `is_wanted` chooses, in ascending order; `None` if they are too
+    /// many for one reply.
+    ///
+    /// In an old entry all keys with the prefix count, and more than [`MAX_SCAN_KEYS`] are too
+    /// many.
+    pub(crate) fn keys(&self, prefix: &Bytes, is_wanted: impl Fn(&Bytes) -> bool) -> Option<Vec<Bytes>> {
+        let is_too_much = |keys: usize, bytes: usize| match self.is_old() {
+            true => keys > MAX_SCAN_KEYS as usize,
+            false => bytes > MAX_REPLY_BYTES || self.stopped().is_some(),
+        };
+        let is_candidate = |key: &Bytes| key.starts_with(prefix) && (self.is_old() || is_wanted(key));
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        if !self.is_emptied(self.database) {
+            let keys = self.contents.database(self.database);
+            keys.visit(Bound::Included(prefix), self.revision, |key, _, _| {
+                let key = Bytes::copy_from_slice(key);
+                if is_candidate(&key) {
+                    bytes += key.len() + 16;
+                    self.hold(Reply::ELEMENT_BYTES + key.len());
+                    found.push(key.clone());
+                } else if !self.is_old() {
+                    self.count_work(CHANGE_WORK);
+                }
+                key.starts_with(prefix) && !is_too_much(found.len(), bytes)
+            });
+        }
+        found.extend(
+            self.unstored(self.database).map(|(key, _)| key).filter(|key| is_candidate(key)).cloned(),
+        );
+        self.count_work(found.len() * KEY_WORK + self.unstored_count() * CHANGE_WORK);
+        if is_too_much(found.len(), bytes) {
+            return None;
+        }
+        found.sort_unstable();
+        found.dedup();
+        found.retain(|key| {
+            self.pass_key();
+            let is_shown =
+                if is_hidden(self.database, key) { prefix.starts_with(RESERVED) } else { self.serves(key) };
+            is_shown && self.get(key).is_some() && (!self.is_old() || is_wanted(key))
+        });
+        Some(found)
+    }
+
+    /// Returns about `limit` keys from the position `from` on.
+    pub(crate) fn scan(&self, from: u64, limit: u32) -> KeyPage {
+        let mut page = KeyPage::default();
+        let has_unstored = self.unstored_count() > 0;
+        if !self.is_emptied(self.database) {
+            let exists = |key: &Bytes| self.is_shown(key) && (!has_unstored || self.is_stored(key));
+            // An old entry must have the same reply on every node: its size decides how many
+            // programs are executed. Which removed keys are still in memory differs.
+            page = self.contents.database(self.database).scan(from, limit, self.is_old(), exists);
+        }
+        if has_unstored && self.old_rules != Some(Rules::Original) {
+            let added = self.added(from, page.next.unwrap_or(u64::MAX), limit);
+            if let Some(next) = added.next {
+                page.keys.retain(|key| position(key) < next);
+                page.next = Some(next);
+            }
+            page.keys.extend(added.keys);
+        }
+        self.count_work(page.keys.len() * KEY_WORK);
+        self.take_turn(limit as usize * KEY_WORK);
+        page
+    }
+
+    /// Returns a page of the keys with positions in `from..to` that exist and are not stored.
+    fn added(&self, from: u64, to: u64, limit: u32) -> KeyPage {
+        let mut by_position = self.by_position.take().unwrap_or_else(|| {
+            self.count_work(self.unstored_count() * KEY_WORK);
+            let mut all = ByPosition::default();
+            for database in 0..DATABASES {
+                self.unstored(database).for_each(|(key, _)| all.insert(database, key));
+            }
+            all
+        });
+        let (mut page, mut others) = (KeyPageBuilder::new(limit), Vec::new());
+        let bound = |position| (self.database, position, Bytes::new());
+        for changed @ (_, position, key) in by_position.0.range(bound(from)..bound(to)) {
+            self.count_work(KEY_WORK);
+            if self.is_stored(key) || !self.is_shown(key) {
+                others.push(changed.clone());
+            } else if !page.push(*position, || Some(key.clone())) {
+                break;
+            }
+        }
+        // Later pages skip them, unless they are set again.
+        for other in &others {
+            by_position.0.remove(other);
+        }
+        self.by_position.replace(Some(by_position));
+        page.finish()
+    }
+
+    /// Whether the store has a key that has not expired.
+    fn is_stored(&self, key: &Bytes) -> bool {
+        !self.is_emptied(self.database)
+            && self.stored(self.database, key).is_some_and(|(_, item)| item.lasts(self.time))
+    }
+
+    /// Whether a key exists for clients.
+    fn is_shown(&self, key: &Bytes) -> bool {
+        !is_hidden(self.database, key) && self.serves(key) && self.get(key).is_some()
+    }
+}

@@ -1,0 +1,158 @@
+//! What an entry adds to the memory of the store, and whether `max_memory` has room for it.
+
+use bytes::Bytes;
+use kv_protocol::command::DatabaseCounts;
+use kv_protocol::command::stop::Stop;
+use kv_protocol::slots::limits::Memory;
+
+use super::Draft;
+use crate::keyspace::contents::Item;
+use crate::keyspace::database::Database;
+use crate::keyspace::footprint::Footprint;
+use crate::keyspace::reserved::is_hidden;
+
+/// What a draft takes for a changed key, beside the key and its value.
+const CHANGE_BYTES: usize = 256;
+
+/// What the changes of one entry may always take, whatever `max_memory` is.
+const MIN_CHANGES_BYTES: u64 = 64 << 20;
+
+impl<'a> Draft<'a> {
+    /// Stops the entry if the keys and values take more than `max_memory` with it.
+    pub(crate) fn check_memory(&self) {
+        if self.excess_bytes(0) > 0 && !self.may_exceed_memory() {
+            self.stop(Stop::Memory);
+        }
+    }
+
+    /// Whether `max_memory` has no room for a further key.
+    pub(crate) fn is_full(&self) -> bool {
+        self.excess_bytes(DatabaseCounts::KEY_BYTES) > 0
+    }
+
+    /// By how much the keys and values would pass `max_memory` with `more`. An import does not
+    /// count: it is aborted if clients need its room.
+    pub fn excess_bytes(&self, more: u64) -> u64 {
+        if self.counts_memory() {
+            let imported = self.ownership.as_ref().map_or(0, |own| own.imported_bytes);
+            (self.used_bytes() + more).saturating_sub(imported).saturating_sub(self.bounds.memory_bytes)
+        } else {
+            0
+        }
+    }
+
+    /// Replaces the limit, for as long as eviction has not reached `max_memory`.
+    pub fn set_memory_limit(&mut self, bytes: u64) {
+        self.bounds.memory_bytes = bytes;
+    }
+
+    pub(crate) fn memory(&self) -> Memory {
+        Memory { used: self.used_bytes(), limit: self.bounds.memory_bytes }
+    }
+
+    /// What all databases take with all changes.
+    fn used_bytes(&self) -> u64 {
+        let before =
+            self.writer.as_ref().map_or(0, |writer| writer.stored_bytes + writer.pending.total_growth());
+        (before + self.growth_bytes()).max(0).cast_unsigned()
+    }
+
+    /// Bytes that the entry adds to the memory of the store.
+    pub fn growth_bytes(&self) -> i64 {
+        self.writer.as_ref().map_or(0, |writer| writer.growth.iter().map(|(_, bytes)| bytes).sum())
+    }
+
+    /// See [`Pending::allocated_bytes`](crate::keyspace::Pending::allocated_bytes).
+    pub fn pending_bytes(&self) -> usize {
+        self.pending().map_or(0, |pending| pending.allocated_bytes())
+    }
+
+    /// The memory of a key, with its share of the indices.
+    pub(crate) fn key_bytes(&self, database: u8, key: &[u8], footprint: Footprint) -> u64 {
+        let counts = &self.counts[usize::from(database)];
+        let average = counts.index_bytes.checked_div(counts.keys).unwrap_or(u64::MAX);
+        footprint.bytes(database, key) + footprint.max_index_bytes(key).min(average)
+    }
+
+    /// Whether a node has the memory to change `keys` keys in one entry, and to copy `bytes` of
+    /// their values. The executor and apply each hold them, beside the versions that they replace.
+    /// The node is sized for twice `max_memory`.
+    pub(crate) fn has_room_for_changes(&self, keys: u64, bytes: u64) -> bool {
+        let needed = 3 * (keys * CHANGE_BYTES as u64 + bytes);
+        needed <= MIN_CHANGES_BYTES
+            || !self.counts_memory()
+            || self.used_bytes() + needed - MIN_CHANGES_BYTES <= self.bounds.memory_bytes.saturating_mul(2)
+    }
+
+    /// Counts that a key is about to hold `item`.
+    #[inline]
+    pub(super) fn count_change(&mut self, database: u8, key: &Bytes, mut item: Option<&mut Item>) {
+        let value_bytes = item.as_mut().map_or(0, |item| item.value.take_allocated());
+        self.changes.allocated += CHANGE_BYTES + key.len() + value_bytes;
+        if self.counts_memory() {
+            self.count_growth(database, key, item.map(|item| item.footprint()));
+        }
+    }
+
+    fn count_growth(&mut self, database: u8, key: &Bytes, new: Option<Footprint>) {
+        let old = self.counted(database, key);
+        let bytes = |footprint| self.key_bytes(database, key, footprint).cast_signed();
+        self.grow(database, new.map_or(0, bytes) - old.map_or(0, bytes));
+        if let Some(usage) = self.usage.filter(|_| old.is_none()) {
+            usage.forget(database, key);
+        }
+        if new.is_some() && !self.has_room_for_changes(self.changes.keys.len() as u64, 0) {
+            self.stop(Stop::Effects);
+        }
+    }
+
+    /// Counts that a database is about to lose all keys but `kept`.
+    pub(super) fn count_flush(&mut self, database: u8, kept: &[(Bytes, Item)]) {
+        let Some(writer) = self.writer.as_ref().filter(|_| self.counts_memory()) else { return };
+        let own = writer.growth.iter().find(|(other, _)| *other == database).map_or(0, |(_, bytes)| *bytes);
+        let stored = self.counts[usize::from(database)].memory_bytes().cast_signed();
+        let kept: u64 = kept.iter().map(|(key, item)| item.memory_bytes(database, key)).sum();
+        self.grow(database, kept.cast_signed() - stored - writer.pending.growth(database) - own);
+    }
+
+    /// What a key counts with at present. One that has expired counts until it is removed.
+    fn counted(&self, database: u8, key: &Bytes) -> Option<Footprint> {
+        if let Some(changed) = self.changed(database, key) {
+            return changed.as_ref().map(Item::footprint);
+        }
+        if self.changes.has_emptied(database) {
+            return None;
+        }
+        if let Some((_, item)) = self.pending().and_then(|pending| pending.get(database, key)) {
+            return item.map(Item::footprint);
+        }
+        self.has_looked_up.set(true);
+        self.contents.database(database).footprint(key, self.revision)
+    }
+
+    /// Counting costs a lookup of each key that is set.
+    fn counts_memory(&self) -> bool {
+        self.writer.is_some() && self.bounds.memory_bytes > 0
+    }
+
+    fn grow(&mut self, database: u8, bytes: i64) {
+        let Some(writer) = &mut self.writer else { return };
+        match writer.growth.iter_mut().find(|(other, _)| *other == database) {
+            Some((_, sum)) => *sum += bytes,
+            None => writer.growth.push((database, bytes)),
+        }
+    }
+
+    /// Whether eviction may remove a key, and gains memory by that.
+    pub fn is_evictable(&self, database: u8, key: &Bytes, needs_ttl: bool) -> bool {
+        !is_hidden(database, key)
+            && self.serves(key)
+            && self.counted(database, key).is_some_and(|footprint| footprint.has_ttl || !needs_ttl)
+    }
+
+    /// A database of the store with its counts, unless a flush of it is pending.
+    pub fn stored_database(&self, database: u8) -> Option<(&'a Database, DatabaseCounts)> {
+        let stored = (self.contents.database(database), self.counts[usize::from(database)]);
+        (!self.is_emptied(database)).then_some(stored)
+    }
+}

@@ -1,0 +1,139 @@
+//! What a command, a transaction or a script costs: work, time and memory. Past a limit it is
+//! stopped, and its changes are dropped.
+
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+use fiber_runtime::time;
+use kv_protocol::command::stop::Stop;
+
+use super::Draft;
+
+/// Most work, in bytes that are copied or looked at. Old entries depend on this number and the next
+/// three.
+pub const MAX_WORK: usize = 2 << 30;
+
+/// Most bytes of the replies of a transaction, but for the last of them.
+pub const MAX_REPLY_BYTES: usize = 64 << 20;
+
+/// A key that is looked at counts as work like so many bytes that are copied.
+pub(crate) const KEY_WORK: usize = 1024;
+
+/// The same for a change of the entry.
+pub(crate) const CHANGE_WORK: usize = 64;
+
+/// After so much work other fibers of the worker get their turn. It takes about a millisecond.
+const TURN_WORK: usize = 4 << 20;
+
+#[derive(Default)]
+pub(super) struct Meter {
+    work: Cell<usize>,
+    /// Work since other fibers had their turn.
+    turn: Cell<usize>,
+    /// See [`Draft::limit_time`].
+    time_limit: Option<(Duration, Stop)>,
+    /// The time of the first turn. So short commands read no clock.
+    began: Cell<Option<Instant>>,
+    stop: Cell<Option<Stop>>,
+    /// See [`Draft::allow_memory`].
+    allows_memory: bool,
+    /// See [`Draft::allow_effects`].
+    allows_effects: bool,
+}
+
+impl Draft<'_> {
+    /// Begins to count anew.
+    pub fn restart_meter(&mut self) {
+        self.set_held(0);
+        self.meter = Meter { turn: self.meter.turn.clone(), ..Meter::default() };
+    }
+
+    /// The work so far.
+    pub fn work(&self) -> usize {
+        self.meter.work.get()
+    }
+
+    /// Counts bytes that a command copies or looks at. In old entries the sum decides how many
+    /// programs are executed, so there a command must count what it has always counted.
+    pub(crate) fn count_work(&self, bytes: usize) {
+        self.meter.work.set(self.work().saturating_add(bytes));
+        self.take_turn(bytes);
+    }
+
+    /// Whether `bytes` of further work are within the limit. Stops the entry if they are not.
+    pub(crate) fn affords(&self, bytes: usize) -> bool {
+        if !self.is_old() && self.work().saturating_add(bytes) > MAX_WORK {
+            self.stop(Stop::Work);
+        }
+        self.is_old() || self.stopped().is_none()
+    }
+
+    /// Lets other fibers of the worker go on after enough work: one may be the owner of the log,
+    /// whose heartbeats must not wait.
+    pub(crate) fn take_turn(&self, work: usize) {
+        let turn = self.meter.turn.get().saturating_add(work);
+        self.meter.turn.set(if turn < TURN_WORK { turn } else { 0 });
+        if turn >= TURN_WORK {
+            self.check_time();
+            fiber_runtime::yield_now();
+        }
+    }
+
+    /// Stops the entry with `stop` at the first turn after it has worked for `limit`. Long loops
+    /// learn that from [`Draft::affords`].
+    pub fn limit_time(&mut self, limit: Duration, stop: Stop) {
+        self.meter.time_limit = Some((limit, stop));
+    }
+
+    #[cold]
+    fn check_time(&self) {
+        let Some((limit, stop)) = self.meter.time_limit else { return };
+        let now = time::now();
+        let began = self.meter.began.get().unwrap_or(now);
+        self.meter.began.set(Some(began));
+        if now - began >= limit {
+            self.stop(stop);
+        }
+    }
+
+    /// Lets other fibers go on now and then while a command goes through many keys.
+    pub fn pass_key(&self) {
+        self.take_turn(KEY_WORK);
+    }
+
+    /// Marks the entry as stopped. The first cause counts.
+    pub fn stop(&self, stop: Stop) {
+        self.meter.stop.set(self.stopped().or(Some(stop)));
+    }
+
+    pub fn stopped(&self) -> Option<Stop> {
+        self.meter.stop.get()
+    }
+
+    /// Returns why the entry was stopped, and lets it go on.
+    pub fn take_stop(&self) -> Option<Stop> {
+        self.meter.stop.take()
+    }
+
+    /// Lets commands add data beyond `max_memory`, or ends that. The entry may still add no more
+    /// than it could write to the log.
+    pub(crate) fn allow_memory(&mut self, allows: bool) {
+        self.meter.allows_memory = allows;
+    }
+
+    /// Lets the entry be as long as the log takes it, and take any time: its effects were within
+    /// the limits of another shard.
+    pub fn allow_effects(&mut self) {
+        self.meter.allows_effects = true;
+        self.meter.time_limit = None;
+    }
+
+    pub(super) fn exceeds_effects(&self) -> bool {
+        self.effect_bytes() > self.bounds.effect_bytes && !self.meter.allows_effects
+    }
+
+    /// See [`Draft::allow_memory`].
+    pub(super) fn may_exceed_memory(&self) -> bool {
+        self.meter.allows_memory && self.growth_bytes() <= self.bounds.effect_bytes as i64
+    }
+}

@@ -1,0 +1,141 @@
+//! The slots that a draft serves. A command for another one is stopped, and the keys of other slots
+//! are not listed. The executor's draft has the [`Ownership`] at the place of its entry in the log.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv_protocol::command::effect::{self, Effect};
+use kv_protocol::command::stop::Stop;
+use kv_protocol::slots::{self, Elsewhere, Map, Ownership, Permit, Phase, Routes, SHARD_BIT, slot};
+
+use super::Draft;
+use crate::keyspace::census::Census;
+use crate::keyspace::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, is_hidden};
+
+/// Reads a record, unless this thread has read the same one last.
+macro_rules! parsed {
+    ($kind:ty, $bytes:expr) => {{
+        thread_local!(static LAST: RefCell<Option<(Bytes, Arc<$kind>)>> = const { RefCell::new(None) });
+        LAST.with_borrow_mut(|last| {
+            let bytes: Bytes = $bytes;
+            last.take_if(|(known, _)| *known != bytes);
+            let read = || (Bytes::copy_from_slice(&bytes), Arc::new(slots::decode(&bytes).unwrap_or_default()));
+            Arc::clone(&last.get_or_insert_with(read).1)
+        })
+    }};
+}
+
+impl Draft<'_> {
+    fn record(&self, key: &'static [u8]) -> Option<Bytes> {
+        self.get_from(RESERVED_DATABASE, &Bytes::from_static(key))?.value.into_string()
+    }
+
+    /// A record that cannot be read serves no slot.
+    pub(crate) fn load_ownership(&mut self) {
+        let may_exist = self.writer.is_some() || self.contents.database(RESERVED_DATABASE).versions() > 0;
+        let record = may_exist.then(|| self.record(OWNERSHIP)).flatten();
+        (self.ownership, self.has_changed_ownership) = (record.map(|it| parsed!(Ownership, it)), false);
+    }
+
+    /// In a shard, admits only the slots of the node's permit.
+    pub fn obey(&mut self, permit: impl FnOnce() -> Option<Arc<Permit>>) {
+        if self.ownership.is_some() {
+            self.permit = permit();
+        }
+    }
+
+    /// `None` in a cluster without shards.
+    pub fn ownership(&self) -> Option<&Arc<Ownership>> {
+        self.ownership.as_ref()
+    }
+
+    pub(crate) fn map(&self) -> Arc<Map> {
+        self.record(MAP).map_or_else(Arc::default, |it| parsed!(Map, it))
+    }
+
+    pub(crate) fn routes(&self) -> Option<Routes> {
+        Some(Routes { own: self.ownership.clone()?, map: self.map() })
+    }
+
+    pub(crate) fn set_ownership(&mut self, ownership: Ownership) {
+        let (key, value) = (Bytes::from_static(OWNERSHIP), slots::encode(&ownership));
+        self.apply(Effect::Set { database: RESERVED_DATABASE, key, value, deadline: 0 });
+        (self.ownership, self.has_changed_ownership) = (Some(Arc::new(ownership)), true);
+    }
+
+    /// Whether a command may use a key. Stops the entry if not.
+    pub(crate) fn admit(&self, database: u8, key: &[u8]) -> bool {
+        if self.ownership.is_none() || is_hidden(database, key) {
+            return true;
+        }
+        let slot = slot(key);
+        let elsewhere = self.elsewhere(slot);
+        match elsewhere {
+            Some(elsewhere) => self.stop(Stop::Elsewhere(elsewhere)),
+            None => self.last_slot.set(Some(slot)),
+        }
+        elsewhere.is_none()
+    }
+
+    /// Where a slot is, unless it is served here.
+    pub fn elsewhere(&self, slot: u16) -> Option<Elsewhere> {
+        let own = self.ownership.as_ref()?;
+        if own.serves(slot) && self.permit.as_ref().is_none_or(|permit| permit.allows(own, slot)) {
+            return None;
+        }
+        let owner = self.routes().and_then(|routes| routes.owner(slot)).filter(|owner| *owner != own.shard);
+        Some(Elsewhere { slot, owner })
+    }
+
+    /// The same for a command on all keys: it waits while some of its slots are not served.
+    pub(crate) fn admit_all(&self) -> bool {
+        let Some(own) = &self.ownership else { return true };
+        let stopped = match own.moving(Phase::Frozen) {
+            _ if !own.is_active() => own.slots.first(),
+            Some(frozen) => frozen.slots.first(),
+            None => self.permit.as_ref().and_then(|permit| permit.objection(own)),
+        };
+        stopped.inspect(|slot| self.stop(Stop::Elsewhere(Elsewhere { slot: *slot, owner: None }))).is_none()
+    }
+
+    /// The slot of the last key that the entry was admitted to.
+    pub fn last_slot(&self) -> Option<u16> {
+        self.last_slot.get()
+    }
+
+    /// Whether a key that exists is of a slot that is served here.
+    pub(crate) fn serves(&self, key: &[u8]) -> bool {
+        self.ownership.as_ref().is_none_or(|own| !own.hides_keys() || own.serves(slot(key)))
+    }
+
+    /// How many of the stored keys of the database are of other shards.
+    pub(super) fn foreign_keys(&self) -> u64 {
+        let Some(estimate) = self.ownership.as_ref().and_then(|own| own.foreign) else { return 0 };
+        self.census().foreign_keys(self.revision).unwrap_or(estimate)[usize::from(self.database)]
+    }
+
+    pub(crate) fn census(&self) -> &Census {
+        &self.contents.census
+    }
+
+    /// Whether the time of the log was set back while the keys of a move were imported.
+    pub(crate) fn was_set_back_in(&self, number: u64) -> bool {
+        self.contents.arrivals.set_back_in.lock(|last| *last == Some(number))
+    }
+
+    /// An index of the log as clients see it.
+    pub fn shown_revision(&self, index: u64) -> u64 {
+        index | self.ownership.as_ref().map_or(0, |own| u64::from(own.shard) << SHARD_BIT)
+    }
+
+    /// Begins the entry anew, with a time that is at least `time`.
+    pub(crate) fn advance_time(&mut self, time: u64) {
+        self.time = self.time.max(time);
+        self.now = self.now.max(time);
+        let writer = self.writer.as_mut().expect("only the executor makes entries");
+        writer.entry.clear();
+        effect::put_header(writer.entry, Some(self.time));
+        writer.start = writer.entry.len();
+    }
+}

@@ -1,0 +1,86 @@
+//! `Footprint`: the memory that a key takes in the store, as it counts against `max_memory`.
+//!
+//! | part | how it is known |
+//! |---|---|
+//! | the record in its [page](super::page) | from the lengths, with the average unused room |
+//! | a long value | from its length and the size classes of the allocator |
+//! | a large collection | its trees count their nodes |
+//! | the indices of names and of deadlines | each [`KeySet`](super::keyset::KeySet) counts its blocks |
+//!
+//! The shapes of trees and blocks depend on a node's history, so the sums differ a little between
+//! nodes. Only the leader decides by them, and applying an entry never does.
+
+use super::contents::Item;
+use super::page::{HeldValue, Large, MAX_PACKED_BYTES};
+use super::reserved::counted_bytes;
+use crate::value::allocation_bytes;
+
+/// The head of a record, its kind, length and revision, and its share of the page itself.
+const RECORD_BYTES: usize = 18;
+
+/// A deadline in a record.
+const DEADLINE_BYTES: usize = 5;
+
+/// What counts the users of a long value.
+const OWNER_BYTES: usize = 32;
+
+/// What an entry of an index has beside the key, with its share of the block.
+const INDEX_BYTES: usize = 12;
+
+/// The sizes that decide what a value takes.
+#[derive(Clone, Copy, Debug)]
+pub struct Footprint {
+    /// See [`Value::len`](crate::value::Value::len).
+    pub value_bytes: usize,
+    /// See [`Value::tree_bytes`](crate::value::Value::tree_bytes).
+    pub tree_bytes: Option<usize>,
+    pub has_ttl: bool,
+}
+
+impl Footprint {
+    /// The memory of the record and the value.
+    #[inline]
+    pub fn bytes(self, database: u8, key: &[u8]) -> u64 {
+        let length = counted_bytes(database, key, self.value_bytes) as usize;
+        if self.tree_bytes.is_none() && length <= MAX_PACKED_BYTES {
+            return with_slack(RECORD_BYTES + length + usize::from(self.has_ttl) * DEADLINE_BYTES) as u64;
+        }
+        let value = self.tree_bytes.unwrap_or_else(|| OWNER_BYTES + allocation_bytes(length - key.len()));
+        (with_slack(RECORD_BYTES + size_of::<Large>()) + allocation_bytes(key.len()) + value) as u64
+    }
+
+    /// What a key takes in the indices if it shares no prefix with its neighbours.
+    pub fn max_index_bytes(self, key: &[u8]) -> u64 {
+        (with_slack(INDEX_BYTES + key.len()) << u8::from(self.has_ttl)) as u64
+    }
+}
+
+/// Adds what a growing buffer and the allocator leave unused, on average.
+fn with_slack(bytes: usize) -> usize {
+    bytes + bytes * 3 / 8
+}
+
+impl Item {
+    pub(crate) fn footprint(&self) -> Footprint {
+        Footprint {
+            value_bytes: self.value.len(),
+            tree_bytes: self.value.tree_bytes(),
+            has_ttl: self.deadline != 0,
+        }
+    }
+
+    /// See [`Footprint::bytes`].
+    pub(crate) fn memory_bytes(&self, database: u8, key: &[u8]) -> u64 {
+        self.footprint().bytes(database, key)
+    }
+}
+
+impl HeldValue<'_> {
+    #[inline]
+    pub(crate) fn footprint(&self) -> Footprint {
+        match self.datum {
+            Some(datum) if self.kind.is_some() => datum.item.footprint(),
+            _ => Footprint { value_bytes: self.value.len(), tree_bytes: None, has_ttl: self.deadline != 0 },
+        }
+    }
+}

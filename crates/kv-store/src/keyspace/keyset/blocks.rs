@@ -1,0 +1,127 @@
+//! `Blocks`: the blocks of a set by their lower bounds, with the sums of their keys and memory.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use fiber_runtime::cache::prefetch;
+use kv_protocol::command::random;
+
+use super::{Block, Lower, MAX_BYTES};
+use crate::value::allocation_bytes;
+
+/// What a block takes in the tree, whose nodes are about half full, and in the list of bounds.
+const PLACE_BYTES: usize = 2 * size_of::<(Lower, Block, usize)>() + size_of::<Lower>();
+
+#[derive(Default)]
+pub(super) struct Blocks {
+    /// Each block with the place of its bound in `bounds`.
+    by_bound: BTreeMap<Lower, (Block, usize)>,
+    /// In no order. A tree cannot choose one of its elements at random.
+    bounds: Vec<Lower>,
+    keys: usize,
+    memory_bytes: usize,
+}
+
+impl Blocks {
+    pub(super) fn len(&self) -> usize {
+        self.bounds.len()
+    }
+
+    pub(super) fn keys(&self) -> usize {
+        self.keys
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    /// Returns the block that has a key or would have it.
+    pub(super) fn of(&self, key: &[u8]) -> &Block {
+        let (_, (block, _)) =
+            self.by_bound.range::<[u8], _>(up_to(key)).next_back().expect("every key has a block");
+        block
+    }
+
+    /// Calls `change` with that block and its lower bound.
+    pub(super) fn change<T>(&mut self, key: &[u8], change: impl FnOnce(&Lower, &mut Block) -> T) -> T {
+        let (lower, (block, _)) =
+            self.by_bound.range_mut::<[u8], _>(up_to(key)).next_back().expect("every key has a block");
+        prefetch(&block[..block.len().min(MAX_BYTES)]);
+        let capacity = block.capacity();
+        self.keys -= usize::from(block[0]);
+        let result = change(lower, block);
+        self.keys += usize::from(block[0]);
+        if block.capacity() != capacity {
+            self.memory_bytes =
+                self.memory_bytes - allocation_bytes(capacity) + allocation_bytes(block.capacity());
+        }
+        result
+    }
+
+    /// The first lower bound after a key.
+    pub(super) fn next_bound(&self, key: &[u8]) -> Option<Lower> {
+        let (lower, _) = self.by_bound.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded)).next()?;
+        Some(lower.clone())
+    }
+
+    /// The last lower bound before a key.
+    pub(super) fn previous_bound(&self, key: &[u8]) -> Option<Lower> {
+        let (lower, _) =
+            self.by_bound.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(key))).next_back()?;
+        Some(lower.clone())
+    }
+
+    pub(super) fn random(&self) -> &Block {
+        self.of(&self.bounds[random::below(self.len())])
+    }
+
+    /// Adds a block with a new lower bound.
+    pub(super) fn insert(&mut self, lower: Lower, block: Block) {
+        self.keys += usize::from(block[0]);
+        self.memory_bytes += memory_bytes(&lower, &block);
+        self.by_bound.insert(Lower::from_slice(&lower), (block, self.bounds.len()));
+        self.bounds.push(Lower::from_slice(&lower));
+    }
+
+    pub(super) fn remove(&mut self, lower: &[u8]) {
+        let (block, place) = self.by_bound.remove(lower).expect("a bound has its block");
+        let lower = self.bounds.swap_remove(place);
+        self.keys -= usize::from(block[0]);
+        self.memory_bytes -= memory_bytes(&lower, &block);
+        if let Some(moved) = self.bounds.get(place) {
+            self.by_bound.get_mut(moved).expect("a bound has its block").1 = place;
+        }
+        if self.bounds.len() < self.bounds.capacity() / 4 {
+            self.bounds.shrink_to(2 * self.bounds.len());
+        }
+    }
+
+    /// Removes any block. False if there is none.
+    pub(super) fn discard_one(&mut self) -> bool {
+        let Some(last) = self.bounds.last().cloned() else { return false };
+        self.remove(&last);
+        true
+    }
+
+    #[cfg(test)]
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Lower, &Block)> {
+        self.by_bound.iter().map(|(lower, (block, _))| (lower, block))
+    }
+}
+
+impl FromIterator<(Lower, Block)> for Blocks {
+    fn from_iter<I: IntoIterator<Item = (Lower, Block)>>(all: I) -> Blocks {
+        let mut blocks = Blocks::default();
+        all.into_iter().for_each(|(lower, block)| blocks.insert(lower, block));
+        blocks
+    }
+}
+
+fn memory_bytes(lower: &Lower, block: &Block) -> usize {
+    let long_bound = if lower.len() > lower.inline_size() { allocation_bytes(lower.len()) } else { 0 };
+    PLACE_BYTES + 2 * long_bound + allocation_bytes(block.capacity())
+}
+
+fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
+    (Bound::Unbounded, Bound::Included(key))
+}

@@ -1,0 +1,150 @@
+//! `Receipts`: the replies to this node's forwarded writes, as its own log has them.
+//!
+//! The leader adds the reply to the entry of each forwarded write. If the leader does not answer,
+//! the node takes the reply from here. After an entry of a later term, a write has either left its
+//! receipt, or will never be executed. Receipts are no part of the state.
+//!
+//! A node of another shard does not have this log. So each node keeps the latest receipts of such
+//! tickets, and that node asks for them.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
+
+use bytes::Bytes;
+use fiber_runtime::sync::Spin;
+use fiber_runtime::time;
+use kv_protocol::command::random;
+
+use crate::hash::HashMap;
+use crate::tunable::Tunable;
+
+/// Marks the ticket of a node in another shard.
+const REMOTE: u64 = 1 << 63;
+
+/// Most bytes that the receipts of such tickets take, and what each takes beside its answers.
+const REMOTE_BYTES: Tunable = Tunable::new(8 << 20, &[8 << 20, 8 << 20, 1 << 10]);
+const RECEIPT_BYTES: usize = 64;
+
+#[derive(Debug)]
+pub struct Receipts {
+    /// Random, so that the tickets and the authors of all nodes and all their starts differ.
+    base: u64,
+    /// Relaxed: a ticket passes the network before its entry is applied.
+    issued: AtomicU64,
+    /// The last entry with a receipt for one of them. Relaxed: it is read after `open`.
+    last_index: AtomicU64,
+    /// By ticket. `None` if a snapshot has replaced entries that may have had receipts.
+    open: Spin<HashMap<u64, Option<Vec<Bytes>>>>,
+    remote: Spin<Remote>,
+}
+
+#[derive(Debug, Default)]
+struct Remote {
+    /// When each was applied, its ticket, and its answers.
+    receipts: VecDeque<(Instant, u64, Bytes)>,
+    bytes: usize,
+    /// Receipts that were applied until then may be missing.
+    lost: Option<Instant>,
+}
+
+/// Collects the receipts of one batch until it is dropped.
+pub struct Ticket<'a> {
+    receipts: &'a Receipts,
+    pub number: u64,
+}
+
+impl Default for Receipts {
+    fn default() -> Receipts {
+        let (issued, last_index, open, remote) = Default::default();
+        Receipts { base: (random::any() >> 2) + 1, issued, last_index, open, remote }
+    }
+}
+
+impl Receipts {
+    /// The first ticket of this process.
+    pub fn base(&self) -> u64 {
+        self.base
+    }
+
+    /// Whether a ticket is of the process with that base.
+    pub fn has_issued(base: u64, ticket: u64) -> bool {
+        /// A process issues fewer tickets, and the bases of two differ by far more.
+        const TICKETS: u64 = 1 << 40;
+        (ticket & !REMOTE).wrapping_sub(base) < TICKETS
+    }
+
+    pub fn ticket(&self) -> Ticket<'_> {
+        let number = self.base + self.issued.fetch_add(1, Ordering::Relaxed);
+        self.open.lock(|open| open.insert(number, Some(Vec::new())));
+        Ticket { receipts: self, number }
+    }
+
+    /// A ticket for a batch that another shard executes.
+    pub fn remote_ticket(&self) -> u64 {
+        REMOTE | (self.base + self.issued.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// The receipts of such a ticket of another node, whose batch was not sent before `since`.
+    /// `None` if some may be missing.
+    pub fn of_remote(&self, ticket: u64, since: Instant) -> Option<Vec<Bytes>> {
+        self.remote.lock(|Remote { receipts, lost, .. }| {
+            let own =
+                receipts.iter().filter(|(_, other, _)| *other == ticket).map(|(.., answers)| answers.clone());
+            lost.is_none_or(|lost| lost < since).then(|| own.collect())
+        })
+    }
+
+    pub(crate) fn note(&self, index: u64, ticket: u64, answers: Bytes) {
+        if ticket & REMOTE != 0 {
+            // A slice would keep the whole frame of its entry in memory.
+            let receipt = (time::now(), ticket, Bytes::copy_from_slice(&answers));
+            self.remote.lock(|remote| {
+                remote.bytes += answers.len() + RECEIPT_BYTES;
+                remote.receipts.push_back(receipt);
+                while remote.bytes > REMOTE_BYTES.get()
+                    && let Some((applied, _, answers)) = remote.receipts.pop_front()
+                {
+                    remote.bytes -= answers.len() + RECEIPT_BYTES;
+                    remote.lost = remote.lost.max(Some(applied));
+                }
+            });
+        } else if ticket.wrapping_sub(self.base) < self.issued.load(Ordering::Relaxed) {
+            self.last_index.store(index, Ordering::Relaxed);
+            self.open.lock(|open| open.get_mut(&ticket)?.as_mut().map(|all| all.push(answers)));
+        }
+    }
+
+    /// An index that no receipt of a [`Ticket`] has gone beyond.
+    pub fn last_index(&self) -> u64 {
+        self.last_index.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note_gap(&self) {
+        self.open.lock(|open| open.values_mut().for_each(|all| *all = None));
+        self.remote.lock(|remote| remote.lost = Some(time::now()));
+    }
+
+    /// What the log calls a connection of this node.
+    pub fn author(&self, connection: u64) -> u64 {
+        self.base.wrapping_add(connection)
+    }
+
+    /// The reverse. The authors of other nodes give numbers that no connection has.
+    pub fn connection(&self, author: u64) -> u64 {
+        author.wrapping_sub(self.base)
+    }
+}
+
+impl Ticket<'_> {
+    /// The receipts so far, in order. `None` if some may be missing.
+    pub fn receipts(&self) -> Option<Vec<Bytes>> {
+        self.receipts.open.lock(|open| open[&self.number].clone())
+    }
+}
+
+impl Drop for Ticket<'_> {
+    fn drop(&mut self) {
+        drop(self.receipts.open.lock(|open| open.remove(&self.number)));
+    }
+}

@@ -1,0 +1,289 @@
+//! `Relay`: the latest [notices](super::notices) of a shard, for the clients of other shards'
+//! nodes. Each node of the shard keeps them, so a reader goes on at another one after a failover.
+//! A reader gets only the notices that its own clients [need](super::interest).
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use fiber_runtime::sync::{Mutex, Notify, Spin};
+use fiber_runtime::time;
+use kv_protocol::command::codec::{DecodeError, Reader, put_bytes, put_varint};
+use kv_protocol::command::events::{Events, Message};
+
+use super::interest::Filter;
+use super::notices::Notice;
+use super::receipts::Receipts;
+use crate::budget::{Budget, Charge, Part};
+use crate::tunable::Tunable;
+
+/// Most bytes that are kept, unless a share of the budget is less. A reader that lags more gets
+/// [`Notice::Gap`].
+const KEPT_BYTES: Tunable = Tunable::new(32 << 20, &[32 << 20, 2 << 10]);
+
+/// About the most bytes of one answer.
+const ANSWER_BYTES: Tunable = Tunable::new(1 << 20, &[1 << 20, 128]);
+
+/// Changed keys are noted for so long after a reader has asked for them.
+const CHANGES_TIME: Duration = Duration::from_secs(5);
+
+/// Other fibers of the worker get their turn after about so many notices.
+const TURN_NOTICES: usize = 64;
+
+/// A filter is dropped when its reader has not asked for so long.
+const FILTER_TIME: Duration = Duration::from_secs(10);
+
+/// Most filters. Further readers get all messages.
+const MAX_FILTERS: usize = 1024;
+
+/// What a reader asks for.
+pub struct Question {
+    /// The last entry that it has the notices of.
+    pub after: u64,
+    pub wants_changes: bool,
+    /// The first ticket of its blocked clients, which names it. 0 from a node of 0.3.0.
+    pub reader: u64,
+    /// The update for its [`Filter`].
+    pub interest: Bytes,
+}
+
+#[derive(Default)]
+pub struct Answer {
+    /// See [`decode`].
+    pub notices: Vec<u8>,
+    /// The last entry that they cover.
+    pub until: u64,
+    /// That of the filter which has chosen the messages. `None` if none is left out.
+    pub version: Option<u64>,
+}
+
+/// A filter, and when its reader has last asked.
+type Used = (Arc<Mutex<Filter>>, Instant);
+
+#[derive(Debug, Default)]
+pub struct Relay {
+    /// By reader.
+    filters: Spin<BTreeMap<u64, Used>>,
+    kept: Spin<Kept>,
+    budget: Arc<Budget>,
+    news: Notify,
+    /// Relaxed: the state machine changes it, between two entries.
+    wants_changes: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct Kept {
+    /// Encoded, each with the index of its entry.
+    notices: VecDeque<(u64, Bytes)>,
+    bytes: usize,
+    charge: Option<Charge>,
+    /// It has all notices of the entries after the first one, up to the second one.
+    lost: u64,
+    published: u64,
+    /// When a reader has last asked for changed keys, and after which entry they are noted.
+    asked: Option<Instant>,
+    changes_after: Option<u64>,
+}
+
+impl Relay {
+    pub(super) fn new(budget: &Arc<Budget>) -> Relay {
+        Relay { budget: Arc::clone(budget), ..Relay::default() }
+    }
+
+    pub(crate) fn wants_changes(&self) -> bool {
+        self.wants_changes.load(Ordering::Relaxed)
+    }
+
+    /// Adds the notices of the entries up to `index`. `author` makes an author known to all nodes.
+    pub(crate) fn publish(&self, index: u64, notices: &[(u64, Notice)], author: impl Fn(u64) -> u64) {
+        let encoded: Vec<_> =
+            notices.iter().map(|(index, notice)| (*index, encode(notice, &author))).collect();
+        self.kept.lock(|kept| {
+            let added: usize = encoded.iter().map(|(_, notice)| notice.len() + 32).sum();
+            kept.bytes += added;
+            kept.notices.extend(encoded);
+            // No reader has had a chance to get the new ones.
+            let limit = KEPT_BYTES.get().min(self.budget.share() + added);
+            while added > 0
+                && kept.bytes > limit
+                && let Some((index, notice)) = kept.notices.pop_front()
+            {
+                (kept.lost, kept.bytes) = (index, kept.bytes - notice.len() - 32);
+            }
+            kept.charge.get_or_insert_with(|| self.budget.charge(Part::History)).set(kept.bytes);
+            kept.published = index;
+            kept.asked.take_if(|asked| time::now() > *asked + CHANGES_TIME);
+            kept.changes_after = kept.asked.map(|_| kept.changes_after.unwrap_or(index));
+            self.wants_changes.store(kept.asked.is_some(), Ordering::Relaxed);
+        });
+        if !notices.is_empty() {
+            self.news.notify_all();
+        }
+    }
+
+    /// The entries up to `index` were not applied here.
+    pub(crate) fn restart(&self, index: u64) {
+        drop(
+            self.kept.lock(|kept| {
+                std::mem::replace(kept, Kept { lost: index, published: index, ..Kept::default() })
+            }),
+        );
+    }
+
+    /// The last entry whose notices it has.
+    pub fn published(&self) -> u64 {
+        self.kept.lock(|kept| kept.published)
+    }
+
+    /// Returns the next notices for a reader. Waits until `deadline` if there are none.
+    pub fn read(&self, question: &Question, deadline: Instant) -> Answer {
+        let filter = self.filter_of(question.reader);
+        let version = filter.as_ref().and_then(|filter| filter.lock().apply(question.interest.clone()));
+        let filter = filter.filter(|_| version.is_some());
+        let mut answer = Answer { notices: Vec::new(), until: question.after, version };
+        // A busy shard must not hold back what the answer has.
+        let mut goal = self.published();
+        loop {
+            let news = self.news.notified();
+            let filter = filter.as_ref().map(|filter| filter.lock());
+            if filter.as_ref().map(|filter| filter.version()) != version {
+                // A later question of this reader has changed it.
+                return answer;
+            }
+            if answer.notices.is_empty() && time::now() < deadline {
+                goal = self.published();
+            }
+            let (notices, until) = self.kept.lock(|kept| kept.read(answer.until, question.wants_changes));
+            for (index, notice) in notices.iter().filter(|(_, it)| question.needs(it, filter.as_deref())) {
+                put_varint(&mut answer.notices, *index);
+                answer.notices.extend_from_slice(notice);
+            }
+            answer.until = until;
+            drop(filter);
+            if until < goal && answer.notices.len() < ANSWER_BYTES.get() / 2 {
+                fiber_runtime::yield_now();
+            } else if answer.notices.is_empty() && time::now() < deadline {
+                if until >= self.published() {
+                    news.wait_until(deadline);
+                }
+            } else {
+                return answer;
+            }
+        }
+    }
+
+    /// Drops the filters that no reader uses.
+    pub fn forget_readers(&self) {
+        let now = time::now();
+        let is_unused = |_: &u64, (_, asked): &mut Used| now > *asked + FILTER_TIME;
+        drop(self.filters.lock(|all| all.extract_if(.., is_unused).collect::<Vec<_>>()));
+    }
+
+    fn filter_of(&self, reader: u64) -> Option<Arc<Mutex<Filter>>> {
+        let now = time::now();
+        self.filters.lock(|all| {
+            if all.len() >= MAX_FILTERS && !all.contains_key(&reader) {
+                return None;
+            }
+            let (filter, asked) = all.entry(reader).or_insert_with(|| (Arc::default(), now));
+            *asked = now;
+            Some(Arc::clone(filter))
+        })
+    }
+}
+
+impl Question {
+    fn needs(&self, encoded: &Bytes, filter: Option<&Filter>) -> bool {
+        let passes = |message: &Message| filter.is_none_or(|filter| filter.passes(message));
+        match take(&mut Reader::new(encoded.clone()), |author| author).ok().flatten() {
+            _ if self.reader == 0 => true,
+            Some(Notice::Message(message)) => passes(&message),
+            // The reader decides which events are on.
+            Some(expired @ Notice::Expired { .. }) => {
+                expired.expiry_messages(Events(u16::MAX)).iter().any(passes)
+            }
+            Some(Notice::Served { ticket, .. }) => Receipts::has_issued(self.reader, ticket),
+            Some(Notice::Changed { .. } | Notice::Flushed) => self.wants_changes,
+            Some(Notice::Gap) | None => true,
+        }
+    }
+}
+
+impl Kept {
+    /// Returns the notices of some entries after `after`, and the last entry that they cover.
+    fn read(&mut self, after: u64, wants_changes: bool) -> (Vec<(u64, Bytes)>, u64) {
+        self.asked = wants_changes.then(time::now).or(self.asked);
+        if after < self.lost {
+            return (vec![(self.published, encode(&Notice::Gap, |_| 0))], self.published);
+        }
+        let mut found = Vec::new();
+        if wants_changes && after < self.changes_after.unwrap_or(self.published) {
+            found.push((after + 1, encode(&Notice::Flushed, |_| 0)));
+        }
+        let mut last = after;
+        let mut bytes = 0;
+        for (index, notice) in
+            self.notices.range(self.notices.partition_point(|(index, _)| *index <= after)..)
+        {
+            if (found.len() >= TURN_NOTICES || bytes >= ANSWER_BYTES.get() / 2) && *index > last {
+                return (found, last);
+            }
+            found.push((*index, notice.clone()));
+            bytes += notice.len();
+            last = *index;
+        }
+        (found, self.published.max(after))
+    }
+}
+
+fn encode(notice: &Notice, author: impl Fn(u64) -> u64) -> Bytes {
+    let (tag, number, parts): (u8, u64, [&[u8]; 2]) = match notice {
+        Notice::Message(it) => (1, u64::from(it.is_sharded), [&it.channel, &it.payload]),
+        Notice::Served { ticket, reply } => (2, *ticket, [reply, &[]]),
+        Notice::Expired { database, key, has_fields, is_gone } => {
+            (3, u64::from(*database) << 2 | u64::from(*has_fields) << 1 | u64::from(*is_gone), [key, &[]])
+        }
+        Notice::Changed { key, author: own } => (4, author(*own), [key, &[]]),
+        Notice::Flushed => (5, 0, [&[], &[]]),
+        Notice::Gap => (6, 0, [&[], &[]]),
+    };
+    let mut out = vec![tag];
+    put_varint(&mut out, number);
+    parts.into_iter().for_each(|part| put_bytes(&mut out, part));
+    out.into_boxed_slice().into()
+}
+
+/// Reads an answer of [`Relay::read`]. `connection` is the reverse of `author`. Notices that only
+/// later releases know are left out.
+pub fn decode(bytes: Bytes, connection: impl Fn(u64) -> u64) -> Result<Vec<(u64, Notice)>, DecodeError> {
+    let (mut reader, mut notices) = (Reader::new(bytes), Vec::new());
+    while reader.remaining() > 0 {
+        let index = reader.varint()?;
+        notices.extend(take(&mut reader, &connection)?.map(|notice| (index, notice)));
+    }
+    Ok(notices)
+}
+
+/// Reads what [`encode`] has written.
+fn take(reader: &mut Reader, connection: impl Fn(u64) -> u64) -> Result<Option<Notice>, DecodeError> {
+    let tag = reader.byte()?;
+    let number = reader.varint()?;
+    let key = reader.bytes("notice", usize::MAX)?;
+    let payload = reader.bytes("notice", usize::MAX)?;
+    Ok(Some(match tag {
+        1 => Notice::Message(Message { is_sharded: number == 1, channel: key, payload }),
+        2 => Notice::Served { ticket: number, reply: key },
+        3 => Notice::Expired {
+            database: (number >> 2) as u8,
+            key,
+            has_fields: number & 2 != 0,
+            is_gone: number & 1 != 0,
+        },
+        4 => Notice::Changed { key, author: connection(number) },
+        5 => Notice::Flushed,
+        6 => Notice::Gap,
+        _ => return Ok(None),
+    }))
+}

@@ -1,0 +1,29 @@
+//! The state of `kvserver`: values, the keyspace, the commands of Redis with Lua and users, and the
+//! state machine with its snapshots. It opens no socket and no file.
+//!
+//! Its log events have targets in `kvserver`, so that one filter covers a node.
+//!
+//! **This crate is internal**, and any release may change it. Programs use `kvserver::store`.
+#![cfg_attr(not(test), forbid(unsafe_code))]
+#![allow(
+    missing_docs,
+    rustdoc::private_intra_doc_links,
+    clippy::len_without_is_empty,
+    clippy::should_implement_trait,
+    reason = "the crate is internal"
+)]
+
+pub mod acl;
+pub mod budget;
+pub mod contain;
+pub mod date;
+pub mod hash;
+pub mod keyspace;
+pub mod legacy;
+pub mod machine;
+pub mod per_thread;
+pub mod rdb;
+pub mod redis;
+pub mod script;
+pub mod tunable;
+pub mod value;

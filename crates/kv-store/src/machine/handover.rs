@@ -1,0 +1,77 @@
+//! Which shard reports the expiry of a key that moves. For a while both have the key, and each
+//! removes it by its own clock.
+//!
+//! ```text
+//!   source   reports ──── Freeze: holds back ──── End: reports what was due until T ──── Clean
+//!   target   is silent ──────────────── Own, at time T: reports what is due after T
+//! ```
+//!
+//! T is [`Ownership::handover`]. If the move is aborted, the source reports all that it has held.
+
+use bytes::Bytes;
+use kv_protocol::slots::{Ownership, Phase, Slots, slot};
+
+use super::KvMachine;
+use crate::keyspace::contents::Item;
+use crate::keyspace::notices::Notice;
+
+#[derive(Debug, Default)]
+pub(super) struct Handover {
+    /// The expiries in frozen slots, each with its deadline. These slots get no further keys.
+    held: Vec<(u64, Notice)>,
+    /// The last `Own` of this shard.
+    gain: Option<Gain>,
+}
+
+#[derive(Debug)]
+struct Gain {
+    slots: Slots,
+    index: u64,
+    time: u64,
+}
+
+impl KvMachine {
+    /// Reports that a key or some of its fields have expired, unless another shard does.
+    pub(super) fn report_expiry(&mut self, database: u8, key: &[u8], item: &Item, is_gone: bool) {
+        let has_fields = !item.has_ended(self.time);
+        let due = if has_fields { item.value.next_expiry() } else { item.deadline };
+        let notice = Notice::Expired { database, key: Bytes::copy_from_slice(key), has_fields, is_gone };
+        let Some(routes) = &self.shard.routes else { return self.notices.push((self.index, notice)) };
+        let is_in = |phase| routes.own.moving(phase).is_some_and(|open| open.slots.contains(slot(key)));
+        let reports = if self.shard.is_foreign(key) {
+            is_in(Phase::Released) && due <= routes.own.handover
+        } else {
+            !self.has_expired_at_source(database, key, item, due)
+        };
+        if reports && is_in(Phase::Frozen) {
+            self.shard.handover.held.push((due, notice));
+        } else if reports {
+            self.notices.push((self.index, notice));
+        }
+    }
+
+    /// Whether a key was imported, had expired before `Own`, and is removed only now.
+    fn has_expired_at_source(&self, database: u8, key: &[u8], item: &Item, due: u64) -> bool {
+        let Some(gain) = &self.shard.handover.gain else { return false };
+        let written = || self.contents.database(database).get(key, u64::MAX).map(|(revision, _)| revision);
+        due <= gain.time
+            && gain.slots.contains(slot(key))
+            && !item.expires_within(gain.time, self.time)
+            && written().is_some_and(|revision| revision <= gain.index)
+    }
+
+    /// Follows a change of the ownership by the present entry.
+    pub(super) fn follow_handover(&mut self, former: &Ownership, own: &Ownership) {
+        let handover = &mut self.shard.handover;
+        if let Some(gained) = own.moving(Phase::Owned).filter(|_| own.gained != former.gained) {
+            handover.gain = Some(Gain { slots: gained.slots.clone(), index: self.index, time: own.handover });
+        }
+        if own.moving(Phase::Frozen).is_none() {
+            // 0.3.0 names no time. An event that comes twice is better than one that is lost.
+            let is_handed_over = own.moving(Phase::Released).is_some() && own.handover > 0;
+            let mut held = std::mem::take(&mut handover.held);
+            held.retain(|(due, _)| !is_handed_over || *due <= own.handover);
+            self.notices.extend(held.into_iter().map(|(_, notice)| (self.index, notice)));
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Makes a state of a [snapshot](super::snapshot).
+
+use std::io;
+
+use kv_protocol::command::program::DATABASES;
+
+use super::snapshot::{SnapshotReader, StoredKey};
+use super::{KvMachine, SnapshotError, share};
+use crate::keyspace::contents::Datum;
+use crate::keyspace::database::Load;
+use crate::keyspace::deadlines::Expiring;
+
+impl KvMachine {
+    /// Replaces the state by what [`Frozen::write`](super::Frozen::write) wrote. Readers see the
+    /// old state or the new one.
+    ///
+    /// # Errors
+    /// The snapshot cannot be read or is damaged. The state is then what it was.
+    pub fn restore_from(&mut self, source: &mut dyn io::Read) -> Result<(), SnapshotError> {
+        let mut reader = SnapshotReader::open(source)?;
+        let (header, mut fresh) = (reader.header(), KvMachine::new());
+        (fresh.index, fresh.revision, fresh.has_effects) =
+            (header.applied_index, header.revision, header.has_effects);
+        if header.time > 0 {
+            fresh.set_time(fresh.index, header.time);
+        }
+        let mut loads: [(Load, Expiring); DATABASES as usize] = Default::default();
+        while let Some(block) = reader.next_block(|stored| fresh.load(&mut loads, stored))? {
+            fresh.contents.removals.restore(&block.removals);
+            fresh.contents.departed.unrecorded.restore(&block.removals);
+            for (client_id, record) in block.sessions {
+                if !fresh.sessions.restore(client_id, &record) {
+                    return Err(reader.damaged(format!("entry {} used two sessions", record.used)));
+                }
+                fresh.contents.sessions.insert(client_id, record.used, Some(record));
+            }
+        }
+        for (database, (load, expiring)) in (0..).zip(loads) {
+            fresh.contents.database(database).end_load(load);
+            fresh.databases[usize::from(database)].deadlines.fill(expiring);
+        }
+        reader.verify(fresh.summary())?;
+        fresh.contents.publish(fresh.summary());
+        fresh.store = self.store.clone();
+        fresh.take_over();
+        *self = fresh;
+        Ok(())
+    }
+
+    /// Adds a key. False if it is there already.
+    fn load(
+        &mut self,
+        loads: &mut [(Load, Expiring)],
+        StoredKey { database, key, revision, string }: StoredKey<'_>,
+    ) -> bool {
+        let ((load, expiring), share) =
+            (&mut loads[usize::from(database)], share(database, key, revision, string));
+        if share.due.time != 0 {
+            expiring.push(share.due, key);
+        }
+        self.count(database, key, &share);
+        self.contents.database(database).load(
+            load,
+            key,
+            revision,
+            Datum { hash: Some(share.hash), ..string.datum() },
+        )
+    }
+}

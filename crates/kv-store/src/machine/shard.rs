@@ -1,0 +1,124 @@
+//! What the state machine of a shard does beside applying entries. None of it changes the state:
+//! the leader has checked the slots of each entry.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use kv_protocol::command::effect::{self, Effect};
+use kv_protocol::slots::{self, Holding, Phase, Routes, slot};
+
+use super::KvMachine;
+use super::counter::Counter;
+use super::handover::Handover;
+use crate::keyspace::Draft;
+use crate::keyspace::notices::Notice;
+use crate::keyspace::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, is_shared};
+use crate::keyspace::tap::Tapped;
+
+#[derive(Debug, Default)]
+pub(super) struct Shard {
+    /// Those before the present entry. `None` in a cluster without shards.
+    pub(super) routes: Option<Arc<Routes>>,
+    /// The present entry has changed the ownership or the map.
+    pub(super) has_changed: bool,
+    /// Readers do not have `routes` yet.
+    is_unpublished: bool,
+    /// Set while this node exports slots.
+    pub(super) tapped: Option<Tapped>,
+    /// `None` in a cluster without shards.
+    pub(super) counter: Option<Box<Counter>>,
+    pub(super) handover: Handover,
+}
+
+impl Shard {
+    /// Its slots from entry `index` on.
+    pub(super) fn holding(&self, index: u64) -> Holding {
+        Holding::of(index, self.routes.as_ref().map(|routes| &*routes.own))
+    }
+
+    /// Whether a key is on its way in or out. Its owner tells clients about it.
+    pub(super) fn is_foreign(&self, key: &[u8]) -> bool {
+        self.routes.as_ref().is_some_and(|it| it.own.foreign.is_some() && !it.own.slots.contains(slot(key)))
+    }
+}
+
+impl KvMachine {
+    /// For a forced recovery: applies an entry `index` that suspends the shard, if this is one.
+    pub fn mark_recovered(&mut self, index: u64, incarnation: u64) {
+        let Some(routes) = &self.shard.routes else { return };
+        let value = slots::encode(&routes.own.suspended(incarnation, index - 1));
+        let mut entry = Vec::new();
+        effect::put_header(&mut entry, None);
+        Effect::Set { database: RESERVED_DATABASE, key: OWNERSHIP.into(), value, deadline: 0 }
+            .put(&mut entry);
+        self.apply_command(index, entry.into());
+    }
+
+    pub(super) fn load_routes(&mut self) {
+        let counts = Default::default();
+        let mut draft = Draft::for_entry(&self.contents, &counts, self.index, self.time);
+        draft.load_ownership();
+        self.shard.routes = draft.routes().map(Arc::new);
+        if let Some(routes) = &self.shard.routes {
+            self.contents.arrivals.note(self.index, &routes.own);
+            self.shard.counter.get_or_insert_default().follow(&routes.own);
+        }
+    }
+
+    /// Counts all keys of a state that no reader has yet.
+    pub(super) fn complete_census(&mut self) {
+        while let Some(counter) = self.shard.counter.as_mut().filter(|counter| !counter.is_complete()) {
+            counter.publish(&self.contents, self.index);
+            fiber_runtime::yield_now();
+        }
+    }
+
+    /// Makes a move fail during which the time of the log goes back: keys have expired in only one
+    /// of its shards.
+    pub(super) fn note_set_back(&mut self) {
+        self.shard.tapped.iter_mut().for_each(Tapped::note_set_back);
+        if let Some(open) = self.shard.routes.as_ref().and_then(|it| it.own.moving(Phase::Importing)) {
+            self.contents.arrivals.set_back_in.lock(|last| *last = Some(open.number));
+        }
+    }
+
+    /// Notes that the present entry changes a reserved key.
+    pub(super) fn note_reserved(&mut self, key: &[u8]) {
+        self.shard.has_changed |= key == OWNERSHIP || key == MAP;
+        self.store.notices.shared_changes.fetch_add(u64::from(is_shared(key)), Ordering::SeqCst);
+    }
+
+    /// Takes over what entry `index` has changed about the shards.
+    pub(super) fn follow_routes(&mut self, index: u64) {
+        let (held, former) = (self.shard.holding(index).slots, self.shard.routes.take());
+        self.load_routes();
+        let holding = self.shard.holding(index);
+        if holding.slots != held {
+            self.fresh.note_holding(holding);
+        }
+        (self.shard.has_changed, self.shard.is_unpublished) = (false, true);
+        let Some((former, new)) = former.zip(self.shard.routes.clone()) else { return };
+        self.follow_handover(&former.own, &new.own);
+        if new.own.slots.len() < former.own.slots.len() && self.store.notices.wants_changes() {
+            // Further changes of these keys do not pass this log.
+            self.notices.push((index, Notice::Flushed));
+        }
+    }
+
+    /// Whether a client may want to know that a key has expired.
+    pub(super) fn wants_expiry(&self) -> bool {
+        self.store.notices.is_wanted() || self.shard.routes.is_some()
+    }
+
+    /// Follows a publication.
+    pub(super) fn publish_shard(&mut self) {
+        let store = &self.store;
+        if std::mem::take(&mut self.shard.is_unpublished) {
+            store.set_routes(&self.shard.routes);
+        }
+        if self.shard.routes.is_some() {
+            store.tap.publish(&mut self.shard.tapped, || store.view().pin_one());
+            store.notices.relay.publish(self.index, &self.notices, |author| store.receipts.author(author));
+        }
+    }
+}

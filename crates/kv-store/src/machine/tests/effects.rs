@@ -1,0 +1,136 @@
+//! Commands as the executor runs them, over entries that are not applied yet, and their effects.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use kv_protocol::command::{Program, Reply};
+
+use super::programs::{START, random_call, single};
+use super::{Driver, Random};
+use crate::keyspace::{Bounds, Draft, Pending, View};
+use crate::{legacy, redis};
+
+/// Answers a read. `None` if the log must have the time first.
+pub(super) fn read(view: &View, program: &Program, now: u64) -> Option<Reply> {
+    let (pin, summary) = view.pin_with_summary();
+    let mut draft = Draft::for_reads(&pin, &summary.databases, now, Bounds::WIDEST);
+    Some(redis::run(&mut draft, program)).filter(|_| !draft.needs_time())
+}
+
+impl Driver {
+    /// Makes the next entry, with the effects of all `programs`.
+    pub(super) fn entry(&self, time: u64, programs: &[Program]) -> Bytes {
+        self.entry_after(&mut Pending::default(), self.index + 1, time, programs).0
+    }
+
+    pub(super) fn entry_after(
+        &self,
+        pending: &mut Pending,
+        index: u64,
+        time: u64,
+        programs: &[Program],
+    ) -> (Bytes, Vec<Reply>) {
+        let ((pin, summary), mut entry) = (self.machine.store().view().pin_with_summary(), Vec::new());
+        let mut draft = Draft::for_reads(&pin, &summary.databases, time, Bounds::WIDEST).for_writes(
+            pending,
+            &mut entry,
+            summary.time,
+        );
+        draft.begin(index);
+        draft.log_time();
+        let replies = programs.iter().map(|program| redis::run(&mut draft, program)).collect();
+        draft.seal();
+        (entry.into(), replies)
+    }
+}
+
+/// The keys with their revisions, values and deadlines.
+fn keys(driver: &Driver) -> Vec<(u8, Bytes, Reply)> {
+    let view = driver.machine.store().view();
+    let ask = |database, line: &str| {
+        read(&view, &Program::Single(super::programs::call(database, line)), 0).unwrap()
+    };
+    let mut all = Vec::new();
+    for database in 0..4 {
+        let Reply::Array(keys) = ask(database, "KEYS *") else { panic!("no keys") };
+        for key in keys {
+            let Reply::Bulk(key) = key else { panic!("{key:?}") };
+            let facts = ["REVISION", "GET", "PEXPIRETIME"]
+                .map(|name| ask(database, &format!("{name} {}", key.escape_ascii())));
+            all.push((database, key, Reply::Array(facts.into())));
+        }
+    }
+    all
+}
+
+/// The reference executes each command as an entry of 0.2.0 does.
+#[test]
+fn replies_and_effects_are_those_of_the_commands_however_many_entries_are_pending() {
+    for seed in 1..=4 {
+        let mut random = Random(seed);
+        let (mut reference, mut leader, mut older) = (Driver::new(), Driver::new(), Driver::new());
+        let (mut pending, mut log) = (Pending::default(), VecDeque::new());
+        for step in 0..600 {
+            let time = START + step * 20;
+            let mut calls: Vec<_> = (0..1 + random.below(3)).map(|_| random_call(&mut random)).collect();
+            // Their replies depend on which removed keys are still in memory, or on chance.
+            calls.retain(|call| {
+                !["SCAN", "RANDOMKEY", "WATCH", "DBSIZE"].iter().any(|name| call.words[0] == name.as_bytes())
+            });
+            let program = [Program::Transaction { watched: Vec::new(), calls }];
+            let expected = reference.run(time, &program);
+            let (entry, replies) = leader.entry_after(&mut pending, step + 1, time, &program);
+            assert_eq!(replies, expected, "seed {seed}, step {step}: {program:?}");
+            older.apply(legacy::effects_entry(6, time, &entry).unwrap());
+            log.push_back(entry);
+            if random.below(8) == 0 {
+                let count = random.below(log.len() as u64 + 1) as usize;
+                log.drain(..count).for_each(|entry| drop(leader.apply(entry)));
+            }
+            if step % 50 == 49 {
+                log.drain(..).for_each(|entry| drop(leader.apply(entry)));
+                assert_eq!(keys(&leader), keys(&reference), "seed {seed}, step {step}");
+                assert_eq!(keys(&older), keys(&reference), "seed {seed}, step {step}");
+            }
+        }
+    }
+}
+
+#[test]
+fn questions_about_all_keys_see_the_pending_entries() {
+    let (mut driver, mut pending) = (Driver::new(), Pending::default());
+    driver.call(START, "MSET a 1 b 1 c 1");
+    let mut index = driver.index;
+    let mut run = |line: &str| {
+        index += 1;
+        driver.entry_after(&mut pending, index, START, &[single(line)]).1.remove(0)
+    };
+    for (change, expected) in
+        [("DEL a", "bc"), ("MSET b 2 d 2", "bcd"), ("FLUSHDB", ""), ("MSET c 3 e 3", "ce")]
+    {
+        run(change);
+        let expected: Vec<Reply> = expected.bytes().map(|key| Reply::Bulk(vec![key].into())).collect();
+        assert_eq!(run("DBSIZE"), Reply::Integer(expected.len() as i64), "{change}");
+        assert_eq!(run("KEYS *"), Reply::Array(expected.clone()), "{change}");
+        let Reply::Array(page) = run("SCAN 0") else { panic!("no page") };
+        assert!(
+            matches!(&page[1], Reply::Array(keys) if keys.len() == expected.len() && expected.iter().all(|key| keys.contains(key))),
+            "{change}: {page:?}"
+        );
+        let drawn: Vec<Reply> = (0..60).map(|_| run("RANDOMKEY")).collect();
+        assert!(expected.iter().all(|key| drawn.contains(key)), "{change}: {drawn:?}");
+    }
+}
+
+#[test]
+fn an_entry_does_not_grow_far_beyond_the_limit_on_effects() {
+    let ((pin, summary), mut pending, mut entry) =
+        (Driver::new().machine.store().view().pin_with_summary(), Pending::default(), Vec::new());
+    let bounds = Bounds { effect_bytes: 10_000, ..Bounds::WIDEST };
+    let mut draft =
+        Draft::for_reads(&pin, &summary.databases, START, bounds).for_writes(&mut pending, &mut entry, 0);
+    draft.begin(1);
+    redis::run(&mut draft, &single(&format!("BITFIELD {}{}", "k".repeat(1000), " SET u8 0 1".repeat(100))));
+    assert_eq!(draft.stopped(), Some(kv_protocol::command::stop::Stop::Effects));
+    assert!(draft.effect_bytes() < 12_000, "{} bytes", draft.effect_bytes());
+}

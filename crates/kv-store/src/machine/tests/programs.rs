@@ -1,0 +1,531 @@
+//! Commands of Redis in the log: deadlines, transactions, databases, and equal states for equal
+//! logs.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use fiber_runtime::Runtime;
+use kv_protocol::command::program::{DATABASES, Reply, Rules, decode_replies, entry, entry_with, stamped};
+use kv_protocol::command::write::MAX_KEY_BYTES;
+use kv_protocol::command::{Call, Command, Outcome, Program, Read, Watched, Write};
+
+use super::{Driver, Random, bytes};
+use crate::machine::KvMachine;
+
+/// A moment to begin at, in milliseconds since 1970.
+pub(super) const START: u64 = 1_700_000_000_000;
+
+pub(super) fn call(database: u8, line: &str) -> Call {
+    Call { database, words: line.split(' ').map(bytes).collect() }
+}
+
+pub(super) fn single(line: &str) -> Program {
+    Program::Single(call(0, line))
+}
+
+fn replies(outcome: Outcome) -> Vec<Reply> {
+    let Outcome::Stored { previous: Some(replies), .. } = outcome else { panic!("{outcome:?}") };
+    decode_replies(replies).unwrap()
+}
+
+impl Driver {
+    pub(super) fn apply(&mut self, entry: Bytes) -> Outcome {
+        self.index += 1;
+        let outcome = self.machine.apply_command(self.index, entry);
+        self.machine.publish(self.index);
+        outcome
+    }
+
+    /// Executes programs in one entry.
+    pub(super) fn run(&mut self, time: u64, programs: &[Program]) -> Vec<Reply> {
+        self.run_with(Rules::Corrected, time, programs)
+    }
+
+    pub(super) fn run_with(&mut self, rules: Rules, time: u64, programs: &[Program]) -> Vec<Reply> {
+        replies(self.apply(entry_with(rules, time, 1 << 20, usize::MAX, programs)))
+    }
+
+    /// Executes one command.
+    pub(super) fn call(&mut self, time: u64, line: &str) -> Reply {
+        self.run(time, &[single(line)]).remove(0)
+    }
+
+    /// An entry that only tells the time.
+    pub(super) fn tell(&mut self, time: u64) {
+        self.apply(stamped(time, &Write::Delete { keys: Vec::new() }.into()));
+    }
+}
+
+#[test]
+fn a_key_ends_with_the_first_entry_whose_time_reaches_the_deadline() {
+    let mut driver = Driver::new();
+    driver.call(START, "SET k 1 PX 100");
+    driver.tell(START + 99);
+    assert_eq!(driver.get("k"), Some(bytes("1")));
+    let pin = driver.machine.store().view().pin();
+    driver.tell(START + 100);
+    assert_eq!(driver.get("k"), None);
+    assert_eq!(pin.get(&bytes("k")), Some(bytes("1")), "it was there at that revision");
+    assert_eq!(driver.machine.summary().keys, 0);
+}
+
+/// The example in the documentation of Redis.
+#[test]
+fn lcs_finds_what_two_strings_have_in_common() {
+    let mut driver = Driver::new();
+    driver.call(START, "MSET a ohmytext b mynewtext");
+    assert_eq!(driver.call(START, "LCS a b"), Reply::Bulk(bytes("mytext")));
+    assert_eq!(driver.call(START, "LCS a b LEN"), Reply::Integer(6));
+    let numbers = |numbers: [i64; 2]| Reply::Array(numbers.map(Reply::Integer).to_vec());
+    let found = |first, second| Reply::Array(vec![numbers(first), numbers(second)]);
+    let word = |text| Reply::Bulk(bytes(text));
+    let matches = Reply::Array(vec![found([4, 7], [5, 8]), found([2, 3], [0, 1])]);
+    let expected = Reply::Array(vec![word("matches"), matches, word("len"), Reply::Integer(6)]);
+    assert_eq!(driver.call(START, "LCS a b IDX"), expected);
+    driver.call(START, "SETRANGE a 5000 x");
+    driver.call(START, "SETRANGE b 5000 x");
+    assert!(matches!(driver.call(START, "LCS a b"), Reply::Error(_)), "the table would be too large");
+}
+
+/// Every node applies them, so one that panics stops the cluster.
+#[test]
+fn numbers_at_the_ends_of_their_range_are_refused_or_cut() {
+    let mut driver = Driver::new();
+    driver.call(START, "SET k 12345");
+    let (most, least) = (i64::MAX, i64::MIN);
+    for field in ["i64 #288230376151711743", "u1 #9223372036854775807", "i64 9223372036854775807"] {
+        for action in ["GET field", "SET field 1", "INCRBY field 1"] {
+            let line = format!("BITFIELD k {}", action.replace("field", field));
+            let reply = driver.call(START, &line);
+            assert!(
+                matches!(&reply, Reply::Error(error) if error.contains("bit offset")),
+                "{line}: {reply:?}"
+            );
+        }
+    }
+    for number in [most, least, most - 1, most / 8, most / 1000, u32::MAX.into(), -1, 0] {
+        for line in [
+            "SETRANGE k N abc",
+            "SETBIT k N 1",
+            "GETBIT k N",
+            "GETRANGE k N N",
+            "GETRANGE k 0 N",
+            "BITCOUNT k N N BIT",
+            "BITCOUNT k 0 N",
+            "BITCOUNT none N N",
+            "BITPOS k 1 N",
+            "BITPOS k 0 N N BIT",
+            "BITPOS k 1 0 N BIT",
+            "BITFIELD n OVERFLOW SAT INCRBY i64 0 N INCRBY u63 0 N SET u8 0 N",
+            "INCRBY n N",
+            "DECRBY n N",
+            "INCRBYFLOAT n N",
+            "GETEX k EX N",
+            "SET other 1 PX N",
+            "SETEX other N 1",
+            "EXPIRE other N",
+            "PEXPIREAT other N",
+            "TTL other",
+            "EXPIRETIME other",
+            "SCAN N",
+            "SCAN 0 COUNT N",
+        ] {
+            driver.call(START, &line.replace('N', &number.to_string()));
+        }
+    }
+    assert_eq!(driver.call(START, "STRLEN k"), Reply::Integer(5));
+}
+
+#[test]
+fn a_key_that_keeps_its_deadline_is_removed_then() {
+    let mut driver = Driver::new();
+    driver.call(START, "SET k 1 PX 100");
+    for command in ["INCR k", "APPEND k 0", "SET k 5 KEEPTTL", "GETEX k"] {
+        driver.call(START, command);
+    }
+    driver.write(Write::Increment { key: bytes("k"), delta: 1 });
+    assert_eq!(driver.machine.summary().next_deadline, START + 100);
+    driver.tell(START + 100);
+    assert_eq!((driver.machine.summary().keys, driver.machine.summary().has_ended), (0, false));
+}
+
+#[test]
+fn a_clock_that_goes_back_revives_nothing() {
+    let mut driver = Driver::new();
+    driver.call(START, "SET k 1 PX 100");
+    driver.call(START, "SET other 1 PX 500");
+    driver.tell(START + 100);
+    for time in [START, 0, 1] {
+        assert_eq!(driver.call(time, "GET k"), Reply::Null);
+        assert_eq!(driver.call(time, "PTTL other"), Reply::Integer(400), "the log's time stands still");
+    }
+    assert_eq!(driver.get("k"), None);
+    let restored = Driver::restored(&driver.snapshot());
+    assert_eq!(restored.machine.summary().time, START + 100);
+}
+
+#[test]
+fn many_keys_that_end_at_once_vanish_at_once_and_are_removed_in_steps() {
+    let mut driver = Driver::new();
+    for number in 0..1000 {
+        driver.call(START, &format!("SET key{number} 1 PX 100"));
+    }
+    driver.put("lasting", "1");
+    driver.tell(START + 100);
+    let summary = driver.machine.summary();
+    assert!(summary.has_ended && summary.keys > 500, "{summary:?}");
+    let page = driver.machine.store().view().pin().page(None, &bytes(""), 10, false);
+    assert_eq!(page.entries, [(bytes("lasting"), None)]);
+    assert_eq!(driver.get("key999"), None);
+    // What is left of them survives a snapshot, and goes in the same steps.
+    let mut restored = Driver::restored(&driver.snapshot());
+    for _ in 0..4 {
+        driver.tell(START);
+        restored.tell(START);
+        assert_eq!(driver.machine.summary().state_hash, restored.machine.summary().state_hash);
+    }
+    assert_eq!((driver.machine.summary().keys, driver.machine.summary().has_ended), (1, false));
+}
+
+#[test]
+fn a_transaction_stops_for_a_watched_key_that_has_changed() {
+    let mut driver = Driver::new();
+    driver.call(START, "SET k 1");
+    let revision = driver.index;
+    let watched = |revision| {
+        let key = Watched { database: 0, key: bytes("k"), revision };
+        Program::Transaction { watched: vec![key], calls: vec![call(0, "INCR k"), call(1, "INCR k")] }
+    };
+    let done = Reply::Array(vec![Reply::Integer(2), Reply::Integer(1)]);
+    assert_eq!(driver.run(START, &[watched(revision)]), [done]);
+    assert_eq!(driver.run(START, &[watched(revision)]), [Reply::NullArray]);
+    assert_eq!(driver.get("k"), Some(bytes("2")));
+}
+
+#[test]
+fn an_emptied_database_is_empty_at_once_and_its_memory_is_freed_in_steps() {
+    let mut driver = Driver::new();
+    for number in 0..5000 {
+        driver.put(&format!("key{number}"), "value");
+    }
+    driver.call(START, "SET ending 1 EX 100");
+    driver.run(START, &[Program::Single(call(1, "SET other 1"))]);
+    let pin = driver.machine.store().view().pin();
+    let transaction = vec![call(0, "FLUSHDB"), call(0, "SET key1 new"), call(0, "DBSIZE"), call(0, "KEYS *")];
+    let replies = driver.run(START, &[Program::Transaction { watched: Vec::new(), calls: transaction }]);
+    let keys = Reply::Array(vec![Reply::Bulk(bytes("key1"))]);
+    assert_eq!(replies, [Reply::Array(vec![Reply::OK, Reply::OK, Reply::Integer(1), keys])]);
+    assert_eq!((driver.get("key1"), driver.get("key2")), (Some(bytes("new")), None));
+    assert_eq!(pin.get(&bytes("key2")), Some(bytes("value")), "readers of the revision before see it");
+    assert_eq!(pin.page(None, &bytes("key2"), 1, false).entries.len(), 1);
+    let summary = driver.machine.summary();
+    assert_eq!((summary.keys, summary.live_bytes, summary.next_deadline), (2, 13, u64::MAX));
+    let restored = Driver::restored(&driver.snapshot());
+    assert_eq!(restored.machine.summary().state_hash, summary.state_hash);
+    for _ in 0..20 {
+        driver.tell(START);
+    }
+    assert!(driver.machine.summary().is_sweeping, "a reader can still see the keys");
+    assert!(!driver.machine.store().view().can_sweep(), "further entries would remove nothing");
+    assert_eq!(pin.get(&bytes("key4999")), Some(bytes("value")));
+    drop(pin);
+    assert!(driver.machine.store().view().can_sweep());
+    // Keys that are set again while the old ones are removed stay.
+    driver.put("key3", "new");
+    for _ in 0..20 {
+        driver.tell(START);
+    }
+    let summary = driver.machine.summary();
+    assert!(!summary.is_sweeping && summary.versions < 10, "{summary:?}");
+    assert_eq!((driver.get("key1"), driver.get("key3")), (Some(bytes("new")), Some(bytes("new"))));
+    assert_eq!(driver.machine.store().view().scan(0, 100).keys.len(), 2);
+}
+
+#[test]
+fn a_key_that_was_set_and_removed_again_has_changed() {
+    let mut driver = Driver::new();
+    let watch = |driver: &mut Driver| {
+        let Reply::Array(mut revisions) = driver.call(START, "WATCH k") else { panic!("no revisions") };
+        let Some(Reply::Integer(revision)) = revisions.pop() else { panic!("no revision") };
+        let watched = Watched { database: 0, key: bytes("k"), revision: revision as u64 };
+        [Program::Transaction { watched: vec![watched], calls: vec![call(0, "GET k")] }]
+    };
+    let transaction = watch(&mut driver);
+    driver.call(START, "SET other 1");
+    assert_eq!(driver.run(START, &transaction), [Reply::Array(vec![Reply::Null])]);
+    for removal in ["DEL k", "FLUSHDB", "PEXPIRE k 0"] {
+        let transaction = watch(&mut driver);
+        driver.call(START, "SET k 1");
+        driver.call(START, removal);
+        assert_eq!(driver.run(START, &transaction), [Reply::NullArray], "{removal}");
+        let mut restored = Driver::restored(&driver.snapshot());
+        assert_eq!(restored.run(START, &transaction), [Reply::NullArray], "{removal}");
+    }
+    let transaction = watch(&mut driver);
+    let both = [single("SET k 1"), single("DEL k"), transaction[0].clone()];
+    assert_eq!(driver.run(START, &both)[2], Reply::NullArray);
+    // As the leader answers it: without an entry.
+    let view = driver.machine.store().view();
+    let read = super::effects::read(&view, &single("WATCH k"), START);
+    assert_eq!(read, Some(driver.call(START, "WATCH k")));
+    let untimed = Driver::new();
+    let read = super::effects::read(&untimed.machine.store().view(), &single("WATCH k"), START);
+    assert_eq!(read, None, "removals are noted from the first time on");
+}
+
+#[test]
+fn a_key_that_no_entry_can_name_is_not_watched() {
+    let mut driver = Driver::new();
+    let reply = driver.call(START, &format!("WATCH {}", "k".repeat(MAX_KEY_BYTES + 1)));
+    assert!(matches!(reply, Reply::Error(_)), "{reply:?}");
+}
+
+#[test]
+fn values_that_are_longer_than_new_ones_may_be_can_still_be_moved_and_end() {
+    let mut driver = Driver::new();
+    driver.call(START, "SET k 0123456789");
+    let lines = [
+        ("EXPIRE k 100", Reply::Integer(1)),
+        ("PERSIST k", Reply::Integer(1)),
+        ("RENAME k l", Reply::OK),
+        ("RENAMENX l k", Reply::Integer(1)),
+        ("COPY k l", Reply::Integer(1)),
+        ("MOVE l 1", Reply::Integer(1)),
+        ("GETEX k EX 10", Reply::Bulk(bytes("0123456789"))),
+    ];
+    for (line, expected) in lines {
+        let replies = replies(driver.apply(entry(START, 5, usize::MAX, &[single(line)])));
+        assert_eq!(replies, [expected], "{line}");
+    }
+    let replies = replies(driver.apply(entry(START, 5, usize::MAX, &[single("APPEND k 0")])));
+    assert!(matches!(&replies[0], Reply::Error(_)), "{replies:?}");
+}
+
+#[test]
+fn a_key_that_readers_still_see_ends_for_them() {
+    let mut driver = Driver::new();
+    driver.call(START, "SET k 1 PX 100");
+    let view = driver.machine.store().view();
+    let nothing = Command::from(Write::Delete { keys: Vec::new() });
+    driver.machine.apply_command(driver.index + 1, stamped(START + 100, &nothing));
+    assert_eq!(view.get(&bytes("k")), Some(bytes("1")), "the removal is not published");
+    assert!(view.has_ending(&Read::Get { key: bytes("k") }, START + 100));
+    driver.machine.publish(driver.index + 1);
+    assert!(!view.has_ending(&Read::Get { key: bytes("k") }, START + 100));
+}
+
+#[test]
+fn a_transaction_that_reads_sees_the_number_of_keys_at_its_revision() {
+    let mut driver = Driver::new();
+    let store = driver.machine.store();
+    let calls = vec![call(0, "EXISTS k"), call(0, "DBSIZE")];
+    let transaction = [Program::Transaction { watched: Vec::new(), calls }];
+    let is_over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_over.load(Ordering::Relaxed) {
+                let reply = super::effects::read(&store.view(), &transaction[0], START).unwrap();
+                let Reply::Array(counts) = &reply else { panic!("{reply:?}") };
+                assert_eq!(counts[0], counts[1]);
+            }
+        });
+        for _ in 0..5000 {
+            driver.put("k", "1");
+            driver.write(Write::Delete { keys: vec![bytes("k")] });
+        }
+        is_over.store(true, Ordering::Relaxed);
+    });
+}
+
+/// One entry must not keep the node from its heartbeats.
+#[test]
+fn work_on_long_values_is_divided_among_entries() {
+    let mut driver = Driver::new();
+    driver.call(START, "SETBIT k 4000000 1");
+    let run = |driver: &mut Driver, line: &str| {
+        let programs = vec![single(line); 100];
+        replies(driver.apply(entry(START, 1 << 20, 1 << 20, &programs))).len()
+    };
+    assert_eq!(run(&mut driver, "BITCOUNT k"), 3);
+    assert_eq!(run(&mut driver, "SETRANGE k 4 x"), 100, "the value is copied once");
+    assert_eq!(driver.call(START, "GETRANGE k 3 5"), Reply::Bulk(bytes("\0x\0")));
+}
+
+#[test]
+fn other_fibers_have_their_turn_while_removed_keys_are_passed_over() {
+    // SAFETY: no fiber waits while it uses a thread-local.
+    let runtime = unsafe { Runtime::builder().workers(1).start() }.unwrap();
+    runtime.block_on(|| {
+        let mut driver = Driver::new();
+        for number in 0..10_000 {
+            driver.put(&format!("key{number}"), "value");
+        }
+        let _pin = driver.machine.store().view().pin();
+        driver.call(START, "FLUSHDB");
+        let turns = Arc::new(AtomicUsize::new(0));
+        for line in ["KEYS *", "SCAN 0"] {
+            let other = turns.clone();
+            let before = turns.load(Ordering::Relaxed);
+            let fiber = fiber_runtime::spawn(move || other.fetch_add(1, Ordering::Relaxed));
+            driver.call(START, line);
+            assert_eq!(turns.load(Ordering::Relaxed), before + 1, "{line}");
+            fiber.join().unwrap();
+        }
+    });
+    runtime.stop(Duration::from_secs(5));
+}
+
+/// Nodes of earlier releases execute the same entry.
+#[test]
+fn keys_in_an_entry_looks_at_as_many_keys_as_in_earlier_releases() {
+    let mut driver = Driver::new();
+    for part in 0..2 {
+        let pairs: String = (0..5000).map(|number| format!(" key{part}:{number} v")).collect();
+        driver.call(START, &format!("MSET{pairs}"));
+    }
+    assert!(matches!(driver.call(START, "KEYS *"), Reply::Array(keys) if keys.len() == 10_000));
+    driver.put("one more", "v");
+    assert!(matches!(driver.call(START, "KEYS *:1"), Reply::Error(_)));
+    assert!(matches!(driver.call(START, "KEYS key1:*"), Reply::Array(keys) if keys.len() == 5000));
+}
+
+/// The first release reads it.
+#[test]
+fn a_state_without_a_time_is_written_in_the_first_version() {
+    let mut driver = Driver::new();
+    driver.put("a", "1");
+    assert!(driver.snapshot().starts_with(b"MOONKV\x01"));
+    driver.call(START, "GET a");
+    assert!(driver.snapshot().starts_with(b"MOONKV\x02"));
+}
+
+const LINES: &[&str] = &[
+    "SET K V",
+    "SET K V PX N",
+    "SET K V NX GET",
+    "APPEND K V",
+    "INCR K",
+    "GETDEL K",
+    "GETEX K PX N",
+    "EXPIRE K 1 NX",
+    "PEXPIRE K N GT",
+    "PERSIST K",
+    "PTTL K",
+    "DEL K K",
+    "RENAME K K",
+    "COPY K K REPLACE",
+    "MOVE K 1",
+    "SETRANGE K N V",
+    "SETBIT K N 1",
+    "SCAN 0 COUNT 5",
+    "RANDOMKEY",
+    "KEYS *",
+    "DBSIZE",
+    "WATCH K K",
+    "FLUSHDB",
+];
+
+pub(super) fn random_call(random: &mut Random) -> Call {
+    // The last one is rare: it removes everything.
+    let lines = LINES.len() - usize::from(random.below(10) > 0);
+    let line = LINES[random.below(lines as u64) as usize];
+    let mut word = |word: &str| match word {
+        "K" => bytes(&format!("key{}", random.below(30))),
+        "V" | "N" => bytes(&random.below(300).to_string()),
+        word => bytes(word),
+    };
+    let words = line.split(' ').map(&mut word).collect();
+    Call { database: random.below(3) as u8, words }
+}
+
+/// However a state was reached: entry by entry, in batches, under a reader that keeps old versions,
+/// or through a snapshot. The replies must be the same, too: their size decides how many programs
+/// of an entry are executed.
+#[test]
+fn equal_logs_of_programs_give_equal_states_and_replies() {
+    for seed in 1..=5 {
+        let mut random = Random(seed);
+        let (mut one, mut restored) = (Driver::new(), Driver::new());
+        let mut batched = KvMachine::new();
+        let mut pin = batched.store().view().pin();
+        let mut time = START;
+        for step in 1..=1500 {
+            time = (time + random.below(60)).saturating_sub(random.below(20));
+            let programs: Vec<Program> = (0..=random.below(3))
+                .map(|_| match random.below(4) {
+                    0 => {
+                        let calls = (0..random.below(5)).map(|_| random_call(&mut random)).collect();
+                        Program::Transaction { watched: Vec::new(), calls }
+                    }
+                    _ => Program::Single(random_call(&mut random)),
+                })
+                .collect();
+            let entry = if random.below(10) == 0 {
+                Command::from(Write::Increment { key: bytes("key1"), delta: 1 }).encode()
+            } else {
+                entry(time, 250, 400, &programs)
+            };
+            let outcome = one.apply(entry.clone());
+            assert_eq!(restored.apply(entry.clone()), outcome, "seed {seed}, step {step}: {programs:?}");
+            assert_eq!(batched.apply_command(step, entry), outcome, "seed {seed}, step {step}: {programs:?}");
+            if step % 37 == 0 {
+                batched.publish(step);
+            }
+            if step % 331 == 0 {
+                pin = batched.store().view().pin();
+            }
+            if step % 201 == 0 {
+                restored = Driver::restored(&restored.snapshot());
+            }
+            let expected = one.machine.summary();
+            assert_eq!(batched.summary().state_hash, expected.state_hash, "seed {seed}, step {step}");
+            let found = restored.machine.summary();
+            assert_eq!(found.state_hash, expected.state_hash, "seed {seed}, step {step}");
+            assert_eq!(found.databases, expected.databases, "seed {seed}, step {step}");
+        }
+        drop(pin);
+        let emptied: Vec<Program> =
+            (0..DATABASES).map(|database| Program::Single(call(database, "FLUSHDB"))).collect();
+        one.run(time, &emptied);
+        assert_eq!((one.machine.summary().keys, one.machine.summary().live_bytes), (0, 0), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_command_behind_once_is_executed_once_however_often_it_is_sent() {
+    let mut driver = Driver::new();
+    driver.call(START, "SET n 5");
+    for _ in 0..3 {
+        assert_eq!(driver.call(START, "ONCE first 10 INCR n"), Reply::Integer(6));
+    }
+    assert_eq!(driver.call(START, "ONCE second 10 INCRBY n 2"), Reply::Integer(8));
+    let mut driver = Driver::restored(&driver.snapshot());
+    assert_eq!(driver.call(START + 9_999, "ONCE first 10 INCR n"), Reply::Integer(6), "after a restart, too");
+    assert_eq!(driver.call(START + 10_000, "ONCE first 10 INCR n"), Reply::Integer(9), "its time is over");
+    // What has failed has changed nothing, and may be tried again.
+    driver.call(START, "SET text x");
+    assert!(matches!(driver.call(START, "ONCE third 10 INCR text"), Reply::Error(_)));
+    driver.call(START, "SET text 1");
+    assert_eq!(driver.call(START, "ONCE third 10 INCR text"), Reply::Integer(2));
+    let long = "x".repeat(2 << 20);
+    driver.run(START, &[single("DEL long")]);
+    driver.put("long", &long);
+    assert_eq!(driver.call(START, "ONCE fourth 10 GETDEL long"), Reply::Bulk(bytes(&long)));
+    let Reply::Error(error) = driver.call(START, "ONCE fourth 10 GETDEL long") else { panic!("no error") };
+    assert!(error.contains("was executed before"), "{error}");
+    for (line, expected) in [
+        ("ONCE n 10 INCR text", "the key holds something else"),
+        ("ONCE new 0 INCR n", "invalid expire time"),
+        ("ONCE new x INCR n", "not an integer"),
+        ("ONCE new 10 GET n", "takes one command that changes keys"),
+        ("ONCE new 10 EVAL code 0", "takes one command that changes keys"),
+        ("ONCE new 10 ONCE other 10 INCR n", "takes one command that changes keys"),
+        ("ONCE new 10 RENAME text new", "must not name the key"),
+        ("ONCE new 10 INCR", "wrong number of arguments for 'incr'"),
+    ] {
+        let Reply::Error(error) = driver.call(START, line) else { panic!("{line}") };
+        assert!(error.contains(expected), "{line}: {error}");
+    }
+}

@@ -1,0 +1,188 @@
+//! A snapshot holds one moment, and a damaged one changes nothing.
+
+use kv_protocol::command::{Program, Write};
+
+use super::super::{KvMachine, SnapshotError, Summary};
+use super::programs::{START, call};
+use super::{Driver, Random, bytes};
+
+fn filled() -> Driver {
+    let mut driver = Driver::new();
+    driver.once(9, 0, Write::OpenSession);
+    driver.once(9, 1, Write::Append { key: bytes("log"), value: bytes("entry") });
+    for number in 0..300 {
+        driver.put(&format!("key{number:03}"), &"v".repeat(number));
+    }
+    driver
+}
+
+#[test]
+fn a_frozen_state_does_not_see_later_writes() {
+    let mut driver = filled();
+    let frozen = driver.machine.frozen();
+    let before = driver.machine.summary();
+    for number in 0..300 {
+        driver.put(&format!("key{number:03}"), "overwritten");
+        driver.write(Write::Delete { keys: vec![bytes(&format!("key{:03}", 299 - number))] });
+    }
+    driver.once(9, 2, Write::Append { key: bytes("log"), value: bytes("!") });
+    let mut file = Vec::new();
+    frozen.write(&mut file).unwrap();
+    drop(frozen);
+    let restored = Driver::restored(&file);
+    assert_eq!(restored.machine.summary().state_hash, before.state_hash);
+    assert_eq!(restored.index, before.applied_index);
+    assert_eq!(restored.get("key299"), Some(bytes(&"v".repeat(299))));
+}
+
+#[test]
+fn every_truncation_is_refused_and_changes_nothing() {
+    let file = filled().snapshot();
+    let mut driver = Driver::new();
+    driver.put("mine", "1");
+    let before = driver.machine.summary();
+    for length in (0..file.len()).step_by(97).chain(file.len() - 12..file.len()) {
+        assert!(driver.machine.restore_from(&mut &file[..length]).is_err(), "cut to {length} bytes");
+    }
+    assert_eq!(driver.machine.summary(), before);
+    assert_eq!(driver.get("mine"), Some(bytes("1")));
+}
+
+#[test]
+fn every_flipped_bit_is_refused() {
+    let mut driver = Driver::new();
+    driver.once(9, 0, Write::OpenSession);
+    driver.put("a", "1");
+    driver.put("b", "2");
+    let file = driver.snapshot();
+    for bit in 0..file.len() * 8 {
+        let mut damaged = file.clone();
+        damaged[bit / 8] ^= 1 << (bit % 8);
+        let mut machine = KvMachine::new();
+        assert!(machine.restore_from(&mut &damaged[..]).is_err(), "bit {bit}");
+        assert_eq!(machine.summary(), KvMachine::new().summary(), "bit {bit}");
+    }
+}
+
+#[test]
+fn a_missing_block_does_not_add_up() {
+    let mut driver = Driver::new();
+    driver.put("a", "1");
+    let file = driver.snapshot();
+    let data = first_keys(&file);
+    let cut = [&file[..data.start], &file[data.end..]].concat();
+    let error = KvMachine::new().restore_from(&mut &cut[..]).unwrap_err();
+    assert!(matches!(error, SnapshotError::Mismatch { .. }), "{error}");
+}
+
+#[test]
+fn a_huge_length_is_refused_before_memory_is_taken() {
+    let mut file = Driver::new().snapshot();
+    file[8..12].copy_from_slice(&u32::MAX.to_le_bytes());
+    let error = KvMachine::new().restore_from(&mut &file[..]).unwrap_err();
+    assert!(matches!(error, SnapshotError::Damaged { block: 0, .. }), "{error}");
+}
+
+#[test]
+fn readers_see_the_old_state_or_the_new_one() {
+    let file = filled().snapshot();
+    let mut driver = Driver::new();
+    driver.put("old", "1");
+    let store = driver.machine.store();
+    let old = store.view();
+    let pin = old.pin();
+    driver.machine.restore_from(&mut &file[..]).unwrap();
+    assert_eq!(old.get(&bytes("old")), Some(bytes("1")), "a view taken before stays whole");
+    assert_eq!(pin.get(&bytes("log")), None);
+    assert_eq!(store.view().get(&bytes("old")), None);
+    assert_eq!(store.view().get(&bytes("log")), Some(bytes("entry")));
+    assert_eq!(store.summary().applied_index, 302);
+}
+
+/// Both take the same changes from then on.
+#[test]
+fn a_restored_state_goes_on_like_its_original() {
+    let mut random = Random(7);
+    let mut original = Driver::new();
+    let mut change = |drivers: &mut [&mut Driver]| {
+        let (number, length) = (random.below(5000), [3, 50, 1020, 3000][random.below(4) as usize]);
+        let words = match random.below(8) {
+            0 => format!("DEL key{number}"),
+            1 => format!("SET key{number} {} PX {}", "e".repeat(length), 1 + random.below(10_000_000)),
+            2 => format!("APPEND key{number} more"),
+            _ => format!("SET key{number} {}", "v".repeat(length)),
+        };
+        let programs = [Program::Single(call((number % 3) as u8, &words))];
+        for driver in drivers {
+            driver.run(START, &programs);
+        }
+    };
+    (0..20_000).for_each(|_| change(&mut [&mut original]));
+    let mut restored = Driver::restored(&original.snapshot());
+    let assert_equal = |original: &Driver, restored: &Driver| {
+        // These count what a node has in memory and what it has done, not the state.
+        let state = |driver: &Driver| Summary {
+            versions: 0,
+            ended_keys: 0,
+            next_deadline: 0,
+            ..driver.machine.summary()
+        };
+        assert_eq!(state(original), state(restored));
+        assert_eq!(original.snapshot(), restored.snapshot());
+        let [original, restored] = [original, restored].map(|driver| driver.machine.store().view());
+        let mut next = Some(0);
+        while let Some(position) = next {
+            let page = restored.scan(position, 100);
+            assert_eq!(page, original.scan(position, 100));
+            next = page.next;
+        }
+    };
+    assert_equal(&original, &restored);
+    (0..20_000).for_each(|_| change(&mut [&mut original, &mut restored]));
+    assert_equal(&original, &restored);
+}
+
+/// Otherwise a slow snapshot of a busy store would fill the memory.
+#[test]
+fn a_snapshot_that_is_written_keeps_one_old_version_of_a_key() {
+    let mut driver = Driver::new();
+    driver.put("key", "old");
+    let frozen = driver.machine.frozen();
+    (0..100).for_each(|number| driver.put("key", &number.to_string()));
+    // The newest one and the one in the snapshot.
+    assert_eq!(driver.machine.summary().versions, 2);
+    let mut file = Vec::new();
+    frozen.write(&mut file).unwrap();
+    let value = Driver::restored(&file).machine.store().view().get(&bytes("key"));
+    assert_eq!(value, Some(bytes("old")));
+}
+
+/// Keys are read in groups, and a block may end inside a group, at its end, or with the last key.
+#[test]
+fn a_snapshot_has_every_key_once_wherever_its_blocks_end() {
+    for length in [250, 500, 520, 4000, 17_000] {
+        let mut driver = Driver::new();
+        for keys in 1..=70 {
+            driver.put(&format!("key{keys}"), &"v".repeat(length));
+            let restored = Driver::restored(&driver.snapshot()).machine.summary();
+            assert_eq!((restored.keys, restored.state_hash), (keys, driver.machine.summary().state_hash));
+        }
+    }
+}
+
+#[test]
+fn a_repeated_block_is_refused() {
+    let mut driver = Driver::new();
+    driver.put("a", "1");
+    let file = driver.snapshot();
+    let data = first_keys(&file);
+    let twice = [&file[..data.end], &file[data.start..]].concat();
+    let error = KvMachine::new().restore_from(&mut &twice[..]).unwrap_err();
+    assert!(error.to_string().contains("keys are not in ascending order"), "{error}");
+}
+
+/// Returns where the block behind the magic and the header is.
+fn first_keys(file: &[u8]) -> std::ops::Range<usize> {
+    let end = |at: usize| at + 8 + u32::from_le_bytes(file[at..at + 4].try_into().unwrap()) as usize;
+    end(8)..end(end(8))
+}

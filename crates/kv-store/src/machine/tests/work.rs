@@ -1,0 +1,117 @@
+//! The limits on the work and the time of a command, and commands on parts of large values.
+
+use std::time::Duration;
+
+use kv_protocol::command::stop::Stop;
+use kv_protocol::command::{CommandError, Limits, Program, Reply};
+
+use super::programs::{START, call, single};
+use super::{Driver, bytes};
+use crate::keyspace::{Bounds, Draft, Pending};
+use crate::redis;
+
+/// Returns `pattern` for each number below `count`, which replaces its `#`.
+fn each(count: usize, pattern: &str) -> String {
+    (0..count).map(|number| pattern.replace('#', &number.to_string())).collect::<Vec<_>>().join(" ")
+}
+
+fn commit(driver: &mut Driver, line: &str) -> Reply {
+    let (entry, mut replies) =
+        driver.entry_after(&mut Pending::default(), driver.index + 1, START, &[single(line)]);
+    driver.apply(entry);
+    replies.remove(0)
+}
+
+/// Returns what has stopped a command, and its work until then.
+fn attempt(driver: &Driver, line: &str, time: Duration) -> (Option<Stop>, usize) {
+    let (pin, summary) = driver.machine.store().view().pin_with_summary();
+    let mut pending = Pending::default();
+    let mut entry = Vec::new();
+    let draft = Draft::for_reads(&pin, &summary.databases, START, Bounds::WIDEST);
+    let mut draft = draft.for_writes(&mut pending, &mut entry, summary.time);
+    draft.begin(driver.index + 1);
+    draft.limit_time(time, Stop::Time);
+    redis::run(&mut draft, &single(line));
+    (draft.stopped(), draft.work())
+}
+
+#[test]
+fn a_long_command_ends_soon_after_its_time() {
+    let mut driver = Driver::new();
+    commit(&mut driver, &format!("ZADD z {}", each(4000, "# #")));
+    commit(&mut driver, "SETRANGE s 1000000 x");
+    for line in [
+        "ZREMRANGEBYRANK z 1 -1",
+        "ZINTERSTORE d 2 z z",
+        "ZRANGESTORE d z 0 -1",
+        "SORT z STORE d",
+        &format!("ZUNIONSTORE d 20 {}", each(20, "z")),
+        &format!("BITOP OR d {}", each(12, "s")),
+        &format!("PFMERGE d {}", each(1000, "p#")),
+    ] {
+        let (stop, whole) = attempt(&driver, line, Duration::MAX);
+        assert_eq!(stop, None, "{line:.30}");
+        let (stop, part) = attempt(&driver, line, Duration::ZERO);
+        assert!(stop == Some(Stop::Time) && part < whole / 2, "{line:.30}: {stop:?} after {part} of {whole}");
+    }
+}
+
+#[test]
+fn a_union_that_is_too_large_is_refused_before_any_work() {
+    let mut driver = Driver::new();
+    commit(&mut driver, &format!("SADD s {}", each(2000, "#")));
+    let line = format!("SUNIONSTORE d {}", each(10_000, "s"));
+    assert_eq!(attempt(&driver, &line, Duration::MAX), (Some(Stop::Work), 0));
+}
+
+#[test]
+fn a_difference_is_the_same_from_either_side() {
+    let mut driver = Driver::new();
+    commit(&mut driver, &format!("SADD many {}", each(100, "#")));
+    commit(&mut driver, "SADD few 7 x y");
+    commit(&mut driver, "SADD one y");
+    assert_eq!(commit(&mut driver, "SDIFF few many none one"), Reply::Set(vec![Reply::text("x")]));
+    assert_eq!(commit(&mut driver, "SDIFFSTORE d many few one"), Reply::Integer(99));
+}
+
+#[test]
+fn ranges_of_bits_cross_the_pieces_of_a_long_string() {
+    let mut driver = Driver::new();
+    for bit in [800_000, 32_767, 32_768, 32_770] {
+        commit(&mut driver, &format!("SETBIT k {bit} 1"));
+    }
+    for (line, expected) in [
+        ("BITCOUNT k", 4),
+        ("BITCOUNT k 32767 32769 BIT", 2),
+        ("BITCOUNT k 4096 -2", 2),
+        ("BITPOS k 1 32769 -1 BIT", 32_770),
+        ("BITPOS k 0 32767 -1 BIT", 32_769),
+        ("BITPOS k 1 4097", 800_000),
+        ("BITPOS k 1 32771 799999 BIT", -1),
+    ] {
+        assert_eq!(commit(&mut driver, line), Reply::Integer(expected), "{line}");
+    }
+}
+
+#[test]
+fn a_payload_may_be_as_large_as_a_command() {
+    let limits = Limits { key_bytes: 10, value_bytes: 10, command_bytes: 200, ..Limits::default() };
+    for (line, length, expected) in [
+        ("restore k 0", 100, Ok(())),
+        ("ONCE reply 5 RESTORE k 0", 100, Ok(())),
+        ("RECORDS k 3 0", 100, Ok(())),
+        ("RESTORE k 0", 200, Err(CommandError::CommandTooLarge)),
+        ("HSET restore f", 100, Err(CommandError::ValueTooLarge)),
+    ] {
+        let mut call = call(0, line);
+        call.words.push(bytes(&"x".repeat(length)));
+        assert_eq!(Program::Single(call).check(&limits), expected, "{line}");
+    }
+}
+
+#[test]
+fn the_error_for_a_long_value_names_the_setting_but_not_in_an_old_entry() {
+    let error = |end| Reply::Error(format!("ERR value exceeds the maximum allowed size{end}").into());
+    assert_eq!(Driver::new().call(START, "SETBIT k 4000000000 1"), error(""));
+    assert_eq!(commit(&mut Driver::new(), "SETBIT k 4000000000 1"), error(" (max_value_bytes)"));
+}

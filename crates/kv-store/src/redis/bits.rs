@@ -1,0 +1,180 @@
+//! Commands on the bits of a string. Bit 0 is the highest one of the first byte.
+
+use kv_protocol::command::CommandError;
+
+use super::spec::*;
+use super::strings::{patch, window};
+use super::{
+    Draft, Reply, Result, SYNTAX, Words, count, delete, flag, long_string, look_up_all, number, put_as,
+    wrong_type,
+};
+use crate::keyspace::contents::Item;
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    family("bitmap", "bitmap", 2, [
+        write("setbit key offset value", setbit).key(1, RW | ACCESS | UPDATE).flags(DENYOOM)
+            .doc("Sets a bit and returns the one before."),
+        read("getbit key offset", getbit).key(1, RO | ACCESS).flags(FAST).doc("Returns a bit."),
+        read("bitcount key [start end [BYTE|BIT]]", bitcount).key(1, RO | ACCESS).doc("Counts the bits that are set."),
+        read("bitpos key bit [start [end [BYTE|BIT]]]", bitpos).key(1, RO | ACCESS)
+            .doc("Returns the place of the first bit that is set, or is not."),
+        write("bitop (AND|OR|XOR|NOT) destkey key...", bitop).key(2, OW | UPDATE).keys(3, -1, 1, RO | ACCESS).flags(DENYOOM)
+            .doc("Combines strings bit by bit.")
+            .differs("Refused if the longest source times the number of sources exceeds 2 GiB."),
+    ])
+}
+
+/// Offsets beyond a string of 512 MiB are refused as in Redis, whatever the longest value is.
+const MAX_OFFSET: i64 = 512 * 1024 * 1024 * 8;
+
+const BAD_OFFSET: &str = "ERR bit offset is not an integer or out of range";
+
+fn offset(word: &[u8]) -> Result<usize> {
+    let offset = number::parse_integer(word).filter(|offset| (0..MAX_OFFSET).contains(offset));
+    offset.and_then(|offset| usize::try_from(offset).ok()).ok_or_else(|| BAD_OFFSET.into())
+}
+
+fn setbit(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let offset = offset(words.get(2))?;
+    let is_set = match words.get(3).as_ref() {
+        b"0" => false,
+        b"1" => true,
+        _ => return Err("ERR bit is not an integer or out of range".into()),
+    };
+    let (place, mask) = (offset / 8, 0x80 >> (offset % 8));
+    let byte = window(draft, words.get(1), place..place + 1)?[0];
+    let before = byte & mask != 0;
+    patch(draft, words.get(1), place, vec![if is_set { byte | mask } else { byte & !mask }].into())?;
+    draft.notify(b'$', "setbit", words.get(1));
+    Ok(flag(before))
+}
+
+fn getbit(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let offset = offset(words.get(2))?;
+    Ok(flag(window(draft, words.get(1), offset / 8..offset / 8 + 1)?[0] & (0x80 >> (offset % 8)) != 0))
+}
+
+/// The part of a value that `start end [BYTE | BIT]` names, in bits.
+fn part(words: Words<'_>, first: usize, bytes: usize) -> Result<std::ops::Range<usize>> {
+    let start = words.integer(first)?;
+    let end = if words.len() > first + 1 { words.integer(first + 1)? } else { -1 };
+    let unit = match words.len() {
+        length if length <= first + 2 => 8,
+        length if length == first + 3 && words.is(first + 2, "bit") => 1,
+        length if length == first + 3 && words.is(first + 2, "byte") => 8,
+        _ => return Err(SYNTAX),
+    };
+    let length = (bytes * 8 / unit) as i64;
+    let absolute = |place: i64| if place < 0 { place.saturating_add(length).max(0) } else { place };
+    let (first, last) = (absolute(start), absolute(end).min(length - 1));
+    if first > last {
+        return Ok(0..0);
+    }
+    Ok(first as usize * unit..(last as usize + 1) * unit)
+}
+
+fn bitcount(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let Some(Item { value, .. }) = draft.get(words.get(1)) else { return Ok(Reply::Integer(0)) };
+    let length = value.string_len().ok_or_else(wrong_type)?;
+    let range = match words.len() {
+        2 => 0..length * 8,
+        3 => return Err(SYNTAX),
+        _ => {
+            let range = part(words, 2, length)?;
+            // BITPOS does not compare negative places with each other.
+            let (start, end) = (words.integer(2)?, words.integer(3)?);
+            if start < 0 && end < 0 && start > end { 0..0 } else { range }
+        }
+    };
+    if range.is_empty() {
+        return Ok(Reply::Integer(0));
+    }
+    draft.count_work(range.len() / 8);
+    let (first, last) = (range.start / 8, (range.end - 1) / 8);
+    let whole: usize = value.slices(first..last + 1).map(count_ones).sum();
+    let before = value.part(first..first + 1)[0] & !(0xff >> (range.start % 8));
+    let behind = value.part(last..last + 1)[0] & (0x7f_u8 >> ((range.end - 1) % 8));
+    Ok(count(whole - (before.count_ones() + behind.count_ones()) as usize))
+}
+
+fn count_ones(bytes: &[u8]) -> usize {
+    let (words, rest) = bytes.as_chunks();
+    let words = words.iter().map(|word| u64::from_le_bytes(*word).count_ones());
+    words.chain(rest.iter().map(|byte| byte.count_ones())).sum::<u32>() as usize
+}
+
+fn bitpos(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let wanted = match words.integer(2)? {
+        0 => false,
+        1 => true,
+        _ => return Err("ERR The bit argument must be 1 or 0.".into()),
+    };
+    let Some(Item { value, .. }) = draft.get(words.get(1)) else {
+        return Ok(Reply::Integer(if wanted { -1 } else { 0 }));
+    };
+    let length = value.string_len().ok_or_else(wrong_type)?;
+    let range = if words.len() == 3 { 0..length * 8 } else { part(words, 3, length)? };
+    if range.is_empty() {
+        return Ok(Reply::Integer(-1));
+    }
+    draft.count_work(range.len() / 8);
+    // Whole bytes without such a bit are passed over.
+    let empty = if wanted { 0 } else { 0xff };
+    let mut start = range.start / 8;
+    for slice in value.slices(start..range.end.div_ceil(8)) {
+        for (place, byte) in (start..).zip(slice).filter(|(_, byte)| **byte != empty) {
+            let is_wanted = |bit: &usize| range.contains(bit) && (byte & (0x80 >> (bit % 8)) != 0) == wanted;
+            if let Some(bit) = (8 * place..8 * place + 8).find(is_wanted) {
+                return Ok(count(bit));
+            }
+        }
+        start += slice.len();
+    }
+    // Behind a string without a given end there are zeros.
+    let has_end = words.len() > 4;
+    Ok(if wanted || has_end { Reply::Integer(-1) } else { count(range.end) })
+}
+
+fn bitop(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let combine: fn(&mut [u8], &[u8]) = match words.get(1).to_ascii_lowercase().as_slice() {
+        b"and" => |result, source| {
+            result.iter_mut().zip(source).for_each(|(byte, other)| *byte &= other);
+            result[source.len()..].fill(0);
+        },
+        b"or" => |result, source| result.iter_mut().zip(source).for_each(|(byte, other)| *byte |= other),
+        b"xor" => |result, source| result.iter_mut().zip(source).for_each(|(byte, other)| *byte ^= other),
+        b"not" if words.len() != 4 => {
+            return Err("ERR BITOP NOT must be called with a single source key.".into());
+        }
+        b"not" => |result, _| result.iter_mut().for_each(|byte| *byte = !*byte),
+        _ => return Err(SYNTAX),
+    };
+    let is_not = words.is(1, "not");
+    let sources = look_up_all(draft, words.tail(3), |key| long_string(draft, key), |(_, length)| *length)?;
+    let length = sources.iter().map(|(_, length)| *length).max().unwrap_or(0);
+    if length == 0 {
+        delete(draft, words.get(2));
+        return Ok(Reply::Integer(0));
+    }
+    if length > draft.bounds().value_bytes {
+        return Err(CommandError::ValueTooLarge.into());
+    }
+    if !draft.affords(length.saturating_mul(sources.len())) || !draft.hold(2 * length) {
+        return Ok(Reply::Null);
+    }
+    draft.count_work(length);
+    let mut result = Vec::with_capacity(length);
+    let mut sources = sources.into_iter().map(|(value, _)| value.into_string().unwrap_or_default());
+    result.extend_from_slice(&sources.next().unwrap_or_default());
+    result.resize(length, 0);
+    if is_not {
+        combine(&mut result, &[]);
+    }
+    for source in sources.take_while(|_| draft.affords(0)) {
+        draft.count_work(length);
+        combine(&mut result, &source);
+    }
+    put_as(draft, "set", words.get(2), &result.into(), 0)?;
+    Ok(count(length))
+}

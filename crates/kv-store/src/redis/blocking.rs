@@ -1,0 +1,159 @@
+//! What follows from the flag `BLOCKING` of a row: how long its client waits, and for what.
+//!
+//! The function of such a command returns null if it finds nothing, and that is its reply in a
+//! transaction or a script. Otherwise the leader keeps the command, and executes it again when one
+//! of its keys changes: see `group/presence/`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv_protocol::command::program::{decode_replies_with, encode_replies_with};
+use kv_protocol::command::reply::Types;
+use kv_protocol::command::since::TYPES_SINCE;
+use kv_protocol::command::{Call, Reply};
+
+use super::number::parse_double;
+use super::spec::*;
+use super::{Draft, Result, Words, streams};
+use crate::keyspace::contents::Item;
+use crate::value::stream::{Id, Stream};
+use crate::value::{Collection, Kind, Value};
+
+/// The commands with which nodes register their clients at the leader.
+pub const AWAIT: &str = "await";
+pub const PRESENCE: &str = "presence";
+pub const GIVE_BACK: &str = "giveback";
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    let own = |line| row(line, Run::Write(|_, _| Err("ERR only nodes send this command".into()))).flags(INTERNAL | NOSCRIPT);
+    family("server", "", TYPES_SINCE, [
+        own("await lease ticket since command [arg...]").executes(4),
+        own("giveback lease ticket reply command [arg...]").flags(ADMIN).executes(4),
+        own("presence subcommand number number [arg...]"),
+    ])
+}
+
+/// Longest timeout. A longer one is the same as none.
+const MAX_TIMEOUT: Duration = Duration::from_secs(10 * 366 * 24 * 3600);
+
+/// What a blocked client needs of a key. The variants for streams are last.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Wanted {
+    Element,
+    Member,
+    /// `XREAD`
+    Entries,
+    /// `XREADGROUP`, which also ends when its group is gone.
+    Group(Bytes),
+}
+
+/// The keys that a request waits for, each with the ID after which `XREAD` reads.
+pub(crate) type Needed = BTreeMap<(Bytes, Wanted), Id>;
+
+/// What a key has for its blocked clients.
+#[derive(Clone, Copy, Debug)]
+pub enum Supply {
+    /// Each goes to one client.
+    Elements(usize),
+    /// A reply that changes nothing.
+    Reply,
+}
+
+impl Wanted {
+    pub fn supply(&self, item: Option<&Item>, after: Id) -> Supply {
+        let of_kind = |kind| match item {
+            Some(Item { value: Value::Collection(own), .. }) if own.kind() == kind => Some(own),
+            _ => None,
+        };
+        let stream = of_kind(Kind::Stream).map(Stream);
+        let entries =
+            |after: Id| stream.zip(after.next()).map_or(0, |(it, first)| it.ranks(first, Id::MAX).len());
+        match self {
+            Wanted::Element => Supply::Elements(of_kind(Kind::List).map_or(0, Collection::len)),
+            Wanted::Member => Supply::Elements(of_kind(Kind::SortedSet).map_or(0, Collection::len)),
+            Wanted::Entries if entries(after) == 0 => Supply::Elements(0),
+            Wanted::Entries => Supply::Reply,
+            Wanted::Group(name) => match stream.and_then(|stream| stream.group(name)) {
+                Some(group) => Supply::Elements(entries(group.last_delivered)),
+                None => Supply::Reply,
+            },
+        }
+    }
+}
+
+/// Returns a subcommand of `PRESENCE`.
+pub fn presence(name: &'static str, arguments: impl IntoIterator<Item = Bytes>) -> Call {
+    Call { database: 0, words: [PRESENCE.into(), name.into()].into_iter().chain(arguments).collect() }
+}
+
+/// The form that the reply to a blocked client has in the log.
+pub fn encode_reply(reply: &Reply) -> Bytes {
+    encode_replies_with(std::slice::from_ref(reply), Types::All)
+}
+
+pub fn decode_reply(bytes: Bytes) -> Option<Reply> {
+    decode_replies_with(bytes, Types::All).ok()?.pop()
+}
+
+/// Reads a timeout in seconds. Zero is for ever.
+pub(super) fn timeout(word: &[u8]) -> Result<Duration> {
+    let milliseconds =
+        (parse_double(word).ok_or("ERR timeout is not a float or out of range")? * 1000.0).ceil();
+    match milliseconds {
+        ..0.0 => Err("ERR timeout is negative".into()),
+        9e18.. => Err("ERR timeout is out of range".into()),
+        _ => Ok(Duration::from_millis(milliseconds as u64)),
+    }
+}
+
+/// Returns how long the client of a checked request waits; [`Duration::ZERO`] is for ever. `None`
+/// if it does not wait.
+pub fn patience(spec: &Spec, words: &[Bytes]) -> Option<Duration> {
+    let time = match spec.name {
+        _ if spec.is_in("stream") => {
+            Duration::from_millis(streams::Request::parse(Words(words)).ok()?.timeout?)
+        }
+        "blmpop" | "bzmpop" => timeout(&words[1]).ok()?,
+        _ => timeout(words.last()?).ok()?,
+    };
+    Some(if time > MAX_TIMEOUT { Duration::ZERO } else { time })
+}
+
+/// Returns the row of a blocking command with the right number of words.
+pub(super) fn find(words: &[Bytes]) -> Option<&'static Spec> {
+    super::find(&words).filter(|spec| spec.has(BLOCKING) && spec.check(&words).is_ok())
+}
+
+/// Returns what a [`pinned`] request waits for. `None` if its command never waits.
+pub fn needs(words: &[Bytes]) -> Option<Needed> {
+    let spec = find(words)?;
+    let wanted = match spec.group {
+        "stream" => return Some(streams::Request::parse(Words(words)).ok()?.needs().unwrap_or_default()),
+        "list" => Wanted::Element,
+        _ => Wanted::Member,
+    };
+    let keys = spec.keys_of(&words).filter(|(_, uses)| uses & ACCESS != 0);
+    Some(keys.map(|(place, _)| ((words[place].clone(), wanted.clone()), Id::ZERO)).collect())
+}
+
+/// Whether a command is one with which consumers do their work. It gives no reader of a stream
+/// anything new, however many groups wait there.
+pub fn only_consumes(words: &[Bytes]) -> bool {
+    let is = |name: &str| words.first().is_some_and(|own| own.eq_ignore_ascii_case(name.as_bytes()));
+    [AWAIT, "xreadgroup", "xack", "xclaim", "xautoclaim"].into_iter().any(is)
+}
+
+/// Whether a command gives nobody the elements of a list or a sorted set that it removes.
+pub fn only_discards(words: &[Bytes]) -> bool {
+    const NAMES: &str = "del unlink flushdb flushall set expire pexpire expireat pexpireat lpush rpush ltrim \
+        lrem zadd zrem zremrangebyrank zremrangebyscore zremrangebylex";
+    words.first().is_some_and(|own| NAMES.split(' ').any(|name| own.eq_ignore_ascii_case(name.as_bytes())))
+}
+
+/// Returns words that mean later what `words` mean now.
+pub fn pinned(draft: &Draft<'_>, words: &[Bytes]) -> Vec<Bytes> {
+    let is_read = words.first().is_some_and(|name| name.eq_ignore_ascii_case(b"xread"));
+    is_read.then(|| streams::pinned(draft, Words(words)).ok()).flatten().unwrap_or_else(|| words.to_vec())
+}

@@ -1,0 +1,84 @@
+//! The commands about a connection, and `Local`: all commands that `resp/local/` executes.
+
+use kv_protocol::command::events::Topic;
+
+use super::server::{Acl, Cluster, Config, Latency, Sentinel, Slowlog};
+use super::spec::*;
+use super::{Reply, Result, SYNTAX, Words, wrong_arguments};
+
+/// A command that needs the state of the connection or the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[rustfmt::skip]
+pub enum Local {
+    Auth, Hello, Quit, Reset, Select, Http, Multi, Discard, Unwatch, Info, Monitor, Role, Time, Lastsave, Wait,
+    MemoryStats,
+    Subscribe(Topic), Unsubscribe(Topic), Client(Client), Acl(Acl), Cluster(Cluster), Config(Config), Slowlog(Slowlog),
+    ReadOnly, Latency(Latency), Sentinel(Sentinel),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[rustfmt::skip]
+pub enum Client {
+    Id, Info, GetName, SetName, SetInfo, List, Kill, ReadMode, Reply, Tracking, Caching, GetRedir, TrackingInfo,
+    Unblock, Pause, Unpause,
+}
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    const LOGIN: u32 = NOSCRIPT | ALWAYS | FAST | NO_AUTH | ALLOW_BUSY;
+    const OWN: u32 = NOSCRIPT | ALWAYS;
+    let client = |line, variant| local(line, Local::Client(variant)).flags(OWN);
+    family("connection", "connection", 2, [
+        plain("ping [message]", ping).flags(FAST).doc("Returns PONG, or its argument."),
+        plain("echo message", ping).flags(ALWAYS | FAST).doc("Returns its argument."),
+        local("hello [protover [AUTH username password] [SETNAME clientname]]", Local::Hello).flags(LOGIN)
+            .doc("Chooses the version of the protocol, and describes the server."),
+        local("auth [username] password", Local::Auth).flags(LOGIN).doc("Logs in as a user.")
+            .differs("The password of the user `default` is a key of the conf file until `ACL SETUSER` gives it another one."),
+        local("quit", Local::Quit).arity(-1).flags(LOGIN | NOT_QUEUED).doc("Closes the connection after the reply."),
+        local("reset", Local::Reset).flags(LOGIN | NOT_QUEUED).doc("Resets the connection to its initial state."),
+        local("select index", Local::Select).flags(ALWAYS | FAST).doc("Chooses a database, 0 to 15."),
+        // A web page can make a browser send these, with commands in the body.
+        local("post [arg...]", Local::Http).flags(LOGIN | NOT_QUEUED | UNLISTED),
+        local("host: [arg...]", Local::Http).flags(LOGIN | NOT_QUEUED | UNLISTED),
+
+        container("client").doc("Names, shows and lists connections."),
+        client("client|id", Client::Id).doc("Returns the ID of the connection."),
+        client("client|info", Client::Info).doc("Describes the connection."),
+        client("client|getname", Client::GetName).doc("Returns the name of the connection."),
+        client("client|setname name", Client::SetName).doc("Names the connection."),
+        client("client|setinfo (LIB-NAME name|LIB-VER version)", Client::SetInfo)
+            .doc("Notes the library of the client.").differs("As in Redis 7.2."),
+        client("client|list [TYPE type|ID id...]", Client::List).flags(ADMIN).doc("Describes the connections of this node."),
+        client("client|kill (address|(filter value)...)", Client::Kill).flags(ADMIN).doc("Closes connections of this node."),
+        client("client|read-mode (DEFAULT|QUORUM|LEASE)", Client::ReadMode).doc("Chooses how reads confirm the leader.")
+            .differs("Not in Redis: see [Lease reads](reads.md#lease-reads)."),
+        client("client|reply (ON|OFF|SKIP)", Client::Reply).not_in_multi("ERR CLIENT REPLY is not allowed in transactions")
+            .doc("Turns replies on or off.").differs("Refused in transactions."),
+        client("client|tracking (ON|OFF) [REDIRECT client-id] [PREFIX prefix...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", Client::Tracking)
+            .doc("Turns invalidations for client-side caching on or off. Writes at any node cause them.")
+            .differs("`REDIRECT` needs a connection to the same node. Of a script, the keys that it declares are tracked."),
+        client("client|caching (YES|NO)", Client::Caching).doc("Says whether the keys of the next command are tracked."),
+        client("client|getredir", Client::GetRedir).doc("Returns the connection that gets the invalidations."),
+        client("client|trackinginfo", Client::TrackingInfo).doc("Describes the tracking of the connection."),
+        client("client|unblock id [TIMEOUT|ERROR]", Client::Unblock).flags(ADMIN).doc("Unblocks a blocked client of this node."),
+        client("client|pause timeout [WRITE|ALL]", Client::Pause).flags(ADMIN).doc("Pauses the commands of this node's clients.")
+            .differs("Other nodes keep serving, and keys expire."),
+        client("client|unpause", Client::Unpause).flags(ADMIN).doc("Ends CLIENT PAUSE."),
+        plain("client|no-evict (ON|OFF)", on_or_off).flags(OWN | ADMIN).doc("Accepted: no client is evicted."),
+        plain("client|no-touch (ON|OFF)", on_or_off).flags(OWN).doc("Accepted, without effect.")
+            .differs("The client's reads still count for eviction."),
+    ])
+}
+
+fn ping(words: Words<'_>) -> Result {
+    match words.tail(1) {
+        [] => Ok(Reply::Status("PONG".into())),
+        [message] => Ok(Reply::Bulk(message.clone())),
+        _ => Err(wrong_arguments("ping")),
+    }
+}
+
+fn on_or_off(words: Words<'_>) -> Result {
+    if words.is(2, "on") || words.is(2, "off") { Ok(Reply::OK) } else { Err(SYNTAX) }
+}

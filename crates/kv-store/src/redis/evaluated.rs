@@ -1,0 +1,59 @@
+//! The texts of `EVAL`, kept with the data so that `EVALSHA` finds them at every later leader.
+//!
+//! Clients may send any number of texts. So each has a generation, and only the last two
+//! generations are kept. A text that is used moves to the newest one.
+
+use bytes::Bytes;
+use kv_protocol::command::effect::Effect;
+
+use super::functions::{kept, names};
+use crate::keyspace::reserved::{self, EVALUATED};
+use crate::keyspace::{Draft, RESERVED_DATABASE};
+
+/// A generation ends after so many texts, or so many bytes of them. Redis keeps 500 texts.
+const GENERATION_TEXTS: u64 = 500;
+const GENERATION_BYTES: u64 = 4 << 20;
+
+/// The number of the newest generation, and its texts and their bytes.
+type Ledger = [u64; 3];
+
+/// The numbers at the beginning of a value; 0 for those that it lacks.
+fn numbers(value: &[u8]) -> Ledger {
+    let (numbers, _) = value.as_chunks();
+    std::array::from_fn(|place| numbers.get(place).copied().map_or(0, u64::from_be_bytes))
+}
+
+fn ledger(draft: &Draft<'_>) -> Ledger {
+    numbers(&kept(draft, &reserved::key(EVALUATED, b"")).unwrap_or_default())
+}
+
+/// Returns a text, and whether it is in the newest generation.
+pub(super) fn find(draft: &Draft<'_>, digest: &str) -> Option<(Bytes, bool)> {
+    // The empty name is that of the ledger.
+    if digest.is_empty() {
+        return None;
+    }
+    let value = kept(draft, &reserved::key(EVALUATED, digest.as_bytes())).filter(|value| value.len() >= 8)?;
+    Some((value.slice(8..), numbers(&value)[0] == ledger(draft)[0]))
+}
+
+/// Puts texts into the newest generation. Each comes with its digest.
+pub fn keep_scripts(draft: &mut Draft<'_>, scripts: &[(String, Bytes)]) {
+    for (digest, text) in scripts {
+        let [mut generation, mut texts, mut bytes] = ledger(draft);
+        if texts >= GENERATION_TEXTS || bytes >= GENERATION_BYTES {
+            for name in names(draft, EVALUATED).iter().filter(|name| !name.is_empty()) {
+                let key = reserved::key(EVALUATED, name);
+                if kept(draft, &key).is_some_and(|value| numbers(&value)[0] < generation) {
+                    draft.apply(Effect::Remove { database: RESERVED_DATABASE, key });
+                }
+            }
+            (generation, texts, bytes) = (generation + 1, 0, 0);
+        }
+        let counts = [generation, texts + 1, bytes + text.len() as u64].map(u64::to_be_bytes).concat();
+        for (name, value) in [(digest.as_bytes(), [&counts[..8], text].concat()), (b"", counts)] {
+            let key = reserved::key(EVALUATED, name);
+            draft.apply(Effect::Set { database: RESERVED_DATABASE, key, value: value.into(), deadline: 0 });
+        }
+    }
+}

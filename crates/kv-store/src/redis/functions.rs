@@ -1,0 +1,324 @@
+//! Functions: libraries of scripts that are kept with the data.
+//! They are [reserved keys](crate::keyspace::reserved).
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use kv_protocol::command::effect::Effect;
+use kv_protocol::command::inline::split_line;
+
+use super::scripts::{self, Rights, kill, runner};
+use super::session::{Session, session};
+use super::spec::*;
+use super::{Draft, Reply, Result, Words, count, too_many_arguments};
+use crate::keyspace::RESERVED_DATABASE;
+use crate::keyspace::reserved::{self, FUNCTION, LIBRARY};
+use crate::rdb;
+use crate::script::{self, Code, Function, Invocation};
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    family("scripting", "scripting", 2, [
+        runner("fcall function numkeys [key...] [arg...]", |draft, words| fcall(draft, words, false), false)
+            .doc("Runs a function of a library."),
+        runner("fcall_ro function numkeys [key...] [arg...]", |draft, words| fcall(draft, words, true), true)
+            .doc("Runs a function that changes nothing."),
+
+        container("function").doc("Keeps libraries of functions with the data."),
+        lua("function|load [REPLACE] code", load).flags(WRITE | DENYOOM | SHARED).doc("Loads a library of functions."),
+        lua("function|delete name", delete).flags(WRITE | SHARED).doc("Removes a library."),
+        lua("function|list [LIBRARYNAME pattern] [WITHCODE]", list).doc("Lists the libraries and their functions."),
+        lua("function|flush [ASYNC|SYNC]", flush).flags(WRITE | SHARED).doc("Removes all libraries."),
+        lua("function|dump", dump).doc("Serializes all libraries for FUNCTION RESTORE, here or in Redis."),
+        lua("function|restore payload [FLUSH|APPEND|REPLACE]", restore).flags(WRITE | DENYOOM | SHARED)
+            .doc("Adds the libraries that FUNCTION DUMP has returned, here or in Redis."),
+        lua("function|stats", stats).flags(ALLOW_BUSY).doc("Counts the libraries and functions.").differs("Shows no running script."),
+        lua("function|kill", kill).flags(ALLOW_BUSY | ALL_SHARDS).doc("Stops the scripts that are running."),
+    ])
+}
+
+/// Rights of functions, as they are kept. Earlier releases know the first two, and take others for
+/// the second.
+const MAY_READ: &str = "r";
+const MAY_WRITE: &str = "w";
+const MAY_EXCEED_MEMORY: &str = "m";
+
+pub const NOT_FOUND: &str = "ERR Library not found";
+
+/// The key of a function, which is found in any case of its letters.
+fn function_key(name: &str) -> Bytes {
+    reserved::key(FUNCTION, name.to_ascii_lowercase().as_bytes())
+}
+
+/// The value of a reserved key.
+pub(super) fn kept(draft: &Draft<'_>, key: &Bytes) -> Option<Bytes> {
+    draft.get_from(RESERVED_DATABASE, key)?.value.into_string()
+}
+
+/// Sets or removes such a key.
+///
+/// # Errors
+/// A member of the cluster does not know them, or the value is too long.
+pub(super) fn keep(draft: &mut Draft<'_>, session: &Session, key: Bytes, value: Option<Bytes>) -> Result<()> {
+    if !session.keeps {
+        return Err("ERR this command needs a newer release on all nodes".into());
+    }
+    draft.within(RESERVED_DATABASE, |draft| match value {
+        Some(value) => super::put(draft, &key, &value, 0),
+        None => {
+            draft.apply(Effect::Remove { database: RESERVED_DATABASE, key });
+            Ok(())
+        }
+    })
+}
+
+/// The names of one kind of such keys.
+pub(super) fn names(draft: &mut Draft<'_>, kind: &str) -> Vec<Bytes> {
+    let prefix = reserved::key(kind, b"");
+    let keys = draft.within(RESERVED_DATABASE, |draft| draft.keys(&prefix, |_| true)).unwrap_or_default();
+    keys.into_iter().map(|key| key.slice(prefix.len()..)).collect()
+}
+
+/// A library with its functions.
+struct Library {
+    name: String,
+    code: Bytes,
+    digest: String,
+    functions: Vec<Function>,
+}
+
+impl Library {
+    fn load(session: &Session, code: &Bytes) -> Result<Library> {
+        let name = library_name(code)?;
+        let digest = script::digest(code);
+        let functions = script::load(&session.patience, &digest, code)?;
+        Ok(Library { name, code: code.clone(), digest, functions })
+    }
+
+    fn kept(draft: &Draft<'_>, session: &Session, name: &[u8]) -> Result<Option<Library>> {
+        let code = kept(draft, &reserved::key(LIBRARY, name));
+        code.map(|code| Library::load(session, &code)).transpose()
+    }
+
+    /// Adds the library in place of `old`.
+    fn keep(self, draft: &mut Draft<'_>, session: &Session, old: Option<Library>) -> Result<()> {
+        let is_new = |name: &str| {
+            let mut own = old.iter().flat_map(|old| &old.functions);
+            own.all(|own| !own.name.eq_ignore_ascii_case(name))
+        };
+        for function in self.functions.iter().filter(|function| is_new(&function.name)) {
+            if kept(draft, &function_key(&function.name)).is_some() {
+                return Err(format!("ERR Function {} already exists", function.name).into());
+            }
+        }
+        if let Some(old) = old {
+            old.remove(draft, session)?;
+        }
+        for function in &self.functions {
+            let flags = [("no-writes", MAY_READ), ("allow-oom", MAY_EXCEED_MEMORY)];
+            let rights = flags.iter().find(|(flag, _)| function.has_flag(flag));
+            let rights = rights.map_or(MAY_WRITE, |(_, rights)| *rights);
+            let value = format!("{} {rights} {}", self.digest, self.name);
+            keep(draft, session, function_key(&function.name), Some(value.into()))?;
+        }
+        keep(draft, session, reserved::key(LIBRARY, self.name.as_bytes()), Some(self.code))?;
+        draft.check_memory();
+        Ok(())
+    }
+
+    fn remove(self, draft: &mut Draft<'_>, session: &Session) -> Result<()> {
+        for function in &self.functions {
+            keep(draft, session, function_key(&function.name), None)?;
+        }
+        keep(draft, session, reserved::key(LIBRARY, self.name.as_bytes()), None)
+    }
+}
+
+/// The name in the first line of a library.
+fn library_name(code: &[u8]) -> Result<String> {
+    if !code.starts_with(b"#!") {
+        return Err("ERR Missing library metadata".into());
+    }
+    let end = code.iter().position(|byte| *byte == b'\n').ok_or("ERR Invalid library metadata")?;
+    let words = split_line(&code[..end]).ok_or("ERR Invalid library metadata")?;
+    let mut words = words.iter().map(String::as_str);
+    let engine = words.next().and_then(|word| word.strip_prefix("#!")).unwrap_or_default();
+    if !engine.eq_ignore_ascii_case("lua") {
+        return Err(format!("ERR Engine '{engine}' not found").into());
+    }
+    let mut name = None;
+    for word in words {
+        match word.split_once('=').filter(|(key, _)| key.eq_ignore_ascii_case("name")) {
+            Some(_) if name.is_some() => {
+                return Err("ERR Invalid metadata value, name argument was given multiple times".into());
+            }
+            Some((_, given)) => name = Some(given),
+            None => return Err(format!("ERR Invalid metadata value given: {word}").into()),
+        }
+    }
+    let name = name.ok_or("ERR Library name was not given")?;
+    script::check_name(name.as_bytes())?;
+    Ok(name.to_owned())
+}
+
+fn fcall(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
+    let session = session(draft)?;
+    let name = words.text(1);
+    let entry = kept(draft, &function_key(&name)).ok_or("ERR Function not found")?;
+    words.integer(2).map_err(|_| "ERR Bad number of keys provided")?;
+    let (keys, arguments) = scripts::arguments(words)?;
+    let entry = String::from_utf8_lossy(&entry);
+    let mut parts = entry.splitn(3, ' ');
+    let mut part = || parts.next().unwrap_or_default();
+    let (digest, rights, library) = (part(), part(), part());
+    let rights = Rights {
+        only_reads: rights == MAY_READ,
+        ignores_memory: rights == MAY_EXCEED_MEMORY,
+        has_no_flags: false,
+    };
+    if only_reads && !rights.only_reads {
+        return Err("ERR Can not execute a script with write flag using *_ro command.".into());
+    }
+    let code = kept(draft, &reserved::key(LIBRARY, library.as_bytes())).ok_or(NOT_FOUND)?;
+    let code = Code::Function { digest, text: &code, name: &name };
+    scripts::run(draft, &session, &Invocation { name: &name, code, keys, arguments }, rights)
+}
+
+fn delete(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let session = session(draft)?;
+    Library::kept(draft, &session, words.get(2))?.ok_or(NOT_FOUND)?.remove(draft, &session)?;
+    Ok(Reply::OK)
+}
+
+fn dump(draft: &mut Draft<'_>, _: Words<'_>) -> Result {
+    let names = names(draft, LIBRARY);
+    let codes = names.iter().filter_map(|name| kept(draft, &reserved::key(LIBRARY, name)));
+    Ok(Reply::Bulk(rdb::functions::write(codes).into()))
+}
+
+fn stats(draft: &mut Draft<'_>, _: Words<'_>) -> Result {
+    let [libraries, functions] = [LIBRARY, FUNCTION].map(|kind| count(names(draft, kind).len()));
+    let lua = Reply::fields([("libraries_count", libraries), ("functions_count", functions)]);
+    Ok(Reply::fields([("running_script", Reply::Null), ("engines", Reply::fields([("LUA", lua)]))]))
+}
+
+fn load(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (session, code, replaces) = (&*session(draft)?, words.get(words.len() - 1), words.len() > 3);
+    if words.len() > 4 || (replaces && !words.is(2, "replace")) {
+        return Err(format!("ERR Unknown option given: {}", words.text(2)).into());
+    }
+    let name = library_name(code)?;
+    let old = Library::kept(draft, session, name.as_bytes())?;
+    // Cluster clients send it to each shard, and the first one has loaded it for all.
+    let is_repeated = draft.ownership().is_some() && old.as_ref().is_some_and(|old| old.code == code);
+    if old.is_some() && !replaces && !is_repeated {
+        return Err(format!("ERR Library '{name}' already exists").into());
+    }
+    Library::load(session, code)?.keep(draft, session, old)?;
+    Ok(Reply::text(name))
+}
+
+fn flush(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    match words.len() {
+        4.. => Err(too_many_arguments(&words.0)),
+        3 if !words.is(2, "async") && !words.is(2, "sync") => {
+            Err("ERR FUNCTION FLUSH only supports SYNC|ASYNC option".into())
+        }
+        _ => remove_all(draft, &*session(draft)?),
+    }
+}
+
+fn remove_all(draft: &mut Draft<'_>, session: &Session) -> Result {
+    for kind in [FUNCTION, LIBRARY] {
+        for name in names(draft, kind) {
+            keep(draft, session, reserved::key(kind, &name), None)?;
+        }
+    }
+    Ok(Reply::OK)
+}
+
+fn list(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let session = &*session(draft)?;
+    let (mut pattern, mut has_code, mut place) = (None, false, 2);
+    while place < words.len() {
+        if !has_code && words.is(place, "withcode") {
+            has_code = true;
+        } else if pattern.is_none() && words.is(place, "libraryname") {
+            place += 1;
+            if place >= words.len() {
+                return Err("ERR library name argument was not given".into());
+            }
+            pattern = Some(words.get(place));
+        } else {
+            return Err(format!("ERR Unknown argument {}", String::from_utf8_lossy(words.get(place))).into());
+        }
+        place += 1;
+    }
+    let mut libraries = Vec::new();
+    for name in names(draft, LIBRARY) {
+        if pattern.is_some_and(|pattern| !super::keys::matches(draft, pattern, &name)) {
+            continue;
+        }
+        let Some(library) = Library::kept(draft, session, &name)? else { continue };
+        let functions = library.functions.iter().map(|function| {
+            let flags = function.flags.iter().map(|flag| Reply::Status(flag.clone().into()));
+            Reply::fields([
+                ("name", Reply::text(&function.name)),
+                ("description", function.description.as_ref().map_or(Reply::Null, Reply::text)),
+                ("flags", Reply::Set(flags.collect())),
+            ])
+        });
+        let functions = Reply::Array(functions.collect());
+        let fields =
+            [("library_name", Reply::Bulk(name)), ("engine", Reply::text("LUA")), ("functions", functions)];
+        let code = has_code.then_some(("library_code", Reply::Bulk(library.code)));
+        libraries.push(Reply::fields(fields.into_iter().chain(code)));
+    }
+    Ok(Reply::Array(libraries))
+}
+
+fn restore(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let session = &*session(draft)?;
+    if words.len() > 4 {
+        return Err(too_many_arguments(&words.0));
+    }
+    let policy = if words.len() > 3 {
+        String::from_utf8_lossy(words.get(3)).to_ascii_lowercase()
+    } else {
+        "append".into()
+    };
+    if !matches!(policy.as_str(), "flush" | "append" | "replace") {
+        return Err("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.".into());
+    }
+    let codes = rdb::functions::read(words.get(2))?;
+    let mut libraries = Vec::with_capacity(codes.len());
+    for code in codes {
+        libraries.push(Library::load(session, &code.into())?);
+    }
+    if policy == "append" {
+        for library in &libraries {
+            if kept(draft, &reserved::key(LIBRARY, library.name.as_bytes())).is_some() {
+                return Err(format!("ERR Library {} already exists", library.name).into());
+            }
+        }
+    }
+    // Nothing is changed unless everything can be.
+    let mut names = BTreeSet::new();
+    for function in libraries.iter().flat_map(|library| &library.functions) {
+        let owner = if policy == "flush" { None } else { kept(draft, &function_key(&function.name)) };
+        let owner = owner.as_deref().and_then(|entry| entry.splitn(3, |byte| *byte == b' ').nth(2));
+        let is_replaced = |owner: &[u8]| libraries.iter().any(|library| library.name.as_bytes() == owner);
+        if !names.insert(function.name.to_ascii_lowercase()) || owner.is_some_and(|owner| !is_replaced(owner))
+        {
+            return Err(format!("ERR Function {} already exists", function.name).into());
+        }
+    }
+    if policy == "flush" {
+        remove_all(draft, session)?;
+    }
+    for library in libraries {
+        let old = Library::kept(draft, session, library.name.as_bytes())?;
+        library.keep(draft, session, old)?;
+    }
+    Ok(Reply::OK)
+}

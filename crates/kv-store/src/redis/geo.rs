@@ -1,0 +1,396 @@
+//! Places in a sorted set. A score is a geohash of 52 bits, as in Redis: the bits of longitude and
+//! latitude in turns.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use kv_protocol::command::since::TYPES_SINCE;
+
+use super::collections::{metered, replies, sorted, store};
+use super::number::{NOT_A_FLOAT, parse_double};
+use super::sorted_sets::{Addition, set};
+use super::spec::*;
+use super::{Draft, Options, Reply, Result, SYNTAX, Words, count};
+use crate::value::{Collection, Kind, record};
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    let gets = |line, run| read(line, run).key(1, RO | ACCESS);
+    let stores = |line, run, from| write(line, run).key(1, RO | ACCESS).flags(DENYOOM)
+        .found_keys(("STORE", from), KeySearch::GeoDestination(from), OW | UPDATE).found_keys(("STOREDIST", from), KeySearch::Nothing, OW | UPDATE);
+    family("geo", "geo", TYPES_SINCE, [
+        write("geoadd key [NX|XX] [CH] (longitude latitude member)...", add).key(1, RW | UPDATE).flags(DENYOOM).doc("Adds or moves places."),
+        gets("geopos key [member...]", |draft, words| describe(draft, words, Reply::NullArray, Point::reply)).doc("Returns the coordinates of places."),
+        gets("geohash key [member...]", |draft, words| describe(draft, words, Reply::Null, Point::geohash)).doc("Returns the geohashes of places."),
+        gets("geodist key member1 member2 [M|KM|FT|MI]", dist).doc("Returns the distance between two places."),
+        gets("geosearch key (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius unit|BYBOX width height unit) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]", |draft, words| show(draft, words, Form::Search))
+            .arity(-7).doc("Returns the places in a circle or a box."),
+        write("geosearchstore destination source (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius unit|BYBOX width height unit) [ASC|DESC] [COUNT count [ANY]] [STOREDIST]", |draft, words| keep(draft, words, Form::SearchStore))
+            .arity(-8).key(1, OW | UPDATE).key(2, RO | ACCESS).flags(DENYOOM).doc("Stores the result of GEOSEARCH."),
+        stores("georadius key longitude latitude radius unit [option...]", |draft, words| keep(draft, words, Form::Point), 6)
+            .doc("As GEOSEARCH around a point, with STORE and STOREDIST."),
+        stores("georadiusbymember key member radius unit [option...]", |draft, words| keep(draft, words, Form::Member), 5)
+            .doc("As GEOSEARCH around a place, with STORE and STOREDIST."),
+        gets("georadius_ro key longitude latitude radius unit [option...]", |draft, words| show(draft, words, Form::Point))
+            .doc("As GEOSEARCH around a point."),
+        gets("georadiusbymember_ro key member radius unit [option...]", |draft, words| show(draft, words, Form::Member))
+            .doc("As GEOSEARCH around a place."),
+    ])
+}
+
+/// Bits of each coordinate.
+const BITS: u32 = 26;
+
+/// The limit of the Web Mercator projection, and the radius of the earth in metres, as in Redis.
+const MAX_LATITUDE: f64 = 85.051_128_78;
+const EARTH: f64 = 6_372_797.560_856;
+
+#[derive(Clone, Copy, Default)]
+struct Point {
+    longitude: f64,
+    latitude: f64,
+}
+
+/// The cell of a coordinate among `1 << BITS`.
+fn cell(degrees: f64, limit: f64) -> u64 {
+    ((degrees + limit) / (2.0 * limit) * f64::from(1 << BITS)) as u64
+}
+
+fn interleave(longitude: u64, latitude: u64) -> u64 {
+    (0..=BITS).fold(0, |hash, bit| {
+        hash | (longitude >> bit & 1) << (2 * bit + 1) | (latitude >> bit & 1) << (2 * bit)
+    })
+}
+
+impl Point {
+    fn parse(longitude: &[u8], latitude: &[u8]) -> Result<Point> {
+        let (longitude, latitude) = parse_double(longitude).zip(parse_double(latitude)).ok_or(NOT_A_FLOAT)?;
+        if longitude.abs() > 180.0 || latitude.abs() > MAX_LATITUDE {
+            return Err(format!("ERR invalid longitude,latitude pair {longitude:.6},{latitude:.6}").into());
+        }
+        Ok(Point { longitude, latitude })
+    }
+
+    /// The middle of the cell with this score.
+    fn of(score: &[u8]) -> Point {
+        let hash = record::score(score) as u64;
+        let middle = |first: u32, limit: f64| {
+            let cell = (0..32).fold(0, |cell, bit| cell | (hash >> (2 * bit + first) & 1) << bit);
+            let edge = |cell: u64| -limit + cell as f64 / f64::from(1 << BITS) * (2.0 * limit);
+            ((edge(cell) + edge(cell + 1)) / 2.0).clamp(-limit, limit)
+        };
+        Point { longitude: middle(1, 180.0), latitude: middle(0, MAX_LATITUDE) }
+    }
+
+    fn hash(self, max_latitude: f64) -> u64 {
+        interleave(cell(self.longitude, 180.0), cell(self.latitude, max_latitude))
+    }
+
+    fn geohash(self) -> Reply {
+        let hash = self.hash(90.0) << 3;
+        let digit = |place: u64| {
+            b"0123456789bcdefghjkmnpqrstuvwxyz"
+                [if place == 0 { 0 } else { (hash >> (5 * place) & 31) as usize }]
+        };
+        Reply::text((0..11).rev().map(digit).collect::<Vec<u8>>())
+    }
+
+    fn reply(self) -> Reply {
+        let number = |degrees: f64| {
+            Reply::Double(
+                format!("{degrees:.17}").trim_end_matches('0').trim_end_matches('.').to_owned().into(),
+            )
+        };
+        Reply::Array(vec![number(self.longitude), number(self.latitude)])
+    }
+
+    /// In metres, by the haversine formula.
+    fn distance(self, other: Point) -> f64 {
+        let [from, to] = [self, other].map(|point| point.latitude.to_radians());
+        let (north, east) = (
+            ((to - from) / 2.0).sin(),
+            ((other.longitude.to_radians() - self.longitude.to_radians()) / 2.0).sin(),
+        );
+        2.0 * EARTH * (north * north + from.cos() * to.cos() * east * east).sqrt().min(1.0).asin()
+    }
+}
+
+fn metres(unit: &[u8]) -> Result<f64> {
+    match &unit.to_ascii_lowercase()[..] {
+        b"m" => Ok(1.0),
+        b"km" => Ok(1000.0),
+        b"ft" => Ok(0.3048),
+        b"mi" => Ok(1609.34),
+        _ => Err("ERR unsupported unit provided. please use M, KM, FT, MI".into()),
+    }
+}
+
+fn length(distance: f64) -> Reply {
+    Reply::Bulk(format!("{distance:.4}").into())
+}
+
+fn add(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (mut how, mut first) = (Addition::default(), 2);
+    while first < words.len() {
+        *match &words.get(first).to_ascii_lowercase()[..] {
+            b"nx" => &mut how.only_new,
+            b"xx" => &mut how.only_old,
+            b"ch" => &mut how.counts_changes,
+            _ => break,
+        } = true;
+        first += 1;
+    }
+    let ((places @ [_, ..], []), false) = (words.tail(first).as_chunks(), how.only_new && how.only_old)
+    else {
+        return Err(SYNTAX);
+    };
+    let members = places.iter().map(|[longitude, latitude, member]| {
+        Ok((Point::parse(longitude, latitude)?.hash(MAX_LATITUDE) as f64, member))
+    });
+    how.apply(draft, words.get(1), &members.collect::<Result<Vec<_>>>()?)
+}
+
+fn describe(draft: &Draft<'_>, words: Words<'_>, missing: Reply, reply: fn(Point) -> Reply) -> Result {
+    let set = set(draft, words.get(1))?;
+    Ok(Reply::Array(replies(
+        draft,
+        words.tail(2).iter().map(|member| set.get(member).map(Point::of).map_or(missing.clone(), reply)),
+    )))
+}
+
+fn dist(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let unit = match words.tail(4) {
+        [] => 1.0,
+        [unit] => metres(unit)?,
+        _ => return Err(SYNTAX),
+    };
+    let set = set(draft, words.get(1))?;
+    let [one, other] = [2, 3].map(|place| set.get(words.get(place)).map(Point::of));
+    Ok(one.zip(other).map_or(Reply::Null, |(one, other)| length(one.distance(other) / unit)))
+}
+
+/// The commands that search.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    Point,
+    Member,
+    Search,
+    SearchStore,
+}
+
+/// A circle or a box around the centre.
+#[derive(Clone, Copy, Default)]
+struct Shape {
+    /// In metres from the centre.
+    east: f64,
+    north: f64,
+    is_box: bool,
+    /// The metres in the unit of the reply.
+    unit: f64,
+}
+
+impl Shape {
+    /// Reads `radius unit`, or `width height unit`.
+    fn parse(words: &[Bytes], is_box: bool) -> Result<Shape> {
+        let number = |place: usize, name: &str| {
+            parse_double(&words[place]).ok_or_else(|| format!("ERR need numeric {name}"))
+        };
+        let (east, north) = if is_box {
+            (number(0, "width")? / 2.0, number(1, "height")? / 2.0)
+        } else {
+            (number(0, "radius")?, number(0, "radius")?)
+        };
+        if east.min(north) < 0.0 {
+            return Err(if is_box {
+                "ERR height or width cannot be negative"
+            } else {
+                "ERR radius cannot be negative"
+            }
+            .into());
+        }
+        let unit = metres(&words[1 + usize::from(is_box)])?;
+        Ok(Shape { east: east * unit, north: north * unit, is_box, unit })
+    }
+
+    fn contains(self, centre: Point, point: Point) -> bool {
+        if !self.is_box {
+            return centre.distance(point) <= self.east;
+        }
+        let corner = Point { longitude: centre.longitude, latitude: point.latitude };
+        EARTH * (point.latitude - centre.latitude).to_radians().abs() <= self.north
+            && point.distance(corner) <= self.east
+    }
+
+    /// Returns ranges of scores that have all its points, in ascending order.
+    fn cover(self, centre: Point) -> Vec<Range<u64>> {
+        // A little more, because a place is in the middle of its cell.
+        let north = (self.north / EARTH).to_degrees() + 1e-5;
+        let narrowest = (centre.latitude.abs() + north).min(90.0).to_radians().cos();
+        let sine = (self.east / EARTH / 2.0).min(std::f64::consts::FRAC_PI_2).sin() / narrowest;
+        let east = if sine < 1.0 { 2.0 * sine.asin().to_degrees() + 1e-5 } else { 180.0 };
+        let span = |middle: f64, reach: f64, limit: f64| {
+            [middle - reach, middle + reach]
+                .map(|degrees| ((degrees + limit) / (2.0 * limit) * f64::from(1 << BITS)).floor() as i64)
+        };
+        let ([west, east], [south, north]) =
+            (span(centre.longitude, east, 180.0), span(centre.latitude, north.min(180.0), MAX_LATITUDE));
+        let shift = (((east - west).max(north - south) / 4).max(1).ilog2() + 1).min(BITS);
+        let (last, mut cells) = (1 << (BITS - shift), Vec::new());
+        for column in (west >> shift..=east >> shift).map(|column| column.rem_euclid(last)) {
+            // The longitude 180 and the highest latitude are beyond the last cell.
+            for column in [column].into_iter().chain((column == 0).then_some(last)) {
+                cells.extend(
+                    ((south >> shift).max(0)..=(north >> shift).min(last))
+                        .map(|row| interleave(column as u64, row as u64)),
+                );
+            }
+        }
+        cells.sort_unstable();
+        cells.dedup();
+        cells.into_iter().map(|cell| cell << (2 * shift)..(cell + 1) << (2 * shift)).collect()
+    }
+}
+
+#[derive(Default)]
+struct Search<'a> {
+    centre: Option<Point>,
+    shape: Option<Shape>,
+    /// Whether the farthest place comes first, if they are sorted.
+    descends: Option<bool>,
+    most: Option<usize>,
+    takes_any: bool,
+    /// `WITHDIST`, `WITHHASH`, `WITHCOORD`.
+    shown: [bool; 3],
+    destination: Option<&'a Bytes>,
+    stores_distance: bool,
+}
+
+impl<'a> Search<'a> {
+    fn parse(words: Words<'a>, form: Form, may_store: bool, set: &Collection) -> Result<Search<'a>> {
+        let member = |place| match set.get(words.get(place)) {
+            None if !set.is_empty() => Err("ERR could not decode requested zset member"),
+            score => Ok(score.map(Point::of).unwrap_or_default()),
+        };
+        let mut own = Search::default();
+        let first = match form {
+            Form::Point => {
+                (own.centre, own.shape) = (
+                    Some(Point::parse(words.get(2), words.get(3))?),
+                    Some(Shape::parse(words.tail(4), false)?),
+                );
+                6
+            }
+            Form::Member => {
+                (own.centre, own.shape) = (Some(member(2)?), Some(Shape::parse(words.tail(3), false)?));
+                5
+            }
+            Form::Search => 2,
+            Form::SearchStore => {
+                own.destination = Some(words.get(1));
+                3
+            }
+        };
+        let mut options = Options::new(words, first);
+        while let Some(option) = options.next() {
+            match (option.as_str(), options.left()) {
+                ("withdist", _) => own.shown[0] = true,
+                ("withhash", _) => own.shown[1] = true,
+                ("withcoord", _) => own.shown[2] = true,
+                ("any", _) => own.takes_any = true,
+                ("asc" | "desc", _) => own.descends = Some(option == "desc"),
+                ("count", 1..) => {
+                    own.most = Some(
+                        usize::try_from(words.integer(options.value()?)?)
+                            .ok()
+                            .filter(|most| *most > 0)
+                            .ok_or("ERR COUNT must be > 0")?,
+                    );
+                }
+                ("storedist", _) if form == Form::SearchStore => own.stores_distance = true,
+                ("store" | "storedist", 1..) if may_store && form != Form::SearchStore => {
+                    (own.destination, own.stores_distance) =
+                        (Some(words.get(options.value()?)), option == "storedist");
+                }
+                ("frommember", 1..) if own.centre.is_none() => own.centre = Some(member(options.value()?)?),
+                ("fromlonlat", 2..) if own.centre.is_none() => {
+                    own.centre =
+                        Some(Point::parse(words.get(options.value()?), words.get(options.value()?))?);
+                }
+                ("byradius", left @ 2..) | ("bybox", left @ 3..) if own.shape.is_none() => {
+                    own.shape = Some(Shape::parse(words.tail(words.len() - left), option == "bybox")?);
+                    (0..2 + usize::from(option == "bybox")).try_for_each(|_| options.value().map(drop))?;
+                }
+                _ => return Err(SYNTAX),
+            }
+        }
+        let name = words.text(0);
+        let error = if own.destination.is_some() && own.shown.contains(&true) {
+            let what = if form == Form::SearchStore { "GEOSEARCHSTORE" } else { "STORE option in GEORADIUS" };
+            format!("ERR {what} is not compatible with WITHDIST, WITHHASH and WITHCOORD options")
+        } else if own.centre.is_none() {
+            format!("ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for {name}")
+        } else if own.shape.is_none() {
+            format!("ERR exactly one of BYRADIUS and BYBOX can be specified for {name}")
+        } else if own.takes_any && own.most.is_none() {
+            "ERR the ANY argument requires COUNT argument".to_owned()
+        } else {
+            return Ok(own);
+        };
+        Err(error.into())
+    }
+
+    /// Returns the members that it finds, each with its score and its distance in the unit.
+    fn run<'s>(&self, draft: &Draft<'_>, set: &'s Collection) -> Vec<(&'s [u8], &'s [u8], f64)> {
+        let (centre, shape, most) = (
+            self.centre.unwrap_or_default(),
+            self.shape.unwrap_or_default(),
+            self.most.unwrap_or(usize::MAX),
+        );
+        let rank = |hash: u64| set.rank(record::ordinal(hash as f64), &[]);
+        let near =
+            shape.cover(centre).into_iter().flat_map(|cell| set.range(rank(cell.start)..rank(cell.end)));
+        let within = metered(draft, near).filter_map(|(member, score)| {
+            let point = Point::of(score);
+            shape.contains(centre, point).then(|| (member, score, centre.distance(point) / shape.unit))
+        });
+        let within = within.take_while(|found| draft.hold(2 * size_of_val(found)));
+        let mut found = within.take(if self.takes_any { most } else { usize::MAX }).collect();
+        if let Some(descends) = self.descends.or((self.most.is_some() && !self.takes_any).then_some(false)) {
+            found = sorted(draft, found, |one, other| {
+                if descends { other.2.total_cmp(&one.2) } else { one.2.total_cmp(&other.2) }
+            });
+        }
+        found.truncate(most);
+        found
+    }
+
+    fn reply(&self, draft: &Draft<'_>, set: &Collection) -> Reply {
+        let described = self.run(draft, set).into_iter().map(|(member, score, distance)| {
+            if !self.shown.contains(&true) {
+                return Reply::text(member);
+            }
+            let parts =
+                [length(distance), Reply::Integer(record::score(score) as i64), Point::of(score).reply()];
+            let parts =
+                parts.into_iter().zip(self.shown).filter_map(|(part, is_shown)| is_shown.then_some(part));
+            Reply::Array([Reply::text(member)].into_iter().chain(parts).collect())
+        });
+        Reply::Array(replies(draft, described))
+    }
+}
+
+fn show(draft: &Draft<'_>, words: Words<'_>, form: Form) -> Result {
+    let set = set(draft, words.get(1))?;
+    Ok(Search::parse(words, form, false, &set)?.reply(draft, &set))
+}
+
+fn keep(draft: &mut Draft<'_>, words: Words<'_>, form: Form) -> Result {
+    let set = set(draft, words.get(1 + usize::from(form == Form::SearchStore)))?;
+    let search = Search::parse(words, form, true, &set)?;
+    let Some(key) = search.destination else { return Ok(search.reply(draft, &set)) };
+    let records = search.run(draft, &set).into_iter().map(|(member, score, distance)| {
+        (member, record::from_score(if search.stores_distance { distance } else { record::score(score) }))
+    });
+    let event = if form == Form::SearchStore { "geosearchstore" } else { "georadiusstore" };
+    store(draft, (key, Kind::SortedSet), records, event).map(count)
+}

@@ -1,0 +1,109 @@
+//! `Hazard`: what shards refuse or execute differently.
+//!
+//! It follows from [`Route`] and from the checks of the commands, which also decide.
+
+use bytes::Bytes;
+use kv_protocol::command::Program;
+use kv_protocol::slots::slot;
+
+use super::{Route, Spec, find, name_of_program, sort};
+
+/// What shards do to a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Hazard {
+    Refused,
+    /// A script uses a key of another slot than its own.
+    UndeclaredKey,
+    /// A script calls a command about all keys.
+    OneShard,
+    NotAtomic,
+}
+
+impl Hazard {
+    /// The value of the label `effect`, and the same for people.
+    pub fn texts(self) -> (&'static str, &'static str) {
+        match self {
+            Hazard::Refused => ("refused", "shards refuse it"),
+            Hazard::UndeclaredKey => (
+                "undeclared_key",
+                "the script uses keys of several slots, and fails if they are in two shards",
+            ),
+            Hazard::OneShard => {
+                ("one_shard", "the script lists, counts or flushes all keys, and reaches only its own shard")
+            }
+            Hazard::NotAtomic => ("not_atomic", "with shards it is not atomic"),
+        }
+    }
+
+    /// That of a program as its client has sent it. See [`Route::of`] for `is_whole`.
+    pub fn of_program(program: &Program, is_whole: bool) -> Option<Hazard> {
+        if program.calls().iter().any(|call| is_refused_in_shard(&call.words)) {
+            return Some(Hazard::Refused);
+        }
+        match Route::of(program, is_whole) {
+            Route::All if matches!(name_of_program(program), "keys" | "dbsize" | "flushdb" | "flushall") => {
+                Some(Hazard::NotAtomic)
+            }
+            route => Hazard::of_route(route),
+        }
+    }
+
+    pub fn of_route(route: Route) -> Option<Hazard> {
+        match route {
+            Route::Refused => Some(Hazard::Refused),
+            Route::Cut => Some(Hazard::NotAtomic),
+            Route::Any | Route::Slot(_) | Route::All | Route::Shared => None,
+        }
+    }
+}
+
+/// Whether the function of a command refuses it in a shard, whatever its route is.
+fn is_refused_in_shard(words: &[Bytes]) -> bool {
+    let Some(spec) = find(&words).filter(|spec| spec.fits(words.len())) else { return false };
+    match spec.name {
+        "swapdb" => true,
+        "sort" | "sort_ro" => sort::has_foreign_pattern(&words),
+        _ => spec.inner(&words).is_some_and(|inner| {
+            find(&inner).is_some_and(|it| it.inner.is_none()) && is_refused_in_shard(&words[inner.1..])
+        }),
+    }
+}
+
+/// The keys that the scripts of one program have reached so far.
+#[derive(Clone, Copy, Debug)]
+pub enum Reach {
+    Within(Route),
+    Beyond(Hazard),
+}
+
+impl Reach {
+    pub(super) fn hazard(self) -> Option<Hazard> {
+        if let Reach::Beyond(hazard) = self { Some(hazard) } else { None }
+    }
+
+    /// Adds a command that a script calls.
+    pub(super) fn with(self, spec: &Spec, database: u8, words: &[Bytes]) -> Reach {
+        // Other programs are counted already.
+        let Reach::Within(own @ (Route::Any | Route::Slot(_))) = self else { return self };
+        if !spec.has_one_key() && is_refused_in_shard(words) {
+            return Reach::Beyond(Hazard::Refused);
+        }
+        match spec.route(database, &words) {
+            Route::All if words.iter().any(|word| slot_of_pattern(word).map(Route::Slot) == Some(own)) => {
+                self
+            }
+            Route::All => Reach::Beyond(Hazard::OneShard),
+            route => match own.with(route) {
+                Route::Cut | Route::Refused => Reach::Beyond(Hazard::UndeclaredKey),
+                both => Reach::Within(both),
+            },
+        }
+    }
+}
+
+/// The slot of all keys that match a pattern, if it has a hash tag before its first wildcard.
+fn slot_of_pattern(pattern: &[u8]) -> Option<u16> {
+    let prefix = pattern.split(|byte| b"*?[\\".contains(byte)).next()?;
+    let tag_end = prefix.iter().skip_while(|byte| **byte != b'{').position(|byte| *byte == b'}')?;
+    (tag_end > 1).then(|| slot(prefix))
+}

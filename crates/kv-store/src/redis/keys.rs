@@ -1,0 +1,391 @@
+//! Commands on keys of any type, and on whole databases.
+
+use bytes::Bytes;
+use kv_protocol::command::effect::Effect;
+use kv_protocol::command::position::{POSITION_BITS, hash};
+use kv_protocol::command::program::DATABASES;
+use kv_protocol::command::read::MAX_SCAN_KEYS;
+use kv_protocol::command::since::{EFFECTS_SINCE, TYPES_SINCE};
+use kv_protocol::command::{cursor, glob, random};
+
+use super::shards::prepare_flush;
+use super::spec::*;
+use super::{
+    Draft, Local, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, delete, flag, note_new,
+    number, ok, remove,
+};
+use crate::keyspace::contents::Item;
+use crate::keyspace::draft::KEY_WORK;
+use crate::keyspace::is_hidden;
+use crate::keyspace::page::MAX_PACKED_BYTES;
+use crate::value::{Kind, Value};
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    let generic = family("generic", "keyspace", 2, [
+        write("del key...", del).keys(1, -1, 1, RM | DELETE).flags(CUT).doc("Removes keys and counts those that were there."),
+        write("unlink key...", del).keys(1, -1, 1, RM | DELETE).flags(FAST | CUT).doc("Removes keys and counts those that were there."),
+        read("exists key...", exists).keys(1, -1, 1, RO).flags(FAST | NO_TOUCH | CUT).doc("Counts the keys that exist."),
+        read("touch key...", exists).keys(1, -1, 1, RO).flags(FAST | CUT).doc("Counts the keys that exist."),
+        read("type key", type_of).key(1, RO).flags(FAST | NO_TOUCH).doc("Returns the type of a key's value."),
+        write("rename key newkey", rename).key(1, RW | ACCESS | DELETE).key(2, OW | UPDATE).doc("Renames a key."),
+        write("renamenx key newkey", renamenx).key(1, RW | ACCESS | DELETE).key(2, OW | INSERT).flags(FAST)
+            .doc("Renames a key if the new name is free."),
+        write("copy source destination [DB destination-db] [REPLACE]", copy)
+            .key(1, RO | ACCESS).key(2, OW | UPDATE).flags(DENYOOM | OTHER_DATABASE).doc("Copies a key."),
+        write("move key db", move_to).key(1, RW | ACCESS | UPDATE).flags(FAST | OTHER_DATABASE)
+            .doc("Moves a key to another database."),
+        read("randomkey", randomkey).flags(ALL_SHARDS).doc("Returns any key.").differs("Prefers some keys to others."),
+        read("keys pattern", keys).flags(ALL_SHARDS).categories("dangerous").doc("Returns the keys that match a pattern.")
+            .differs("The reply has at most 64 MiB. A pattern that takes too long is refused."),
+        read("scan cursor [MATCH pattern] [COUNT count] [TYPE type]", scan).flags(ALL_SHARDS).doc("Iterates over the keys page by page.")
+            .differs("A cursor works at every node, and after a restart. Other numbers than cursors are refused."),
+
+        container("object").doc("Describes how a value is stored."),
+        read("object|encoding key", encoding).key(2, RO).flags(NO_TOUCH).doc("Returns the encoding of a value, by its name in Redis.")
+            .differs("The limits of the packed encodings are fixed."),
+        read("object|freq key", |draft, words| object(draft, words, usage(draft, words).map(|it| it.1).ok_or(NO_FREQUENCY.into())))
+            .key(2, RO).flags(NO_TOUCH).doc("Returns the logarithmic count of a key's uses.").differs("Needs an LRU or LFU policy."),
+        read("object|idletime key", |draft, words| object(draft, words, Ok(usage(draft, words).map_or(0, |it| it.0 / 1000))))
+            .key(2, RO).flags(NO_TOUCH).doc("Returns the seconds since a key was used.").differs("0 without an LRU or LFU policy."),
+        read("object|refcount key", |draft, words| object(draft, words, Ok(1))).key(2, RO).doc("Returns 1."),
+        plain("object|help", |_| lines(OBJECT_HELP)).flags(ALWAYS).doc("Lists the subcommands."),
+    ]);
+    let databases = family("server", "keyspace", 2, [
+        read("dbsize", dbsize).flags(FAST | ALL_SHARDS).doc("Counts the keys."),
+        write("swapdb index1 index2", swapdb).since(TYPES_SINCE).flags(FAST).categories("dangerous").doc("Exchanges two databases.")
+            .differs("Takes time and memory for each key. It is refused beyond a million keys, or if `max_memory` leaves no room for the copies."),
+        write("flushdb [ASYNC|SYNC]", flushdb).flags(ALL_SHARDS).categories("dangerous").doc("Removes all keys of the database."),
+        write("flushall [ASYNC|SYNC]", flushall).flags(ALL_SHARDS).categories("dangerous").doc("Removes all keys of all databases."),
+    ]);
+    let memory = family("server", "", 2, [
+        container("memory").doc("Reports the use of memory."),
+        read("memory|usage key [SAMPLES count]", memory_usage).key(2, RO).doc("Returns about how many bytes a key takes."),
+        plain("memory|doctor", |_| Ok(Reply::Verbatim { format: *b"txt", text: DIAGNOSIS.into() })).doc("Refers to INFO memory."),
+        local("memory|stats", Local::MemoryStats).since(EFFECTS_SINCE).doc("Returns the memory of this node, and the parts of its budget.")
+            .differs("It has no figures of the allocator or of single databases."),
+        plain("memory|purge", ok).doc("Accepted: it has nothing to do."),
+        plain("memory|help", |_| lines(MEMORY_HELP)).flags(ALWAYS).doc("Lists the subcommands."),
+    ]);
+    [generic, databases, memory].concat()
+}
+
+const SAME_OBJECT: &str = "ERR source and destination objects are the same";
+const NO_SUCH_DATABASE: &str = "ERR DB index is out of range";
+const NO_ROOM_TO_SWAP: &str =
+    "OOM SWAPDB copies the keys of both databases: remove keys, or raise max_memory";
+const NO_SUCH_KEY: &str = "ERR no such key";
+
+/// Longest string that Redis keeps in the same piece of memory as its header.
+const EMBEDDED_BYTES: usize = 44;
+
+/// What `MEMORY USAGE` adds to a key and its value in an old entry, whose reply a session may keep.
+const OLD_KEY_BYTES: usize = 32;
+
+const NO_FREQUENCY: &str = "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
+const DIAGNOSIS: &str = "INFO memory has the figures of this node.";
+
+/// These two replies are fixed: old entries count their bytes, and sessions keep them.
+const OBJECT_HELP: &[&str] = &[
+    "OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+    "ENCODING <key>",
+    "    Return the kind of internal representation used in order to store the value",
+    "    associated with a <key>.",
+    "FREQ <key>",
+    "    Return the access frequency index of the <key>. The returned integer is",
+    "    proportional to the logarithm of the recent access frequency of the key.",
+    "IDLETIME <key>",
+    "    Return the idle time of the <key>, that is the approximated number of",
+    "    seconds elapsed since the last access to the key.",
+    "REFCOUNT <key>",
+    "    Return the number of references of the value associated with the specified",
+    "    <key>.",
+    "HELP",
+    "    Print this help.",
+];
+const MEMORY_HELP: &[&str] = &[
+    "MEMORY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+    "DOCTOR",
+    "PURGE",
+    "STATS",
+    "USAGE key [SAMPLES count]",
+    "HELP",
+];
+
+/// A step of matching a pattern counts as work like so many bytes that are copied.
+const STEP_WORK: usize = 8;
+
+fn del(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let was_there = |key: &&Bytes| {
+        draft.pass_key();
+        delete(draft, key)
+    };
+    Ok(count(words.tail(1).iter().filter(was_there).count()))
+}
+
+fn exists(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let exists = |key: &&Bytes| {
+        draft.pass_key();
+        draft.get(key).is_some()
+    };
+    Ok(count(words.tail(1).iter().filter(exists).count()))
+}
+
+fn type_of(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let name = draft.get(words.get(1)).map_or("none", |item| item.value.type_name());
+    Ok(Reply::Status(name.into()))
+}
+
+fn keys(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let pattern = words.get(1);
+    let prefix = Bytes::from(glob::literal_prefix(pattern));
+    let found = draft.keys(&prefix, |key| matches(draft, pattern, key) && !is_hidden(draft.database(), key));
+    let found = found.ok_or("ERR KEYS would look at too many keys, use SCAN")?;
+    Ok(Reply::Array(found.into_iter().map(Reply::Bulk).collect()))
+}
+
+/// Matching may take as long as the product of both lengths, so it counts as work.
+pub(super) fn matches(draft: &Draft<'_>, pattern: &[u8], key: &[u8]) -> bool {
+    glob::matches_within(pattern, key, |steps| {
+        draft.count_work(if draft.is_old() { 0 } else { steps * STEP_WORK });
+        draft.affords(0)
+    })
+}
+
+fn scan(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let position = std::str::from_utf8(words.get(1)).ok().and_then(|text| text.parse().ok());
+    let position = position.and_then(cursor::position).ok_or("ERR invalid cursor")?;
+    let (mut limit, mut pattern, mut kind) = (10, None, None);
+    let mut options = Options::new(words, 2);
+    while let Some(option) = options.next() {
+        let place = options.value()?;
+        match option.as_str() {
+            "match" => pattern = Some(words.get(place)),
+            "count" => match words.integer(place)? {
+                ..=0 => return Err(SYNTAX),
+                count => limit = u32::try_from(count).unwrap_or(u32::MAX).min(MAX_SCAN_KEYS),
+            },
+            "type" => kind = Some(place),
+            _ => return Err(SYNTAX),
+        }
+    }
+    let page = draft.scan(position, limit);
+    let chosen = page.keys.into_iter();
+    let is_wanted = |key: &Bytes| {
+        kind.is_none_or(|kind| draft.get(key).is_some_and(|item| words.is(kind, item.value.type_name())))
+    };
+    let chosen =
+        chosen.filter(|key| is_wanted(key) && pattern.is_none_or(|pattern| matches(draft, pattern, key)));
+    let next = page.next.map_or(0, cursor::from_position);
+    Ok(Reply::Array(vec![
+        Reply::Bulk(next.to_string().into()),
+        Reply::Array(chosen.map(Reply::Bulk).collect()),
+    ]))
+}
+
+/// Returns a key of the page at a random position. In an old entry the time chooses it.
+fn randomkey(draft: &Draft<'_>, _: Words<'_>) -> Result {
+    let random = if draft.is_old() { hash(&draft.now().to_be_bytes()) } else { random::any() };
+    let place = random >> (64 - POSITION_BITS);
+    // In a small database the first key would seldom be chosen among the few after the position.
+    let enough = if draft.is_old() { 1 } else { 16 };
+    let (mut position, mut has_wrapped, mut keys) = (place, false, Vec::new());
+    while keys.len() < enough {
+        let page = draft.scan(position, 100);
+        keys.extend(page.keys);
+        match page.next {
+            Some(next) => position = next,
+            None if has_wrapped || place == 0 => break,
+            None => (position, has_wrapped) = (0, true),
+        }
+    }
+    Ok((place as usize)
+        .checked_rem(keys.len())
+        .map_or(Reply::Null, |chosen| Reply::Bulk(keys.swap_remove(chosen))))
+}
+
+fn rename(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    draft.get(words.get(1)).ok_or(NO_SUCH_KEY)?;
+    if words.get(1) != words.get(2) {
+        copy_to(draft, words.get(1), draft.database(), words.get(2))?;
+        remove(draft, words.get(1));
+        draft.notify(b'g', "rename_from", words.get(1));
+        draft.notify(b'g', "rename_to", words.get(2));
+    }
+    Ok(Reply::OK)
+}
+
+fn renamenx(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    draft.get(words.get(1)).ok_or(NO_SUCH_KEY)?;
+    if draft.get(words.get(2)).is_some() {
+        return Ok(flag(false));
+    }
+    rename(draft, words).map(|_| flag(true))
+}
+
+/// Sets a key to what `from` holds. The value may be longer than new values may be now.
+fn copy_to(draft: &mut Draft<'_>, from: &Bytes, database: u8, key: &Bytes) -> Result<()> {
+    draft.check(key, 0)?;
+    if !draft.is_old() {
+        // Members of 0.2.0 get a COPY, which counts this.
+        draft.count_work(draft.get(from).map_or(0, |item| item.value.string_len().unwrap_or(0)));
+    }
+    draft.within(database, |draft| note_new(draft, key));
+    draft.apply(Effect::Copy {
+        database,
+        key: key.clone(),
+        from_database: draft.database(),
+        from: from.clone(),
+    });
+    Ok(())
+}
+
+fn copy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (source, destination) = (words.get(1), words.get(2));
+    let (mut database, mut replaces) = (draft.database(), false);
+    let mut options = Options::new(words, 3);
+    while let Some(option) = options.next() {
+        match option.as_str() {
+            "replace" => replaces = true,
+            "db" => database = database_of(words, options.value()?)?,
+            _ => return Err(SYNTAX),
+        }
+    }
+    if database == draft.database() && source == destination {
+        return Err(SAME_OBJECT.into());
+    }
+    let Some(item) = draft.get(source) else { return Ok(flag(false)) };
+    if !replaces && draft.get_from(database, destination).is_some() {
+        return Ok(flag(false));
+    }
+    draft.count_work(if draft.is_old() { item.value.len() } else { 0 });
+    copy_to(draft, source, database, destination)?;
+    draft.within(database, |draft| draft.notify(b'g', "copy_to", destination));
+    Ok(flag(true))
+}
+
+fn move_to(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (key, database) = (words.get(1), database_of(words, 2)?);
+    if database == draft.database() {
+        return Err(SAME_OBJECT.into());
+    }
+    let moves = draft.get(key).is_some() && draft.get_from(database, key).is_none();
+    if moves {
+        copy_to(draft, key, database, key)?;
+        remove(draft, key);
+        draft.notify(b'g', "move_from", key);
+        draft.within(database, |draft| draft.notify(b'g', "move_to", key));
+    }
+    Ok(flag(moves))
+}
+
+fn swapdb(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    if draft.ownership().is_some() {
+        return Err("ERR SWAPDB is not allowed in cluster mode".into());
+    }
+    words.integer(1).map_err(|_| "ERR invalid first DB index")?;
+    words.integer(2).map_err(|_| "ERR invalid second DB index")?;
+    let (one, other) = (database_of(words, 1)?, database_of(words, 2)?);
+    let keys: u64 = [one, other].map(|database| draft.within(database, |draft| draft.len())).iter().sum();
+    if one != other && draft.affords(keys as usize * 2 * KEY_WORK) {
+        let bytes: u64 = [one, other].iter().map(|it| draft.stored_counts()[usize::from(*it)].bytes).sum();
+        // Longer values are shared, and not copied.
+        if !draft.has_room_for_changes(keys, bytes.min(keys * MAX_PACKED_BYTES as u64)) {
+            return Err(NO_ROOM_TO_SWAP.into());
+        }
+        if draft.would_hide(one, other) || draft.would_hide(other, one) {
+            return Err("ERR a key has a name that the last database keeps for the server".into());
+        }
+        draft.count_work(keys as usize * KEY_WORK);
+        draft.apply(Effect::Swap { one, other });
+    }
+    Ok(Reply::OK)
+}
+
+fn database_of(words: Words<'_>, place: usize) -> Result<u8> {
+    let number = number::parse_integer(words.get(place)).ok_or(NOT_AN_INTEGER)?;
+    let database = u8::try_from(number).ok().filter(|database| *database < DATABASES);
+    database.ok_or_else(|| NO_SUCH_DATABASE.into())
+}
+
+fn encoding(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let Some(item) = draft.get(words.get(2)) else { return Ok(Reply::Null) };
+    Ok(Reply::text(match item.value {
+        Value::String(value) if number::parse_integer(&value).is_some() => "int",
+        Value::String(value) => {
+            if value.len() <= EMBEDDED_BYTES {
+                "embstr"
+            } else {
+                "raw"
+            }
+        }
+        Value::Collection(own) if own.has_only_integers() => "intset",
+        Value::Collection(own) if own.packed().is_some() => {
+            if own.next_expiry() == 0 {
+                "listpack"
+            } else {
+                "listpackex"
+            }
+        }
+        Value::Collection(own) => match own.kind() {
+            Kind::Hash | Kind::Set => "hashtable",
+            Kind::List => "quicklist",
+            Kind::SortedSet => "skiplist",
+            Kind::Stream => "stream",
+            Kind::Pieces => "raw",
+        },
+    }))
+}
+
+/// See [`Draft::usage_of`].
+fn usage(draft: &Draft<'_>, words: Words<'_>) -> Option<(i64, i64)> {
+    draft.usage_of(words.get(2)).map(|(idle, count)| (idle as i64, count as i64))
+}
+
+/// Answers a question of `OBJECT`, if the key exists.
+fn object(draft: &Draft<'_>, words: Words<'_>, answer: Result<i64>) -> Result {
+    draft.get(words.get(2)).map_or(Ok(Reply::Null), |_| answer.map(Reply::Integer))
+}
+
+fn memory_usage(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    if words.len() > 3 && !(words.len() == 5 && words.is(3, "samples") && words.integer(4)? >= 0) {
+        return Err(SYNTAX);
+    }
+    let key = words.get(2);
+    let bytes = |item: Item| match draft.is_old() {
+        true => key.len() + item.value.len() + OLD_KEY_BYTES,
+        false => draft.key_bytes(draft.database(), key, item.footprint()) as usize,
+    };
+    Ok(draft.get(key).map(bytes).map_or(Reply::Null, count))
+}
+
+fn lines(lines: &[&'static str]) -> Result {
+    Ok(Reply::Array(lines.iter().map(|line| Reply::Status((*line).into())).collect()))
+}
+
+fn dbsize(draft: &Draft<'_>, _: Words<'_>) -> Result {
+    Ok(Reply::Integer(i64::try_from(draft.len()).unwrap_or(i64::MAX)))
+}
+
+fn flushdb(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    check_flush(words)?;
+    prepare_flush(draft, draft.database()..draft.database() + 1);
+    draft.apply(Effect::Flush { database: draft.database() });
+    Ok(Reply::OK)
+}
+
+fn flushall(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    check_flush(words)?;
+    prepare_flush(draft, 0..DATABASES);
+    (0..DATABASES).for_each(|database| draft.apply(Effect::Flush { database }));
+    Ok(Reply::OK)
+}
+
+/// ASYNC and SYNC mean the same here.
+fn check_flush(words: Words<'_>) -> Result<()> {
+    match words.len() {
+        1 => Ok(()),
+        2 if words.is(1, "async") || words.is(1, "sync") => Ok(()),
+        _ => Err(SYNTAX),
+    }
+}

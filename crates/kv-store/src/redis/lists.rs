@@ -1,0 +1,247 @@
+//! Commands on lists. The functions of the [blocking](super::blocking) ones do not wait.
+
+use bytes::Bytes;
+use kv_protocol::command::since::TYPES_SINCE;
+
+use super::blocking::timeout;
+use super::collections::{
+    at_least, change, end, fields, find, metered, open, positive, ranks, remove_ranks, replies, several,
+    side, signed,
+};
+use super::spec::*;
+use super::{Draft, Options, Reply, Result, SYNTAX, Words, count};
+use crate::value::{Collection, Kind};
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    const TAKES: u8 = RW | ACCESS | DELETE;
+    let pushes = |line, run| write(line, run).key(1, RW | INSERT).flags(DENYOOM | FAST);
+    let moves = |line, run| write(line, run).key(1, TAKES).key(2, RW | INSERT).flags(DENYOOM);
+    family("list", "list", TYPES_SINCE, [
+        pushes("lpush key element...", |draft, words| push(draft, words, LEFT, true)).doc("Adds elements at the head."),
+        pushes("rpush key element...", |draft, words| push(draft, words, RIGHT, true)).doc("Adds elements at the tail."),
+        pushes("lpushx key element...", |draft, words| push(draft, words, LEFT, false)).doc("Adds elements at the head of a list that exists."),
+        pushes("rpushx key element...", |draft, words| push(draft, words, RIGHT, false)).doc("Adds elements at the tail of a list that exists."),
+        write("lpop key [count]", |draft, words| pop(draft, words, LEFT)).key(1, TAKES).flags(FAST).doc("Removes and returns the first elements."),
+        write("rpop key [count]", |draft, words| pop(draft, words, RIGHT)).key(1, TAKES).flags(FAST).doc("Removes and returns the last elements."),
+        write("lmpop numkeys key... (LEFT|RIGHT) [COUNT count]", |draft, words| mpop(draft, words, 1)).counted_keys(1, TAKES)
+            .doc("Pops elements of the first list that has any."),
+        moves("lmove source destination (LEFT|RIGHT) (LEFT|RIGHT)", lmove).doc("Moves an element from one list to another."),
+        moves("rpoplpush source destination", |draft, words| transfer(draft, words, RIGHT, LEFT))
+            .doc("Moves the last element of a list to the head of another."),
+        write("blpop key... timeout", |draft, words| bpop(draft, words, LEFT)).keys(1, -2, 1, TAKES).flags(BLOCKING)
+            .doc("Pops the first element of one of several lists, or waits for one."),
+        write("brpop key... timeout", |draft, words| bpop(draft, words, RIGHT)).keys(1, -2, 1, TAKES).flags(BLOCKING)
+            .doc("Pops the last element of one of several lists, or waits for one."),
+        write("blmpop timeout numkeys key... (LEFT|RIGHT) [COUNT count]", |draft, words| mpop(draft, words, 2))
+            .counted_keys(2, TAKES).flags(BLOCKING).doc("As LMPOP, or waits for an element."),
+        moves("blmove source destination (LEFT|RIGHT) (LEFT|RIGHT) timeout", lmove).flags(BLOCKING).doc("As LMOVE, or waits for an element."),
+        moves("brpoplpush source destination timeout", |draft, words| transfer(draft, words, RIGHT, LEFT)).flags(BLOCKING)
+            .doc("As RPOPLPUSH, or waits for an element."),
+        read("llen key", |draft, words| Ok(count(list(draft, words)?.len()))).key(1, RO).flags(FAST).doc("Counts the elements."),
+        read("lindex key index", index).key(1, RO | ACCESS).doc("Returns an element."),
+        read("lrange key start stop", range).key(1, RO | ACCESS).doc("Returns a range of elements."),
+        read("lpos key element [RANK rank] [COUNT num-matches] [MAXLEN len]", pos).key(1, RO | ACCESS)
+            .doc("Returns the indices of equal elements."),
+        write("lset key index element", set).key(1, RW | UPDATE).flags(DENYOOM).doc("Replaces an element."),
+        write("linsert key (BEFORE|AFTER) pivot element", insert).key(1, RW | INSERT).flags(DENYOOM).doc("Inserts an element beside another."),
+        write("lrem key count element", rem).key(1, RW | DELETE).doc("Removes equal elements."),
+        write("ltrim key start stop", trim).key(1, RW | DELETE).doc("Keeps a range of elements."),
+    ])
+}
+
+const LEFT: bool = false;
+const RIGHT: bool = true;
+const SIDES: [&str; 2] = ["left", "right"];
+
+fn list(draft: &Draft<'_>, words: Words<'_>) -> Result<Collection> {
+    find(draft, words.get(1), Kind::List)
+}
+
+fn push_event(side: bool) -> &'static str {
+    if side == LEFT { "lpush" } else { "rpush" }
+}
+
+fn pop_event(side: bool) -> &'static str {
+    if side == LEFT { "lpop" } else { "rpop" }
+}
+
+fn push(draft: &mut Draft<'_>, words: Words<'_>, side: bool, creates: bool) -> Result {
+    let mut list = open(draft, words.get(1), Kind::List)?;
+    let mut length = list.len();
+    if creates || length > 0 {
+        for element in words.tail(2).iter().take_while(|_| change(draft)) {
+            list.insert(if side == LEFT { 0 } else { length }, element);
+            length += 1;
+        }
+    }
+    list.save(draft, &[push_event(side)]).map(|()| count(length))
+}
+
+/// Pops up to `count` elements. `None` if there is no list.
+fn take(draft: &mut Draft<'_>, key: &Bytes, side: bool, count: usize) -> Result<Option<Vec<Reply>>> {
+    let mut list = open(draft, key, Kind::List)?;
+    if list.is_empty() {
+        return Ok(None);
+    }
+    let ranks = end(list.len(), count, side);
+    let elements = fields(draft, list.walk(ranks.clone(), side));
+    remove_ranks(draft, &mut list, ranks);
+    list.save(draft, &[pop_event(side)]).map(|()| Some(elements))
+}
+
+fn pop(draft: &mut Draft<'_>, words: Words<'_>, side: bool) -> Result {
+    match words.tail(2) {
+        [] => Ok(take(draft, words.get(1), side, 1)?.and_then(|mut one| one.pop()).unwrap_or(Reply::Null)),
+        [count] => {
+            Ok(take(draft, words.get(1), side, positive(count)?)?.map_or(Reply::NullArray, Reply::Array))
+        }
+        _ => Err(super::wrong_arguments(pop_event(side))),
+    }
+}
+
+fn bpop(draft: &mut Draft<'_>, words: Words<'_>, side: bool) -> Result {
+    timeout(words.get(words.len() - 1))?;
+    for key in &words.0[1..words.len() - 1] {
+        if let Some(elements) = take(draft, key, side, 1)? {
+            return Ok(Reply::Array([Reply::Bulk(key.clone())].into_iter().chain(elements).collect()));
+        }
+    }
+    Ok(Reply::NullArray)
+}
+
+/// `place` is that of the number of keys.
+fn mpop(draft: &mut Draft<'_>, words: Words<'_>, place: usize) -> Result {
+    let (keys, side, count) = several(words, place, SIDES)?;
+    words.0[1..place].iter().try_for_each(|word| timeout(word).map(drop))?;
+    for key in keys {
+        if let Some(elements) = take(draft, key, side, count)? {
+            return Ok(Reply::Array(vec![Reply::Bulk(key.clone()), Reply::Array(elements)]));
+        }
+    }
+    Ok(Reply::NullArray)
+}
+
+fn lmove(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    transfer(draft, words, side(words.get(3), SIDES)?, side(words.get(4), SIDES)?)
+}
+
+fn transfer(draft: &mut Draft<'_>, words: Words<'_>, from: bool, to: bool) -> Result {
+    // The blocking forms have one more word.
+    if words.len().is_multiple_of(2) {
+        timeout(words.get(words.len() - 1))?;
+    }
+    let source = list(draft, words)?;
+    let Some((element, _)) = source.at(end(source.len(), 1, from).start) else { return Ok(Reply::Null) };
+    let mut destination = open(draft, words.get(2), Kind::List)?;
+    let rank = if to == LEFT { 0 } else { destination.len() };
+    destination.insert(rank, element);
+    if words.get(1) == words.get(2) {
+        // The list never becomes empty, so it keeps its deadline.
+        let ranks = end(destination.len(), 1, from);
+        destination.remove(ranks);
+        destination.save(draft, &[push_event(to), pop_event(from)])?;
+    } else {
+        destination.save(draft, &[push_event(to)])?;
+        take(draft, words.get(1), from, 1)?;
+    }
+    Ok(Reply::text(element))
+}
+
+/// The rank of the element with an index, which counts from the end if it is negative.
+fn rank(list: &Collection, index: i64) -> Option<usize> {
+    let length = list.len();
+    usize::try_from(if index < 0 { index + length as i64 } else { index }).ok().filter(|rank| *rank < length)
+}
+
+fn index(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let list = list(draft, words)?;
+    let rank = if list.is_empty() { None } else { rank(&list, words.integer(2)?) };
+    Ok(rank.and_then(|rank| list.at(rank)).map_or(Reply::Null, |(element, _)| Reply::text(element)))
+}
+
+fn range(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let (start, stop, list) = (words.integer(2)?, words.integer(3)?, list(draft, words)?);
+    Ok(Reply::Array(fields(draft, list.range(ranks(list.len(), start, stop)))))
+}
+
+/// The ranks of the elements that equal `element`, among the first `most` from one side.
+fn equal(
+    draft: &Draft<'_>,
+    list: &Collection,
+    element: &[u8],
+    side: bool,
+    most: usize,
+) -> impl Iterator<Item = usize> {
+    let length = list.len();
+    let steps = metered(draft, list.walk(end(length, most, side), side)).enumerate();
+    steps
+        .filter(move |(_, (own, _))| *own == element)
+        .map(move |(step, _)| if side == LEFT { step } else { length - 1 - step })
+}
+
+fn pos(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let (mut rank, mut wanted, mut most, mut options) = (1, None, 0, Options::new(words, 3));
+    while let Some(option) = options.next() {
+        let place = options.value()?;
+        match option.as_str() {
+            "rank" => rank = signed(words, place)?,
+            "count" => wanted = Some(at_least(words.get(place), 0, "ERR COUNT can't be negative")?),
+            "maxlen" => most = at_least(words.get(place), 0, "ERR MAXLEN can't be negative")?,
+            _ => return Err(SYNTAX),
+        }
+        if rank == 0 {
+            return Err("ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list".into());
+        }
+    }
+    let (list, unlimited) = (list(draft, words)?, |limit| if limit == 0 { usize::MAX } else { limit });
+    let found = equal(draft, &list, words.get(2), rank < 0, unlimited(most));
+    let mut found = found.skip(rank.unsigned_abs() as usize - 1).map(count);
+    Ok(match wanted {
+        None => found.next().unwrap_or(Reply::Null),
+        Some(wanted) => Reply::Array(replies(draft, found.take(unlimited(wanted)))),
+    })
+}
+
+fn set(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let mut list = open(draft, words.get(1), Kind::List)?;
+    if list.is_empty() {
+        return Err("ERR no such key".into());
+    }
+    let rank = rank(&list, words.integer(2)?).ok_or("ERR index out of range")?;
+    list.remove(rank..rank + 1);
+    list.insert(rank, words.get(3));
+    list.save(draft, &["lset"]).map(|()| Reply::OK)
+}
+
+fn insert(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let is_after = side(words.get(2), ["before", "after"])?;
+    let mut list = open(draft, words.get(1), Kind::List)?;
+    let Some(pivot) = equal(draft, &list, words.get(3), LEFT, usize::MAX).next() else {
+        return Ok(Reply::Integer(if list.is_empty() { 0 } else { -1 }));
+    };
+    list.insert(pivot + usize::from(is_after), words.get(4));
+    let length = list.len();
+    list.save(draft, &["linsert"]).map(|()| count(length))
+}
+
+fn rem(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (wanted, mut list) = (words.integer(2)?, open(draft, words.get(1), Kind::List)?);
+    let most = if wanted == 0 { usize::MAX } else { wanted.unsigned_abs() as usize };
+    let mut found: Vec<usize> =
+        equal(draft, &list, words.get(3), wanted < 0, usize::MAX).take(most).collect();
+    found.sort_unstable();
+    for run in found.chunk_by(|one, next| one + 1 == *next).rev().take_while(|_| change(draft)) {
+        remove_ranks(draft, &mut list, run[0]..run[0] + run.len());
+    }
+    list.save(draft, &["lrem"]).map(|()| count(found.len()))
+}
+
+fn trim(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (start, stop, mut list) =
+        (words.integer(2)?, words.integer(3)?, open(draft, words.get(1), Kind::List)?);
+    let (length, kept) = (list.len(), ranks(list.len(), start, stop));
+    remove_ranks(draft, &mut list, kept.end..length);
+    remove_ranks(draft, &mut list, 0..kept.start);
+    list.save(draft, &["ltrim"]).map(|()| Reply::OK)
+}

@@ -1,0 +1,102 @@
+//! Numbers in words and values.
+
+use super::float::{Float, Parsed};
+use super::{Failure, Reply};
+pub use crate::value::parse_integer;
+
+pub(super) const NOT_A_FLOAT: &str = "ERR value is not a valid float";
+
+/// The sum of two numbers in the form that `INCRBYFLOAT` stores.
+pub(super) fn add(one: &[u8], other: &[u8]) -> Result<String, Failure> {
+    let parse = |text| Float::parse(text).ok_or(NOT_A_FLOAT);
+    match (parse(one)?, parse(other)?) {
+        (Parsed::Finite(one), Parsed::Finite(other)) => Ok(one.add(other).to_string()),
+        _ => Err("ERR increment would produce NaN or Infinity".into()),
+    }
+}
+
+/// Whether a number of `INCRBYFLOAT` is finite; `None` if the text is no number.
+pub(super) fn is_finite(text: &[u8]) -> Option<bool> {
+    Float::parse(text).map(|parsed| matches!(parsed, Parsed::Finite(_)))
+}
+
+/// A number as `strtod` of C reads it, but no NaN. One that is out of range is infinite or zero.
+pub(super) fn parse_bound(text: &[u8]) -> Option<f64> {
+    let text = str::from_utf8(text).ok()?;
+    let hexadecimal = || {
+        let (sign, digits) = text.strip_prefix('-').map_or((1.0, text), |digits| (-1.0, digits));
+        Some(sign * u64::from_str_radix(digits.strip_prefix("0x")?, 16).ok()? as f64)
+    };
+    if text.is_empty() {
+        Some(0.0)
+    } else {
+        text.trim_ascii_start().parse().ok().filter(|it: &f64| !it.is_nan()).or_else(hexadecimal)
+    }
+}
+
+/// The same for a score, which has no blanks and is within the range.
+pub(super) fn parse_double(text: &[u8]) -> Option<f64> {
+    let mut digits = text.iter().take_while(|byte| !byte.eq_ignore_ascii_case(&b'e'));
+    let number =
+        parse_bound(text).filter(|_| text.first().is_some_and(|first| !first.is_ascii_whitespace()))?;
+    ((number != 0.0 && number.is_finite()) || !digits.any(|byte| matches!(byte, b'1'..=b'9')))
+        .then_some(number)
+}
+
+/// The shortest text that reads as this number, in the form of Redis 7.2 and later.
+pub(super) fn text(number: f64) -> String {
+    if number.fract() == 0.0 && number.abs() < (1_u64 << 62) as f64 {
+        return (number as i64).to_string();
+    }
+    let scientific = format!("{number:e}");
+    let Some((mantissa, exponent)) = scientific.split_once('e') else { return scientific };
+    let exponent: i32 = exponent.parse().expect("it is a number");
+    let zeros = exponent + 1 - mantissa.bytes().filter(u8::is_ascii_digit).count() as i32;
+    if (0..8).contains(&zeros) || (zeros < 0 && (zeros > -7 || exponent.abs() < 4)) {
+        number.to_string()
+    } else {
+        format!("{mantissa}e{exponent:+}")
+    }
+}
+
+pub(super) fn double(number: f64) -> Reply {
+    Reply::Double(text(number).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sums_are_those_of_redis() {
+        for (one, other, sum) in [
+            ("10.5", "0.1", "10.6"),
+            ("0", "-0.1", "-0.1"),
+            ("5.0e3", "2.0e2", "5200"),
+            ("3", "1.000000000000000005", "4.00000000000000001"),
+            ("-1", "1", "0"),
+            ("1e-30", "2", "2"),
+            ("17179869184", "1.5", "17179869185.5"),
+            ("1e30", "1", "1000000000000000000024696061952"),
+            ("366", "0.1", "366.10000000000000001"),
+            ("1e300", "-1e300", "0"),
+            ("-0.9999999999999999999", "0", "-1"),
+        ] {
+            assert_eq!(add(one.as_bytes(), other.as_bytes()).unwrap(), sum, "{one} + {other}");
+        }
+        for bad in ["", " 1", "1 ", "abc", "nan", "0x", "99e9223372036854775807"] {
+            assert!(add(b"1", bad.as_bytes()).is_err(), "{bad:?}");
+        }
+        assert!(add(b"1", b"inf").is_err());
+    }
+
+    #[test]
+    fn integers_are_canonical() {
+        for (text, value) in [("0", 0), ("-7", -7), ("-9223372036854775808", i64::MIN)] {
+            assert_eq!(parse_integer(text.as_bytes()), Some(value));
+        }
+        for bad in ["", "-", "+1", " 1", "01", "-0", "1.0", "9223372036854775808", "99999999999999999999"] {
+            assert_eq!(parse_integer(bad.as_bytes()), None, "{bad:?}");
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Whole values of any type: `DUMP` and `RESTORE` in Redis' form, and the parts that `kvctl` loads.
+
+use std::cell::Cell;
+
+use bytes::Bytes;
+use kv_protocol::command::since::TYPES_SINCE;
+use kv_protocol::command::stop::Stop;
+use kv_protocol::command::write::MAX_VALUE_BYTES;
+
+use super::collections::{change, open, store, within};
+use super::spec::*;
+use super::{Draft, Options, Reply, Result, SYNTAX, Words, delete, put, set_deadline};
+use crate::rdb;
+use crate::value::record::{RECORD_BYTES, Records};
+use crate::value::{Kind, Value};
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    family("generic", "keyspace", TYPES_SINCE, [
+        read("dump key", dump).key(1, RO | ACCESS).doc("Serializes a value for RESTORE, here or in Redis.")
+            .differs("The payload is not compressed, and has at most 64 MiB."),
+        write("restore key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", restore)
+            .key(1, OW | UPDATE).flags(DENYOOM).categories("dangerous").doc("Sets a key to what DUMP has returned, here or in Redis.")
+            .differs("Takes any version whose encoding it knows. The payload must fit into `max_command_bytes`. `IDLETIME` and `FREQ` have no effect."),
+        write("records key type rank records", records).key(1, RW | UPDATE).flags(DENYOOM | NOSCRIPT | INTERNAL),
+    ])
+}
+
+fn dump(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let Some(item) = draft.get(words.get(1)) else { return Ok(Reply::Null) };
+    draft.count_work(item.value.len());
+    let payload = (item.value.len() <= 2 * MAX_VALUE_BYTES && draft.hold(item.value.len()))
+        .then(|| rdb::payload::write(&item.value, &|| draft.take_turn(256)));
+    let payload = payload.filter(|payload| payload.len() <= MAX_VALUE_BYTES);
+    if payload.is_none() {
+        draft.stop(Stop::Replies);
+    }
+    Ok(Reply::Bulk(payload.unwrap_or_default().into()))
+}
+
+fn restore(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (key, mut replaces, mut is_absolute, mut has_usage) = (words.get(1), false, false, false);
+    let mut options = Options::new(words, 4);
+    while let Some(option) = options.next() {
+        match option.as_str() {
+            "replace" => replaces = true,
+            "absttl" => is_absolute = true,
+            "idletime" | "freq" if !std::mem::replace(&mut has_usage, true) => {
+                match (words.integer(options.value()?)?, option == "freq") {
+                    (..0, false) => return Err("ERR Invalid IDLETIME value, must be >= 0".into()),
+                    (..0 | 256.., true) => {
+                        return Err("ERR Invalid FREQ value, must be >= 0 and <= 255".into());
+                    }
+                    _ => {}
+                }
+            }
+            _ => return Err(SYNTAX),
+        }
+    }
+    if !replaces && draft.get(key).is_some() {
+        return Err("BUSYKEY Target key name already exists.".into());
+    }
+    let ttl = u64::try_from(words.integer(2)?).map_err(|_| "ERR Invalid TTL value, must be >= 0")?;
+    let deadline = if ttl == 0 || is_absolute { ttl } else { (ttl + draft.time()).min(i64::MAX as u64) };
+    let held = draft.held();
+    let total = Cell::new(0);
+    let pass = |bytes| {
+        total.set(total.get() + bytes);
+        draft.hold(2 * bytes + RECORD_BYTES) && within(draft, total.get(), 0)
+    };
+    match rdb::payload::read(words.get(3), draft.bounds().effect_bytes, &pass)? {
+        _ if (1..=draft.time()).contains(&deadline) => {
+            delete(draft, key);
+            return Ok(Reply::OK);
+        }
+        Value::String(value) => put(draft, key, &value, deadline)?,
+        Value::Collection(collection) => {
+            // The edits of the reader are freed by now.
+            draft.set_held(held + collection.bytes());
+            store(draft, (key, collection.kind()), collection.iter(), "")?;
+            if deadline != 0 {
+                set_deadline(draft, key, deadline);
+            }
+        }
+    }
+    draft.notify(b'g', "restore", key);
+    Ok(Reply::OK)
+}
+
+/// Adds a [part](crate::value::Collection::part) of a collection. The part with the rank 0 replaces
+/// what the key held. Parts may be sent again, in their order.
+fn records(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let kind = u8::try_from(words.integer(2)?).ok().and_then(|tag| Kind::of(tag).ok());
+    let kind = kind.filter(|kind| *kind != Kind::Pieces).ok_or(SYNTAX)?;
+    let (key, rank, records): (&Bytes, _, _) =
+        (words.get(1), words.integer(3)? as usize, Records(words.get(4)));
+    if rank == 0 {
+        return store(draft, (key, kind), records, "").map(|_| Reply::OK);
+    }
+    let mut opened = open(draft, key, kind)?;
+    if kind == Kind::List {
+        let length = opened.len();
+        opened.remove(rank..length);
+    }
+    for record in records.take_while(|_| change(draft)) {
+        let edit = opened.addition(record);
+        opened.apply(&edit);
+    }
+    opened.save(draft, &[]).map(|()| Reply::OK)
+}

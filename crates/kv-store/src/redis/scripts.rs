@@ -1,0 +1,359 @@
+//! Scripts: `EVAL` and its relatives, and what `redis.call` reaches.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use kv_protocol::command::inline::split_line;
+use kv_protocol::command::stop::{OUT_OF_MEMORY, Stop};
+use kv_protocol::slots::FIRST_SHARD;
+
+use super::functions::{keep, kept, names};
+use super::session::{Permit, Session, session};
+use super::spec::*;
+use super::{Draft, Local, NOT_AN_INTEGER, Reply, Result, Words, evaluated, find, flag};
+use crate::keyspace::reserved::{self, EVALUATED, SCRIPT};
+use crate::script::{self, Code, Commands, Invocation};
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    family("scripting", "scripting", 2, [
+        runner("eval script numkeys [key...] [arg...]", |draft, words| eval(draft, words, false), false)
+            .doc("Runs a script in Lua.").differs("See [scripts](scripts.md)."),
+        runner("evalsha sha1 numkeys [key...] [arg...]", |draft, words| evalsha(draft, words, false), false)
+            .doc("Runs a script that the server knows."),
+        runner("eval_ro script numkeys [key...] [arg...]", |draft, words| eval(draft, words, true), true)
+            .doc("Runs a script that changes nothing."),
+        runner("evalsha_ro sha1 numkeys [key...] [arg...]", |draft, words| evalsha(draft, words, true), true)
+            .doc("Runs a script that the server knows and that changes nothing."),
+
+        container("script").doc("Keeps scripts for EVALSHA, and stops them."),
+        lua("script|load script", load).flags(STALE | SHARED).doc("Loads a script for EVALSHA."),
+        lua("script|exists sha1...", exists).flags(ALL_SHARDS).doc("Reports which scripts EVALSHA finds."),
+        lua("script|flush [ASYNC|SYNC]", flush).flags(SHARED | ALL_SHARDS).doc("Removes all scripts."),
+        lua("script|kill", kill).flags(ALLOW_BUSY | ALL_SHARDS).doc("Stops the scripts that are running."),
+        lua("script|debug (YES|SYNC|NO)", debug).doc("Accepts only NO.").differs("Scripts cannot be debugged."),
+    ])
+}
+
+/// The row of a command that runs a script or a function. Its third word is the number of keys.
+pub(super) fn runner(
+    line: &'static str,
+    run: fn(&mut Draft<'_>, Words<'_>) -> Result,
+    only_reads: bool,
+) -> Spec {
+    let (uses, flags) = if only_reads { (RO | ACCESS, READONLY) } else { (RW | ACCESS | UPDATE, 0) };
+    lua(line, run).counted_keys(2, uses).flags(STALE | SKIP_MONITOR | NO_MANDATORY_KEYS | flags)
+}
+
+const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
+
+fn eval(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
+    let session = session(draft)?;
+    let (keys, arguments) = arguments(words)?;
+    let text = words.get(1);
+    let digest = script::digest(text);
+    let rights = header(text)?.only_reading(only_reads);
+    if known(draft, &session, &digest).is_none() {
+        script::check(&digest, text)?;
+        session.note(&digest, text);
+    }
+    run(
+        draft,
+        &session,
+        &Invocation { name: &digest, code: Code::Script { digest: &digest, text }, keys, arguments },
+        rights,
+    )
+}
+
+fn evalsha(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
+    let session = session(draft)?;
+    if words.get(1).len() != 40 {
+        return Err(NO_SCRIPT.into());
+    }
+    let (keys, arguments) = arguments(words)?;
+    let mut digest = [0; 40];
+    digest.copy_from_slice(words.get(1));
+    digest.make_ascii_lowercase();
+    let digest = str::from_utf8(&digest).map_err(|_| NO_SCRIPT)?;
+    let text = known(draft, &session, digest).ok_or_else(|| {
+        session.notes.borrow_mut().has_missed = true;
+        NO_SCRIPT
+    })?;
+    let rights = header(&text)?.only_reading(only_reads);
+    run(
+        draft,
+        &session,
+        &Invocation { name: digest, code: Code::Script { digest, text: &text }, keys, arguments },
+        rights,
+    )
+}
+
+fn load(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (session, text) = (session(draft)?, words.get(2));
+    let digest = script::digest(text);
+    header(text)?;
+    script::check(&digest, text)?;
+    let key = reserved::key(SCRIPT, digest.as_bytes());
+    if draft.ownership().is_some_and(|own| own.shard != FIRST_SHARD) {
+        // The next copy from shard 0 would remove the key, so the text is kept as by `EVAL`.
+        if known(draft, &session, &digest).is_none() {
+            session.note(&digest, text);
+        }
+    } else if session.keeps && kept(draft, &key).is_none() {
+        keep(draft, &session, key, Some(text.clone()))?;
+    }
+    Ok(Reply::Bulk(digest.into()))
+}
+
+fn exists(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let session = session(draft)?;
+    let is_there = |place| known(draft, &session, &words.text(place).to_ascii_lowercase()).is_some();
+    Ok(Reply::Array((2..words.len()).map(|place| flag(is_there(place))).collect()))
+}
+
+fn debug(_: &mut Draft<'_>, words: Words<'_>) -> Result {
+    match words.text(2).to_ascii_lowercase().as_str() {
+        "no" => Ok(Reply::OK),
+        "yes" | "sync" => Err("ERR scripts cannot be debugged here".into()),
+        _ => Err("ERR Use SCRIPT DEBUG YES/SYNC/NO".into()),
+    }
+}
+
+/// The node stops scripts before it executes a program, so there is none left.
+pub(super) fn kill(_: &mut Draft<'_>, _: Words<'_>) -> Result {
+    Err("NOTBUSY No scripts in execution right now.".into())
+}
+
+/// The text of a script that `EVAL` or `SCRIPT LOAD` has brought.
+fn known(draft: &Draft<'_>, session: &Session, digest: &str) -> Option<Bytes> {
+    if let Some(text) =
+        session.noted(digest).or_else(|| kept(draft, &reserved::key(SCRIPT, digest.as_bytes())))
+    {
+        return Some(text);
+    }
+    let (text, is_newest) = evaluated::find(draft, digest)?;
+    if !is_newest {
+        session.note(digest, &text);
+    }
+    Some(text)
+}
+
+fn flush(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let session = &*session(draft)?;
+    if words.len() > 3 || (words.len() == 3 && !words.is(2, "async") && !words.is(2, "sync")) {
+        return Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into());
+    }
+    for kind in [SCRIPT, EVALUATED] {
+        for name in names(draft, kind) {
+            keep(draft, session, reserved::key(kind, &name), None)?;
+        }
+    }
+    session.notes.borrow_mut().texts.clear();
+    Ok(Reply::OK)
+}
+
+/// The keys and the other arguments behind their number.
+pub(super) fn arguments(words: Words<'_>) -> Result<(&[Bytes], &[Bytes])> {
+    let keys = words.integer(2).map_err(|_| NOT_AN_INTEGER)?;
+    let keys = usize::try_from(keys).map_err(|_| "ERR Number of keys can't be negative")?;
+    let rest = words.tail(3);
+    rest.split_at_checked(keys).ok_or("ERR Number of keys can't be greater than number of args".into())
+}
+
+/// What a script or function may do, as its flags say.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Rights {
+    /// `no-writes`.
+    pub(super) only_reads: bool,
+    /// `allow-oom`: it may add data though `max_memory` is reached.
+    pub(super) ignores_memory: bool,
+    /// There are no flags. Only commands that add data are refused when `max_memory` is reached,
+    /// and not the script.
+    pub(super) has_no_flags: bool,
+}
+
+impl Rights {
+    /// The same, but of a command such as `EVAL_RO`.
+    fn only_reading(self, only_reads: bool) -> Rights {
+        Rights { only_reads: self.only_reads || only_reads, ..self }
+    }
+}
+
+/// Checks the first line of a script, if it begins with `#!`. Gives what the script may do.
+fn header(text: &[u8]) -> Result<Rights> {
+    let mut rights = Rights::default();
+    if !text.starts_with(b"#!") {
+        return Ok(Rights { has_no_flags: true, ..rights });
+    }
+    let end = text.iter().position(|byte| *byte == b'\n').ok_or("ERR Invalid script shebang")?;
+    let words = split_line(&text[..end]).ok_or("ERR Invalid engine in script shebang")?;
+    let mut words = words.iter().map(String::as_str);
+    let engine = words.next().unwrap_or_default();
+    if engine != "#!lua" {
+        return Err(format!("ERR Unexpected engine in script shebang: {engine}").into());
+    }
+    for word in words {
+        let Some(flags) = word.strip_prefix("flags=") else {
+            return Err(format!("ERR Unknown lua shebang option: {word}").into());
+        };
+        for flag in flags.split(',').filter(|flag| !flag.is_empty()) {
+            match flag {
+                "no-writes" => rights.only_reads = true,
+                "allow-oom" => rights.ignores_memory = true,
+                "allow-stale" | "no-cluster" | "allow-cross-slot-keys" => {}
+                _ => return Err(format!("ERR Unexpected flag in script shebang: {flag}").into()),
+            }
+        }
+    }
+    Ok(rights)
+}
+
+pub(super) fn run(
+    draft: &mut Draft<'_>,
+    session: &Session,
+    invocation: &Invocation<'_>,
+    rights: Rights,
+) -> Result {
+    let Rights { only_reads, ignores_memory, has_no_flags } = rights;
+    if !(only_reads || ignores_memory || has_no_flags) && draft.is_full() {
+        return Err(OUT_OF_MEMORY.into());
+    }
+    let (database, permit) = (draft.database(), session.rights.as_ref().map(|rights| rights(draft)));
+    draft.allow_memory(ignores_memory);
+    let mut calls = Calls { draft, session, permit, only_reads, database, has_changed: false, error: None };
+    let reply = script::run(&session.patience, invocation, &mut calls);
+    if !matches!(reply, Reply::Error(_)) {
+        calls.note_caught_error();
+    }
+    script::stopped().into_iter().for_each(|stop| draft.stop(stop));
+    draft.allow_memory(false);
+    Ok(reply)
+}
+
+/// What `redis.call` reaches.
+struct Calls<'a, 'b> {
+    draft: &'a mut Draft<'b>,
+    session: &'a Session,
+    /// `None` if the script may do everything.
+    permit: Option<Permit>,
+    only_reads: bool,
+    /// The one that the script has selected.
+    database: u8,
+    /// Whether one of its commands has had an effect.
+    has_changed: bool,
+    /// The error of its last command. It counts here only if the script catches it.
+    error: Option<Cow<'static, str>>,
+}
+
+impl Commands for Calls<'_, '_> {
+    fn call(&mut self, words: &[Bytes]) -> Reply {
+        self.note_caught_error();
+        let reply = match self.execute(words) {
+            Ok(reply) => reply,
+            Err(failure) => return failure.into(),
+        };
+        if let Reply::Error(message) = &reply {
+            self.error = Some(message.clone());
+        }
+        let monitors = &self.session.surroundings.monitors;
+        if monitors.are_there() {
+            monitors.show(self.database, &"lua", &words);
+        }
+        reply
+    }
+
+    fn permits(&self, words: &[Bytes]) -> Option<bool> {
+        find(&words)
+            .filter(|spec| !spec.has(INTERNAL) && !spec.lacks_subcommand(&words))
+            .map(|_| self.permit.as_ref().is_none_or(|permit| permit(words).is_ok()))
+    }
+
+    fn stopped(&self) -> Option<Stop> {
+        self.draft.stopped()
+    }
+}
+
+impl Calls<'_, '_> {
+    fn note_caught_error(&mut self) {
+        if let Some((message, listener)) = self.error.take().zip(self.session.surroundings.listener.get()) {
+            listener.note_error(&message);
+        }
+    }
+
+    /// Executes a command. An error means that it was refused. The texts are those of Redis.
+    fn execute(&mut self, words: &[Bytes]) -> Result {
+        const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
+        // Clients do not have `REVISION`, so no rule of a user is about it.
+        let spec = find(&words).filter(|spec| !spec.has(INTERNAL) && !spec.lacks_subcommand(&words));
+        let Some(spec) = spec else {
+            // Redis does not name it. The name shows users which feature their script needs.
+            let shown = String::from_utf8_lossy(&words[0][..words[0].len().min(64)]);
+            return Err(format!("ERR Unknown Redis command called from script: '{shown}'").into());
+        };
+        if !spec.fits(words.len()) {
+            return Err("ERR Wrong number of args calling Redis command from script".into());
+        }
+        if spec.has(NOSCRIPT) {
+            return Err(NOT_ALLOWED.into());
+        }
+        spec.check_reserved(self.database, &words)?;
+        self.permit.as_ref().map_or(Ok(()), |permit| permit(words))?;
+        if self.only_reads && spec.writes() {
+            return Err("ERR Write commands are not allowed from read-only scripts.".into());
+        }
+        self.session.reach.update(|reach| reach.with(spec, self.database, words));
+        let now = self.draft.now();
+        match spec.run {
+            Run::Local(Local::Time) => Ok(Reply::Array(
+                [now / 1000, now % 1000 * 1000].map(|part| Reply::text(part.to_string())).into(),
+            )),
+            Run::Local(Local::Lastsave) => Ok(Reply::Integer((now / 1000) as i64)),
+            Run::Local(Local::ReadOnly) if words.len() == 1 => Ok(Reply::OK),
+            Run::Local(Local::Select) => self.select(&words[1]),
+            Run::Local(Local::Info) => {
+                let sections: Vec<_> =
+                    (1..words.len()).map(|place| Words(words).text(place).to_ascii_lowercase()).collect();
+                let text = self.session.surroundings.listener.get().and_then(|it| it.info(&sections));
+                Ok(Reply::Verbatim { format: *b"txt", text: text.ok_or(NOT_ALLOWED)?.into() })
+            }
+            Run::Local(_) => Err(NOT_ALLOWED.into()),
+            _ => {
+                let start = fiber_runtime::time::now();
+                let reply = self.on_keys(spec, words);
+                if let Some(listener) = self.session.surroundings.listener.get() {
+                    listener.note_call(
+                        spec,
+                        fiber_runtime::time::now() - start,
+                        matches!(reply, Reply::Error(_)),
+                    );
+                }
+                Ok(reply)
+            }
+        }
+    }
+
+    /// As in Redis, a script whose first change needs no memory may go on beyond `max_memory`. So a
+    /// script that takes a job from a full queue can record its result.
+    fn on_keys(&mut self, spec: &Spec, words: &[Bytes]) -> Reply {
+        let before = self.draft.effect_bytes();
+        let held = self.draft.held();
+        let reply = self.draft.within(self.database, |draft| spec.execute(draft, words));
+        // The reply becomes memory of Lua.
+        self.draft.set_held(held);
+        if !self.has_changed && self.draft.effect_bytes() > before {
+            self.has_changed = true;
+            if !spec.has(DENYOOM) {
+                self.draft.allow_memory(true);
+            }
+        }
+        reply
+    }
+
+    fn select(&mut self, index: &[u8]) -> Result {
+        let index = super::parse_integer(index).ok_or(NOT_AN_INTEGER)?;
+        let database =
+            u8::try_from(index).ok().filter(|index| *index < kv_protocol::command::program::DATABASES);
+        self.database = database.ok_or("ERR DB index is out of range")?;
+        Ok(Reply::OK)
+    }
+}

@@ -1,0 +1,168 @@
+//! The commands about the node, its users and its cluster. `resp/local/` executes most of them.
+
+use super::spec::*;
+use super::{Local, Reply, Result, SYNTAX, Words, ok, too_many_arguments};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[rustfmt::skip]
+pub enum Acl { DelUser, DryRun, GenPass, GetUser, List, Log, SetUser, Users, WhoAmI }
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[rustfmt::skip]
+pub enum Cluster { CountKeys, GetKeys, MyShardId, Replicas, Info, KeySlot, MyId, Nodes, Shards, Slots }
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[rustfmt::skip]
+pub enum Config { Get, Set, ResetStat }
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[rustfmt::skip]
+pub enum Slowlog { Get, Len, Reset }
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[rustfmt::skip]
+pub enum Latency { Doctor, Graph, Histogram, History, Latest, Reset }
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[rustfmt::skip]
+pub enum Sentinel { Address, CheckQuorum, Master, Masters, MyId, Replicas, Sentinels }
+
+/// A change of the users could not be undone if a watched key has changed.
+const NO_USERS_IN_MULTI: &str = "ERR ACL SETUSER and ACL DELUSER are not allowed in transactions";
+const NO_ACL_FILE: &str =
+    "ERR there is no ACL file: the users are kept with the data on all nodes. Change them with ACL SETUSER";
+const NO_SHUTDOWN: &str =
+    "ERR SHUTDOWN is not supported: stop the node with its service manager or with SIGTERM";
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    const OWN: u32 = NOSCRIPT | ALWAYS;
+    const MANAGES: u32 = ADMIN | NOSCRIPT | ALWAYS;
+    const FILES: u32 = ADMIN | NOSCRIPT | NO_ASYNC_LOADING;
+    let empty = |_: Words<'_>| Ok(Reply::Array(Vec::new()));
+    let no_modules = |line| plain(line, |_| Err("ERR modules are not supported".into())).flags(FILES | UNLISTED);
+    let latency = |line, variant| local(line, Local::Latency(variant)).flags(MANAGES);
+    let server = family("server", "", 2, [
+        local("info [section...]", Local::Info).flags(ALWAYS | DIAGNOSTIC).categories("dangerous")
+            .doc("Reports the state of the node and its cluster.").differs("Has the fields that tools use, and a section `raft`."),
+        local("role", Local::Role).flags(OWN | FAST | DIAGNOSTIC).categories("admin dangerous")
+            .doc("Returns whether this node takes writes, and the other members that are up."),
+        local("time", Local::Time).flags(ALWAYS | FAST).doc("Returns this node's clock."),
+        local("monitor", Local::Monitor).flags(MANAGES)
+            .doc("Shows the commands of all Redis clients of this node, until RESET or QUIT.")
+            .differs("Shows a command when the node takes it, before its reply. The leader shows what scripts do. A command is truncated after 1 MiB."),
+        plain("save", ok).flags(FILES | NO_MULTI)
+            .doc("Accepted: every acknowledged write is on disk.").differs("`SAVE` and `BGSAVE` write no file. `kvctl backup` does."),
+        plain("bgsave [SCHEDULE]", bgsave).flags(FILES).doc("Accepted: every acknowledged write is on disk."),
+        local("lastsave", Local::Lastsave).flags(ALWAYS | FAST).categories("admin dangerous")
+            .doc("Returns this node's clock: every acknowledged write is on disk."),
+        plain("shutdown [NOSAVE|SAVE] [NOW] [FORCE] [ABORT]", |_| Err(NO_SHUTDOWN.into()))
+            .flags(MANAGES | NO_MULTI | ALLOW_BUSY).doc("Refused: the service manager or a signal stops a node."),
+
+        container("config").doc("Shows settings, and changes some."),
+        local("config|get pattern...", Local::Config(Config::Get)).flags(MANAGES)
+            .doc("Returns the settings that match a pattern.").differs("Has the few settings that tools ask for."),
+        local("config|set (name value)...", Local::Config(Config::Set)).flags(MANAGES).doc("Changes settings on all nodes.")
+            .differs("Changes `maxmemory`, `maxmemory-policy`, `notify-keyspace-events`, `busy-reply-threshold` (off by default), `latency-monitor-threshold`, `tracking-table-max-keys`, `acllog-max-len` and the two of the slow log, which are kept with the data. The limits of encodings are accepted without effect. The others are in the conf file."),
+        local("config|resetstat", Local::Config(Config::ResetStat)).flags(MANAGES).doc("Resets the counts of INFO."),
+        plain("config|rewrite", |_| Err("ERR settings are changed in the node's conf file".into())).flags(MANAGES)
+            .doc("Refused: the node does not write its conf file."),
+
+        container("acl").doc("Shows and changes the users and their permissions.")
+            .differs("Users are kept with the data on all nodes: see [Users](security.md#users)."),
+        plain("acl|cat [category]", categories).flags(OWN).doc("Lists the categories, or the commands of one."),
+        local("acl|deluser username...", Local::Acl(Acl::DelUser)).flags(MANAGES).not_in_multi(NO_USERS_IN_MULTI)
+            .doc("Deletes users, and closes their connections.").differs("Refused in transactions."),
+        local("acl|dryrun username command [arg...]", Local::Acl(Acl::DryRun)).flags(MANAGES)
+            .doc("Checks whether a user may run a command."),
+        local("acl|genpass [bits]", Local::Acl(Acl::GenPass)).flags(OWN).doc("Returns a random password."),
+        local("acl|getuser username", Local::Acl(Acl::GetUser)).flags(MANAGES).doc("Returns the rules of a user."),
+        local("acl|list", Local::Acl(Acl::List)).flags(MANAGES).doc("Lists the users with their rules."),
+        plain("acl|load", |_| Err(NO_ACL_FILE.into())).flags(MANAGES).doc("Refused: there is no ACL file."),
+        local("acl|log [count|RESET]", Local::Acl(Acl::Log)).flags(MANAGES)
+            .doc("Lists the requests that this node has denied.").differs("Does not list refusals inside scripts."),
+        plain("acl|save", ok).flags(MANAGES).doc("Accepted: the users are on disk."),
+        local("acl|setuser username [rule...]", Local::Acl(Acl::SetUser)).flags(MANAGES).not_in_multi(NO_USERS_IN_MULTI)
+            .doc("Adds or changes a user.").differs("Refused in transactions."),
+        local("acl|users", Local::Acl(Acl::Users)).flags(MANAGES).doc("Lists the names of the users."),
+        local("acl|whoami", Local::Acl(Acl::WhoAmI)).flags(OWN).doc("Returns the user of the connection."),
+
+        container("slowlog").doc("Shows commands that took longer than `slowlog-log-slower-than`."),
+        local("slowlog|get [count]", Local::Slowlog(Slowlog::Get)).flags(ADMIN | ALWAYS).doc("Returns the newest slow commands."),
+        local("slowlog|len", Local::Slowlog(Slowlog::Len)).flags(ADMIN | ALWAYS).doc("Counts the slow commands."),
+        local("slowlog|reset", Local::Slowlog(Slowlog::Reset)).flags(ADMIN | ALWAYS).doc("Empties the slow log."),
+
+        container("latency").doc("Shows how long the commands of this node's clients take.")
+            .differs("The time includes the log and its fsync. The only event is `command`."),
+        latency("latency|doctor", Latency::Doctor).doc("Sums up the events."),
+        latency("latency|graph event", Latency::Graph).doc("Draws the samples of an event."),
+        latency("latency|histogram [command...]", Latency::Histogram).doc("Returns the distribution of each command's latency."),
+        latency("latency|history event", Latency::History).doc("Returns the samples of an event."),
+        latency("latency|latest", Latency::Latest).doc("Returns the newest sample of each event."),
+        latency("latency|reset [event...]", Latency::Reset).doc("Removes the samples of events."),
+
+        container("module").doc("Answers as a Redis without modules."),
+        plain("module|list", empty).flags(ADMIN | NOSCRIPT).doc("Returns no modules."),
+        no_modules("module|load path [arg...]"),
+        no_modules("module|loadex path [arg...]"),
+        no_modules("module|unload name"),
+    ]);
+    let subcommand = |line, variant| local(line, Local::Cluster(variant)).flags(STALE);
+    let cluster = family("cluster", "", 2, [
+        container("cluster").doc("Describes the cluster.")
+            .differs("The leader of a [shard](shards.md) is its master. See [health](monitoring.md#health-of-the-members)."),
+        subcommand("cluster|countkeysinslot slot", Cluster::CountKeys).doc("Counts the keys of a slot.").differs("Without shards it looks at all keys. `GETKEYSINSLOT` always does."),
+        subcommand("cluster|getkeysinslot slot count", Cluster::GetKeys).doc("Returns keys of a slot."),
+        subcommand("cluster|myshardid", Cluster::MyShardId).doc("Returns the ID of this node's shard."),
+        subcommand("cluster|replicas node-id", Cluster::Replicas).flags(ADMIN).doc("Lists the other members of a leader's shard."),
+        subcommand("cluster|info", Cluster::Info).doc("Reports whether the cluster has a leader."),
+        subcommand("cluster|keyslot key", Cluster::KeySlot).doc("Returns the slot of a key."),
+        subcommand("cluster|myid", Cluster::MyId).doc("Returns the ID of this node."),
+        subcommand("cluster|nodes", Cluster::Nodes).doc("Lists the members."),
+        subcommand("cluster|shards", Cluster::Shards).doc("Returns the shards with their members."),
+        subcommand("cluster|slots", Cluster::Slots).doc("Returns the slots with the members that are up."),
+    ]);
+    let routing = family("cluster", "connection", 2, [
+        local("readonly [STALE milliseconds]", Local::ReadOnly).flags(ALWAYS | FAST)
+            .doc("With STALE, lets this node answer reads that may be so many milliseconds old. Without it, they are linearizable.")
+            .differs("`STALE` is not in Redis: see [Local reads](reads.md#local-reads)."),
+        local("readwrite", Local::ReadOnly).flags(ALWAYS | FAST).doc("Makes reads linearizable again. Every node takes writes."),
+        plain("asking", ok).flags(FAST).doc("Accepted: a slot is never in two shards, so there is no ASK."),
+    ]);
+    let wait = family("generic", "connection", 2, [
+        local("wait replicas timeout", Local::Wait).flags(NOSCRIPT)
+            .doc("Waits until so many other nodes have the acknowledged writes, and counts them.")
+            .differs("Waits at most `request_timeout_ms`, and not for members that are down. With shards, the plain port counts only a majority of the node's shard."),
+    ]);
+    let subcommand = |line, variant| local(line, Local::Sentinel(variant)).flags(OWN | DIAGNOSTIC);
+    let sentinel = family("cluster", "", 2, [
+        container("sentinel").doc("Names the leader as the master of a Sentinel.")
+            .differs("Every node answers on its Redis port: see [Sentinel clients](clients.md#sentinel-clients)."),
+        subcommand("sentinel|ckquorum name", Sentinel::CheckQuorum).doc("Reports whether a majority of the voters is up."),
+        subcommand("sentinel|get-master-addr-by-name name", Sentinel::Address).doc("Returns the address of the leader."),
+        subcommand("sentinel|master name", Sentinel::Master).doc("Describes the leader."),
+        subcommand("sentinel|masters", Sentinel::Masters).doc("Lists the one master."),
+        subcommand("sentinel|myid", Sentinel::MyId).doc("Returns the ID of this node."),
+        subcommand("sentinel|replicas name", Sentinel::Replicas).doc("Lists the members that do not lead."),
+        subcommand("sentinel|sentinels name", Sentinel::Sentinels).doc("Lists the other members."),
+        subcommand("sentinel|slaves name", Sentinel::Replicas).doc("The same as SENTINEL REPLICAS."),
+    ]);
+    [server, cluster, routing, wait, sentinel].concat()
+}
+
+fn bgsave(words: Words<'_>) -> Result {
+    let is_known = words.len() == 1 || (words.len() == 2 && words.is(1, "schedule"));
+    if is_known { Ok(Reply::Status("Background saving started".into())) } else { Err(SYNTAX) }
+}
+
+fn categories(words: Words<'_>) -> Result {
+    let name = match words.len() {
+        2 => return Ok(Reply::Array(CATEGORIES.map(Reply::text).into())),
+        3 => words.text(2),
+        _ => return Err(too_many_arguments(&words.0)),
+    };
+    category(&name).ok_or_else(|| format!("ERR Unknown category '{name}'"))?;
+    let rows = super::rows()
+        .iter()
+        .filter(|row| row.is_in(&name) && !row.command().has(UNLISTED | INTERNAL | MISSING));
+    Ok(Reply::Array(rows.map(|row| Reply::text(row.name)).collect()))
+}

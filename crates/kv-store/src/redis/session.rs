@@ -1,0 +1,109 @@
+//! `Session`: what the scripts of one program need beside the draft.
+//!
+//! The function of a command gets only the draft and its words. So the group puts the session into
+//! the thread that executes the program, where `EVAL` and its relatives find it.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv_protocol::command::stop::Stop;
+
+use super::monitor::Monitors;
+use super::{Draft, Hazard, Reach, Result, Spec};
+use crate::script::{self, Patience};
+
+/// Checks whether a user may execute a command. The error is the one that a script gets.
+pub(crate) type Permit = Box<dyn Fn(&[Bytes]) -> std::result::Result<(), &'static str>>;
+
+/// Returns the [`Permit`] of a user, by the users that a draft has.
+pub type FindPermit = Box<dyn Fn(&Draft<'_>) -> Permit>;
+
+/// The listener for Redis clients, as scripts see it.
+pub trait Listener: Send + Sync {
+    /// Returns the text of `INFO` for these sections, as long as the node serves Redis clients.
+    fn info(&self, sections: &[String]) -> Option<String>;
+
+    /// Adds a command of a script to the statistics.
+    fn note_call(&self, spec: &Spec, took: Duration, has_failed: bool);
+
+    /// Adds an error that a script has caught.
+    fn note_error(&self, message: &str);
+}
+
+/// What scripts reach of their node.
+pub struct Surroundings {
+    /// Clients that are shown what scripts do.
+    pub monitors: Arc<Monitors>,
+    pub listener: OnceLock<Box<dyn Listener>>,
+}
+
+/// See the module's documentation.
+pub struct Session {
+    pub patience: Patience,
+    /// Whether all nodes understand the keys of functions.
+    pub keeps: bool,
+    pub reach: Cell<Reach>,
+    pub surroundings: Arc<Surroundings>,
+    /// The rights of the client's user; `None` if it may do everything.
+    pub rights: Option<FindPermit>,
+    pub notes: RefCell<Notes>,
+}
+
+/// What the scripts of a program leave beside their replies and effects.
+#[derive(Debug, Default)]
+pub struct Notes {
+    /// Texts that `EVALSHA` must find from now on, with their digests.
+    pub texts: Vec<(String, Bytes)>,
+    /// `EVALSHA` has not found a text.
+    pub has_missed: bool,
+    /// Why a script was stopped. The program then counts as not executed.
+    pub stop: Option<Stop>,
+    /// What shards would do to the scripts.
+    pub hazard: Option<Hazard>,
+}
+
+thread_local! {
+    static SESSION: RefCell<Option<Rc<Session>>> = const { RefCell::new(None) };
+}
+
+impl Session {
+    /// Makes scripts possible on this thread while `body` executes a program.
+    pub fn run<T>(self, body: impl FnOnce() -> T) -> (T, Notes) {
+        struct End;
+        impl Drop for End {
+            fn drop(&mut self) {
+                SESSION.take();
+            }
+        }
+        let (session, _end) = (Rc::new(self), End);
+        SESSION.set(Some(Rc::clone(&session)));
+        script::begin_program();
+        let result = body();
+        (
+            result,
+            Notes { stop: script::stopped(), hazard: session.reach.get().hazard(), ..session.notes.take() },
+        )
+    }
+
+    /// Adds a text to [`Notes::texts`].
+    pub(super) fn note(&self, digest: &str, text: &Bytes) {
+        self.notes.borrow_mut().texts.push((digest.to_owned(), text.clone()));
+    }
+
+    /// Finds a text among them.
+    pub(super) fn noted(&self, digest: &str) -> Option<Bytes> {
+        self.notes.borrow().texts.iter().find(|(noted, _)| noted == digest).map(|(_, text)| text.clone())
+    }
+}
+
+/// Returns the session of this thread.
+///
+/// # Errors
+/// This is no place for scripts. A script in an entry of the log has no effect on any node.
+pub(super) fn session(draft: &Draft<'_>) -> Result<Rc<Session>> {
+    let session = if draft.is_old() { None } else { SESSION.with_borrow(Clone::clone) };
+    session.ok_or("ERR scripts cannot run here".into())
+}

@@ -1,0 +1,343 @@
+//! The commands with which shards change their [`Ownership`], the map, and their copies of the
+//! shared keys. Only nodes send them: see `shards/`.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kv_protocol::command::effect::{self, Effect};
+use kv_protocol::command::program::DATABASES;
+use kv_protocol::command::since::{REPAIRS_SINCE, SHARDS_SINCE};
+use kv_protocol::command::stop::Stop;
+use kv_protocol::slots::limits::{MAX_SKEW_MS, Vitals, check_clocks};
+use kv_protocol::slots::{self, FIRST_SHARD, Map, Ownership, Phase, SLOTS, Slots, Standing, Step, slot};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::functions::kept;
+use super::spec::*;
+use super::{Draft, Reply, Result, SYNTAX, Words, count, evaluated, flag, keep_scripts, optional};
+use crate::keyspace::reserved::{self, MAP, RESERVED, RESERVED_DATABASE, SCRIPT, is_hidden, is_shared};
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    let own = |row: Spec| row.flags(INTERNAL | NOSCRIPT | ADMIN);
+    let mut rows = family("server", "", SHARDS_SINCE, [
+        own(write("shardjoin cluster shard", join)),
+        own(write("shardstep step [effects...]", step)),
+        own(write("shardmap [map]", map)),
+        own(read("shardslots", |draft, _| Ok(Reply::text(ownership(draft)?.served().to_string())))),
+        own(read("shardkeys slot count", keys_in_slot)),
+        own(read("shardsizes slots", sizes)),
+        own(write("shardvitals", vitals)),
+        own(read("shardlist", list)),
+        own(read("sharddiff [key digest...]", difference)),
+        own(write("shardcopy former revision [effects...]", copy)),
+        own(write("shardscript digest [text]", script)),
+    ]);
+    rows.extend(family("server", "", REPAIRS_SINCE, [
+        own(write("shardreplace cluster shard incarnation", replace)),
+        own(write("shardcorrect cluster shard incarnation correction", correct)),
+    ]));
+    rows
+}
+
+/// Whether a request is one of these commands. Its words are within the limits of frames, and not
+/// of clients.
+pub fn is_between_shards(words: &[Bytes]) -> bool {
+    words.first().and_then(|name| name.get(..5)).is_some_and(|start| start.eq_ignore_ascii_case(b"shard"))
+}
+
+/// About the most bytes of shared keys in one `SHARDDIFF`.
+const COPY_BYTES: usize = 256 << 10;
+
+/// `Own` may come so long after the freeze, whose time it has.
+const OWN_TRANSIT_MS: u64 = 3000;
+
+fn ownership(draft: &Draft<'_>) -> Result<Ownership> {
+    Ok(Ownership::clone(draft.ownership().ok_or("ERR this cluster is no shard")?))
+}
+
+fn failure(problem: impl std::fmt::Display) -> super::Failure {
+    format!("ERR {problem}").into()
+}
+
+/// The effects in the words from `first` on.
+fn effects(words: Words<'_>, first: usize) -> Result<effect::Effects> {
+    effect::take_all(words.tail(first).concat().into()).map_err(failure)
+}
+
+/// Makes a cluster shard 0 with all slots, or an empty one another shard without any.
+fn join(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (cluster, shard) = named_shard(words)?;
+    match draft.ownership() {
+        Some(own) if (own.cluster, own.shard) == (cluster, shard) => return Ok(Reply::OK),
+        // Another cluster has taken the id before this one was in the map.
+        Some(own) if own.cluster == cluster && (1..shard).contains(&own.shard) && own.copied == 0 => {}
+        Some(own) if own.cluster == cluster => {
+            return Err(failure(format!("it is or was shard {}", own.shard)));
+        }
+        Some(_) => return Err("ERR it is a shard of another cluster".into()),
+        None => {}
+    }
+    if shard != FIRST_SHARD {
+        require_no_keys(draft)?;
+    }
+    let slots = if shard == FIRST_SHARD { Slots::all() } else { Slots::default() };
+    draft.set_ownership(Ownership { cluster, shard, slots, ..Ownership::default() });
+    Ok(Reply::OK)
+}
+
+/// The cluster and the shard in the first two arguments.
+fn named_shard(words: Words<'_>) -> Result<(u64, slots::ShardId)> {
+    Ok((words.integer(1)? as u64, u16::try_from(words.integer(2)?).map_err(|_| SYNTAX)?))
+}
+
+fn require_no_keys(draft: &mut Draft<'_>) -> Result<()> {
+    let keys: u64 = (0..DATABASES).map(|database| draft.within(database, |draft| draft.len())).sum();
+    if keys > 0 { Err(failure(format!("it is not empty: it has {keys} keys"))) } else { Ok(()) }
+}
+
+/// Makes an empty cluster the replacement of a lost shard.
+fn replace(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (cluster, shard) = named_shard(words)?;
+    match draft.ownership() {
+        Some(own) if (own.cluster, own.shard) == (cluster, shard) => return Ok(Reply::OK),
+        Some(own) => return Err(failure(format!("it is or was shard {}", own.shard))),
+        None => require_no_keys(draft)?,
+    }
+    let incarnation = words.integer(3)? as u64;
+    let standing = Standing::Replacement;
+    draft.set_ownership(Ownership { cluster, shard, incarnation, standing, ..Ownership::default() });
+    Ok(Reply::OK)
+}
+
+/// Takes a [`Correction`](slots::Correction), and returns the ownership after it.
+fn correct(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    draft.allow_effects();
+    let own = ownership(draft)?;
+    if named_shard(words)? != (own.cluster, own.shard) || words.integer(3)? as u64 != own.incarnation {
+        return Err("ERR a correction is meant for another shard or incarnation".into());
+    }
+    let correction = slots::decode(words.get(4)).map_err(failure)?;
+    let next = own.corrected(&correction, draft.seen_revision()).map_err(failure)?;
+    let record = slots::encode(&next);
+    if next != own {
+        draft.set_ownership(next);
+    }
+    Ok(Reply::Bulk(record))
+}
+
+/// Takes a [`Step`], and returns the ownership after it.
+fn step(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    draft.allow_effects();
+    let (step, own) = (slots::decode(words.get(1)).map_err(failure)?, ownership(draft)?);
+    let (mut next, effects) = (own.after(&step).map_err(failure)?, effects(words, 2)?);
+    match step {
+        Step::Own { time, .. } if next != own => {
+            check_own(draft, &own, time).map_err(failure)?;
+            draft.advance_time(time);
+            next.handover = draft.time();
+        }
+        Step::Part { checksum, .. } if next != own => {
+            if words.tail(2).iter().fold(own.checksum, |sum, word| crc32c::crc32c_append(sum, word))
+                != checksum
+            {
+                return Err("ERR a part of a move has a wrong checksum".into());
+            }
+            let arriving = &own.moving(Phase::Importing).expect("it has taken the part").slots;
+            change_foreign(draft, &mut next, effects, |slot| arriving.contains(slot))?;
+            // It is no `OOM` of the executor, which would evict keys for it.
+            if next.imported_bytes > own.imported_bytes
+                && let Err(problem) = draft.memory().check_import(own.shard)
+            {
+                draft.undo();
+                return Err(failure(problem));
+            }
+        }
+        Step::Clean { .. } => change_foreign(draft, &mut next, effects, |slot| !own.slots.contains(slot))?,
+        _ => {}
+    }
+    let record = slots::encode(&next);
+    if next != own {
+        draft.set_ownership(next);
+    }
+    Ok(Reply::Bulk(record))
+}
+
+/// Checks that the import still fits, and that no clock has jumped since the move was admitted.
+fn check_own(draft: &Draft<'_>, own: &Ownership, frozen_at: u64) -> std::result::Result<(), String> {
+    let open = own.moving(Phase::Importing).expect("it has taken the step");
+    let ahead_ms = draft.time().cast_signed() - frozen_at.cast_signed();
+    if ahead_ms < 0 {
+        check_clocks(&format!("shard {}", open.to), open.from, ahead_ms)?;
+    } else if ahead_ms.unsigned_abs() > MAX_SKEW_MS + OWN_TRANSIT_MS {
+        return Err(format!("the last step of a move is late, or the clock of shard {} is ahead", open.to));
+    }
+    if draft.was_set_back_in(open.number) {
+        return Err(format!("the clock of shard {} was ahead during a move", open.to));
+    }
+    if own.imported_bytes > 0 { draft.memory().check_import(own.shard) } else { Ok(()) }
+}
+
+/// Returns the [`Vitals`]. It changes nothing, but only the executor has the limit on memory.
+fn vitals(draft: &mut Draft<'_>, _: Words<'_>) -> Result {
+    let own = ownership(draft)?;
+    let tried = own.moving(Phase::Thawed).or(own.moving(Phase::Released));
+    let lowest_tried = tried.and_then(|last| last.slots.iter().next());
+    let aborted = own.moving(Phase::Thawed).map(|last| last.slots.clone());
+    let vitals = Vitals { memory: draft.memory(), clock: draft.now(), aborted, lowest_tried };
+    Ok(Reply::Bulk(slots::encode(&vitals)))
+}
+
+/// Returns the [`Sizes`](slots::Sizes) of some slots.
+fn sizes(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let shard = ownership(draft)?.shard;
+    let sizes =
+        draft.census().sizes(&words.text(1).parse::<Slots>().map_err(failure)?, draft.stored_counts());
+    let sizes =
+        sizes.ok_or_else(|| failure(format!("shard {shard} is still counting the keys of its slots")))?;
+    Ok(Reply::Bulk(slots::encode(&sizes)))
+}
+
+/// Applies effects to keys of other shards, and counts these keys.
+fn change_foreign(
+    draft: &mut Draft<'_>,
+    own: &mut Ownership,
+    effects: effect::Effects,
+    is_foreign: impl Fn(u16) -> bool,
+) -> Result<()> {
+    let fits = |effect: &Effect| {
+        effect.key().is_some_and(|(database, key)| !is_hidden(database, key) && is_foreign(slot(key)))
+    };
+    if !effects.iter().all(fits) {
+        return Err("ERR a step of a move has a key of another slot".into());
+    }
+    for effect in effects {
+        let (database, key) = effect.key().map(|(database, key)| (database, key.clone())).expect("it fits");
+        let was_there = draft.get_from(database, &key).is_some();
+        draft.apply(effect);
+        let added = i64::from(draft.get_from(database, &key).is_some()) - i64::from(was_there);
+        if let Some(keys) = own.foreign.as_mut().map(|keys| &mut keys[usize::from(database)]) {
+            *keys = keys.saturating_add_signed(added);
+        }
+        draft.pass_key();
+    }
+    own.imported_bytes = own.imported_bytes.saturating_add_signed(draft.growth_bytes());
+    Ok(())
+}
+
+/// Aborts an import before a database is emptied: the rest of its keys would come back.
+pub(super) fn prepare_flush(draft: &mut Draft<'_>, databases: std::ops::Range<u8>) {
+    let Some(own) = draft.ownership().filter(|own| own.foreign.is_some()) else { return };
+    let aborted = own.moving(Phase::Importing).and_then(|it| own.after(&Step::Abort(it.clone())).ok());
+    let mut next = aborted.unwrap_or_else(|| Ownership::clone(own));
+    next.foreign.iter_mut().for_each(|keys| databases.clone().for_each(|it| keys[usize::from(it)] = 0));
+    draft.set_ownership(next);
+}
+
+/// Returns the map. With an argument, sets it if it has the version before, and returns whether it
+/// has.
+fn map(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    if !ownership(draft)?.keeps_map() {
+        return Err("ERR only shard 0 has the original of the map".into());
+    }
+    let [_, value] = words.0 else { return Ok(Reply::Bulk(slots::encode(&*draft.map()))) };
+    let is_next = slots::decode::<Map>(value).map_err(failure)?.version == draft.map().version + 1;
+    if is_next {
+        let (key, value) = (Bytes::from_static(MAP), value.clone());
+        draft.apply(Effect::Set { database: RESERVED_DATABASE, key, value, deadline: 0 });
+    }
+    Ok(flag(is_next))
+}
+
+/// Returns how many keys a slot has, and the first `count` of them. For these, and in a
+/// cluster without shards, it looks at all keys.
+fn keys_in_slot(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let wanted = u16::try_from(words.integer(1)?).ok().filter(|slot| *slot < SLOTS).ok_or(SYNTAX)?;
+    let most = words.integer(2)? as usize;
+    if let Some(elsewhere) = draft.elsewhere(wanted) {
+        draft.stop(Stop::Elsewhere(elsewhere));
+        return Ok(Reply::Null);
+    }
+    if let Some(keys) = draft.census().keys(draft.database(), wanted).filter(|keys| most == 0 || *keys == 0) {
+        return Ok(Reply::Array(vec![count(keys as usize), Reply::Array(Vec::new())]));
+    }
+    let keys = draft.keys(&Bytes::new(), |key| slot(key) == wanted);
+    let keys = keys.ok_or("ERR the shard has too many keys to look at, use SCAN")?;
+    Ok(Reply::Array(vec![
+        count(keys.len()),
+        Reply::Array(keys.into_iter().take(most).map(Reply::Bulk).collect()),
+    ]))
+}
+
+/// The shared keys with their values. The selected database is that of the reserved keys.
+fn shared(draft: &Draft<'_>) -> impl Iterator<Item = (Bytes, Bytes)> {
+    let keys = draft.keys(&Bytes::from_static(RESERVED), |key| is_shared(key)).unwrap_or_default();
+    keys.into_iter().filter_map(|key| kept(draft, &key).map(|value| (key, value)))
+}
+
+fn digest(value: &[u8]) -> Bytes {
+    Bytes::copy_from_slice(&xxh3_64(value).to_be_bytes())
+}
+
+/// Returns the revision of this shard's copy, and then the words of `SHARDDIFF`.
+fn list(draft: &Draft<'_>, _: Words<'_>) -> Result {
+    let pairs = shared(draft).flat_map(|(key, value)| [key, digest(&value)]).map(Reply::Bulk);
+    Ok(Reply::Array([Reply::Integer(ownership(draft)?.copied as i64)].into_iter().chain(pairs).collect()))
+}
+
+/// Returns a revision, effects that bring a copy nearer to it, and whether they reach it.
+fn difference(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let own = ownership(draft)?;
+    let revision = match own.shard {
+        FIRST_SHARD if draft.map().recognises(&own) => draft.seen_revision(),
+        FIRST_SHARD => return Err("ERR shard 0 waits for a repair, or is fenced".into()),
+        _ => own.copied,
+    };
+    let mut copy: BTreeMap<_, _> = words.tail(1).chunks_exact(2).map(|pair| (&pair[0], &pair[1])).collect();
+    let (mut effects, mut is_all, database) = (Vec::new(), true, RESERVED_DATABASE);
+    for (key, value) in shared(draft).filter(|(key, value)| copy.remove(key) != Some(&digest(value))) {
+        is_all = is_all && effects.len() < COPY_BYTES;
+        if is_all {
+            Effect::Set { database, key, value, deadline: 0 }.put(&mut effects);
+        }
+    }
+    copy.into_keys().for_each(|key| Effect::Remove { database, key: key.clone() }.put(&mut effects));
+    Ok(Reply::Array(vec![Reply::Integer(revision as i64), Reply::Bulk(effects.into()), flag(is_all)]))
+}
+
+/// Applies such effects if the copy is still the one that they were made for. Returns whether it
+/// is.
+fn copy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    draft.allow_effects();
+    let (own, effects) = (ownership(draft)?, effects(words, 3)?);
+    let (former, revision) = (words.integer(1)? as u64, words.integer(2)? as u64);
+    let fits =
+        |effect: &Effect| effect.key().is_some_and(|(it, key)| it == RESERVED_DATABASE && is_shared(key));
+    if (own.shard == FIRST_SHARD && !own.is_suspended()) || !effects.iter().all(fits) {
+        return Err(SYNTAX);
+    }
+    let is_same = own.copied == former;
+    let is_older_map = |effect: &Effect| {
+        matches!(effect, Effect::Set { key, value, .. }
+            if key == MAP && slots::decode::<Map>(value).is_ok_and(|new| new.rank() < draft.map().rank()))
+    };
+    if is_same && effects.iter().any(is_older_map) {
+        return Err(failure(format!("shard {} has a newer map", own.shard)));
+    }
+    if is_same {
+        effects.into_iter().for_each(|effect| draft.apply(effect));
+        draft.set_ownership(Ownership { copied: revision, ..own });
+    }
+    Ok(flag(is_same))
+}
+
+/// Returns the text of a script, or keeps it as `EVAL` does.
+fn script(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let digest = words.text(1).into_owned();
+    if let [_, _, text] = words.0 {
+        keep_scripts(draft, &[(digest, text.clone())]);
+        return Ok(Reply::OK);
+    }
+    let loaded = kept(draft, &reserved::key(SCRIPT, digest.as_bytes()));
+    Ok(optional(loaded.or_else(|| Some(evaluated::find(draft, &digest)?.0))))
+}

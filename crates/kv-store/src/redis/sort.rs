@@ -1,0 +1,160 @@
+//! `SORT`: the elements of a list, set or sorted set, in the order of themselves or of other keys.
+
+use bytes::Bytes;
+use kv_protocol::command::since::TYPES_SINCE;
+use kv_protocol::slots::slot;
+use kv_protocol::table::keys::sort_values;
+
+use super::collections::{change, metered, replies, sorted, store};
+use super::number::parse_bound;
+use super::spec::*;
+use super::{AsWords, Draft, Options, Reply, Result, SYNTAX, Words, count, optional, wrong_type};
+use crate::keyspace::draft::CHANGE_WORK;
+use crate::keyspace::is_hidden;
+use crate::value::record::{ordinal, split_deadline};
+use crate::value::{Collection, Kind, Value};
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    let any = |row: Spec| row.key(1, RO | ACCESS).found_keys(("", 0), KeySearch::Nothing, RO | ACCESS).flags(PATTERNS);
+    family("generic", "set sortedset list dangerous", TYPES_SINCE, [
+        any(write("sort key [BY pattern] [LIMIT offset count] [GET pattern...] [ASC|DESC] [ALPHA] [STORE destination]", sort))
+            .found_keys(("", 0), KeySearch::SortDestination, OW | UPDATE).flags(DENYOOM).doc("Sorts the elements of a collection, and optionally stores them.")
+            .differs("`ALPHA` compares bytes, whatever the locale. Patterns need permission for all keys."),
+        any(read("sort_ro key [BY pattern] [LIMIT offset count] [GET pattern...] [ASC|DESC] [ALPHA]", sort_only))
+            .doc("Sorts the elements of a collection."),
+    ])
+}
+
+/// The place of a pattern that may name any key.
+pub(crate) fn first_pattern(words: &dyn AsWords) -> Option<usize> {
+    sort_values(words, &["by", "get"]).find(|place| words.word(*place).contains(&b'*'))
+}
+
+/// Whether a pattern may name a key of another slot. A hash tag before its star rules that out.
+pub(super) fn has_foreign_pattern(words: &dyn AsWords) -> bool {
+    let mut patterns =
+        sort_values(words, &["get"]).chain(sort_values(words, &["by"]).last()).map(|it| words.word(it));
+    patterns.any(|pattern| {
+        let Some(star) = pattern.iter().position(|byte| *byte == b'*') else { return false };
+        [b"0", b"1"].iter().any(|it| slot(&[&pattern[..star], *it].concat()) != slot(words.word(1)))
+    })
+}
+
+/// What a pattern such as `weight_*` or `user_*->name` stands for.
+fn look_up(draft: &Draft<'_>, pattern: &[u8], element: &[u8]) -> Option<Bytes> {
+    if pattern == b"#" {
+        return Some(Bytes::copy_from_slice(element));
+    }
+    draft.count_work(pattern.len());
+    let star = pattern.iter().position(|byte| *byte == b'*').filter(|_| change(draft))?;
+    let after = &pattern[star + 1..];
+    let arrow = after.windows(2).position(|pair| pair == b"->").filter(|arrow| arrow + 2 < after.len());
+    let key = Bytes::from([&pattern[..star], element, &after[..arrow.unwrap_or(after.len())]].concat());
+    let value = draft.get(&key).filter(|_| !is_hidden(draft.database(), &key))?.value;
+    let found = match (value, arrow) {
+        (Value::Collection(hash), Some(arrow)) if hash.kind() == Kind::Hash => {
+            hash.get(&after[arrow + 2..]).map(|value| Bytes::copy_from_slice(split_deadline(value).1))
+        }
+        (value, None) => value.into_string(),
+        _ => None,
+    };
+    found.inspect(|value| draft.count_work(key.len() + value.len()))
+}
+
+/// An element after the number or the text by which it is sorted.
+type Weighed<'a> = (u64, Option<Bytes>, &'a [u8]);
+
+fn weigh<'a>(draft: &Draft<'_>, all: &'a Collection, by: &[u8], is_text: bool) -> Result<Vec<Weighed<'a>>> {
+    let mut weighed = Vec::new();
+    if !draft.affords(all.len() * 5 * CHANGE_WORK) || !draft.hold(all.len() * 2 * size_of::<Weighed<'_>>()) {
+        return Ok(weighed);
+    }
+    weighed.reserve_exact(all.len());
+    for (element, _) in metered(draft, all.iter()) {
+        let text = look_up(draft, by, element);
+        if is_text {
+            draft.hold(text.as_ref().map_or(0, Bytes::len));
+            weighed.push((0, text, element));
+        } else {
+            let number = text.map_or(Some(0.0), |text| parse_bound(&text));
+            let number = number.ok_or("ERR One or more scores can't be converted into double")?;
+            weighed.push((ordinal(number), None, element));
+        }
+        if !change(draft) {
+            break;
+        }
+    }
+    Ok(weighed)
+}
+
+/// Returns the values of the result, and where they are to be stored.
+fn result<'a>(
+    draft: &Draft<'_>,
+    words: Words<'a>,
+    may_store: bool,
+) -> Result<(Vec<Reply>, Option<&'a Bytes>)> {
+    let (mut descends, mut is_text, mut limit) = (false, false, (0, -1));
+    let (mut by, mut shown, mut destination, mut options) = (None, Vec::new(), None, Options::new(words, 2));
+    while let Some(option) = options.next() {
+        match option.as_str() {
+            "asc" | "desc" => descends = option == "desc",
+            "alpha" => is_text = true,
+            "limit" if options.left() >= 2 => {
+                limit = (words.integer(options.value()?)?, words.integer(options.value()?)?)
+            }
+            "by" => by = Some(&words.get(options.value()?)[..]),
+            "get" => shown.push(&words.get(options.value()?)[..]),
+            "store" if may_store => destination = Some(words.get(options.value()?)),
+            _ => return Err(SYNTAX),
+        }
+    }
+    if draft.ownership().is_some() && has_foreign_pattern(&words.0) {
+        return Err("ERR with shards, a pattern of SORT needs the hash tag of the key before its *".into());
+    }
+    let collection = match draft.get(words.get(1)).map(|item| item.value) {
+        None => Collection::new(Kind::List),
+        Some(Value::Collection(own)) if matches!(own.kind(), Kind::List | Kind::Set | Kind::SortedSet) => own,
+        Some(_) => return Err(wrong_type()),
+    };
+    let mut sorts = by.is_none_or(|pattern| pattern.contains(&b'*'));
+    if !sorts
+        && collection.kind() == Kind::Set
+        && (destination.is_some() || super::session::session(draft).is_ok())
+    {
+        // As in Redis, which needs the same order on its replicas.
+        (sorts, is_text, by) = (true, true, None);
+    }
+    let length = collection.len();
+    let first = (limit.0.max(0) as usize).min(length);
+    let chosen = first..usize::try_from(limit.1).map_or(length, |count| length.min(first + count));
+    let elements: Vec<&[u8]> = if sorts {
+        let weighed = weigh(draft, &collection, by.unwrap_or(b"#"), is_text)?;
+        let weighed =
+            sorted(draft, weighed, |one, other| if descends { other.cmp(one) } else { one.cmp(other) });
+        weighed.into_iter().take(chosen.end).skip(first).map(|(.., element)| element).collect()
+    } else {
+        let descends = descends && collection.kind() != Kind::Set;
+        let ranks = if descends { length - chosen.end..length - first } else { chosen };
+        draft.hold(ranks.len() * size_of::<&[u8]>());
+        metered(draft, collection.walk(ranks, descends)).map(|(element, _)| element).collect()
+    };
+    shown.extend(shown.is_empty().then_some(&b"#"[..]));
+    let values = elements
+        .into_iter()
+        .flat_map(|element| shown.iter().map(move |pattern| optional(look_up(draft, pattern, element))));
+    Ok((replies(draft, values), destination))
+}
+
+fn sort_only(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    result(draft, words, false).map(|(values, _)| Reply::Array(values))
+}
+
+fn sort(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (values, destination) = result(draft, words, true)?;
+    let Some(key) = destination else { return Ok(Reply::Array(values)) };
+    let elements = values
+        .into_iter()
+        .map(|value| (if let Reply::Bulk(value) = value { value } else { Bytes::new() }, []));
+    store(draft, (key, Kind::List), elements, "sortstore").map(count)
+}

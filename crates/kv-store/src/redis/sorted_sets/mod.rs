@@ -1,0 +1,260 @@
+//! Commands on sorted sets: single members here, then `ranges` and `combinations`. The functions of
+//! the [blocking](super::blocking) ones do not wait.
+
+mod combinations;
+mod ranges;
+
+use bytes::Bytes;
+use kv_protocol::command::since::TYPES_SINCE;
+
+use super::algebra::Operation::{Difference, Intersection, Union};
+use super::blocking::timeout;
+use super::collections::{self, change, end, find, open, pairs, positive, replies, several};
+use super::number::{self, parse_double};
+use super::spec::*;
+use super::{Draft, Reply, Result, SYNTAX, Words, count};
+use crate::value::record::{self, Record};
+use crate::value::{Collection, Kind};
+use ranges::By;
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    const TAKES: u8 = RW | ACCESS | DELETE;
+    let gets = |line, run| read(line, run).key(1, RO | ACCESS);
+    let removes = |line, run| write(line, run).key(1, RW | DELETE);
+    let combines = |line, run| read(line, run).counted_keys(1, RO | ACCESS);
+    let stores = |line, run| write(line, run).key(1, OW | UPDATE).counted_keys(2, RO | ACCESS).flags(DENYOOM);
+    family("sorted-set", "sortedset", TYPES_SINCE, [
+        write("zadd key [NX|XX] [GT|LT] [CH] [INCR] (score member)...", zadd).key(1, RW | UPDATE).flags(DENYOOM | FAST)
+            .doc("Adds members or changes their scores, with optional conditions."),
+        write("zincrby key increment member", incrby).key(1, RW | ACCESS | UPDATE).flags(DENYOOM | FAST).doc("Adds to the score of a member."),
+        removes("zrem key member...", rem).flags(FAST).doc("Removes members and counts those that were there."),
+        read("zcard key", |draft, words| Ok(count(set(draft, words.get(1))?.len()))).key(1, RO).flags(FAST).doc("Counts the members."),
+        gets("zscore key member", |draft, words| Ok(set(draft, words.get(1))?.get(words.get(2)).map_or(Reply::Null, score)))
+            .flags(FAST).doc("Returns the score of a member."),
+        gets("zmscore key member...", mscore).flags(FAST).doc("Returns the scores of several members."),
+        gets("zrank key member [WITHSCORE]", |draft, words| rank(draft, words, false)).flags(FAST).doc("Returns the rank of a member."),
+        gets("zrevrank key member [WITHSCORE]", |draft, words| rank(draft, words, true)).flags(FAST)
+            .doc("Returns the rank of a member, from the highest score."),
+        gets("zrandmember key [count [WITHSCORES]]", |draft, words| collections::random_fields(draft, words, (Kind::SortedSet, "withscores"), score))
+            .doc("Returns random members."),
+        gets("zscan key cursor [MATCH pattern] [COUNT count]", scan).doc("Iterates over the members page by page."),
+
+        write("zpopmin key [count]", |draft, words| pop(draft, words, false)).key(1, TAKES).flags(FAST)
+            .doc("Removes and returns the members with the lowest scores."),
+        write("zpopmax key [count]", |draft, words| pop(draft, words, true)).key(1, TAKES).flags(FAST)
+            .doc("Removes and returns the members with the highest scores."),
+        write("zmpop numkeys key... (MIN|MAX) [COUNT count]", |draft, words| mpop(draft, words, 1)).counted_keys(1, TAKES)
+            .doc("Pops members of the first sorted set that has any."),
+        write("bzpopmin key... timeout", |draft, words| bpop(draft, words, false)).keys(1, -2, 1, TAKES).flags(FAST | BLOCKING)
+            .doc("Pops the member with the lowest score, or waits for one."),
+        write("bzpopmax key... timeout", |draft, words| bpop(draft, words, true)).keys(1, -2, 1, TAKES).flags(FAST | BLOCKING)
+            .doc("Pops the member with the highest score, or waits for one."),
+        write("bzmpop timeout numkeys key... (MIN|MAX) [COUNT count]", |draft, words| mpop(draft, words, 2))
+            .counted_keys(2, TAKES).flags(BLOCKING).doc("As ZMPOP, or waits for a member."),
+
+        gets("zrange key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]", |draft, words| ranges::show(draft, words, None))
+            .doc("Returns a range of members."),
+        write("zrangestore destination key min max [BYSCORE|BYLEX] [REV] [LIMIT offset count]", ranges::keep)
+            .key(1, OW | UPDATE).key(2, RO | ACCESS).flags(DENYOOM).doc("Stores the result of ZRANGE."),
+        gets("zrevrange key start stop [WITHSCORES]", |draft, words| ranges::show(draft, words, Some((By::Rank, true))))
+            .doc("As ZRANGE with REV."),
+        gets("zrangebyscore key min max [WITHSCORES] [LIMIT offset count]", |draft, words| ranges::show(draft, words, Some((By::Score, false))))
+            .doc("As ZRANGE with BYSCORE."),
+        gets("zrevrangebyscore key max min [WITHSCORES] [LIMIT offset count]", |draft, words| ranges::show(draft, words, Some((By::Score, true))))
+            .doc("As ZRANGE with BYSCORE and REV."),
+        gets("zrangebylex key min max [LIMIT offset count]", |draft, words| ranges::show(draft, words, Some((By::Member, false))))
+            .doc("As ZRANGE with BYLEX."),
+        gets("zrevrangebylex key max min [LIMIT offset count]", |draft, words| ranges::show(draft, words, Some((By::Member, true))))
+            .doc("As ZRANGE with BYLEX and REV."),
+        gets("zcount key min max", |draft, words| ranges::length(draft, words, By::Score)).flags(FAST).doc("Counts the members in a range of scores."),
+        gets("zlexcount key min max", |draft, words| ranges::length(draft, words, By::Member)).flags(FAST)
+            .doc("Counts the members in a range of names."),
+        removes("zremrangebyrank key start stop", |draft, words| ranges::remove(draft, words, By::Rank, "zremrangebyrank"))
+            .doc("Removes a range of ranks."),
+        removes("zremrangebyscore key min max", |draft, words| ranges::remove(draft, words, By::Score, "zremrangebyscore"))
+            .doc("Removes a range of scores."),
+        removes("zremrangebylex key min max", |draft, words| ranges::remove(draft, words, By::Member, "zremrangebylex"))
+            .doc("Removes a range of names."),
+
+        combines("zunion numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]", |draft, words| combinations::show(draft, words, Union))
+            .doc("Returns the union of sets."),
+        combines("zinter numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]", |draft, words| combinations::show(draft, words, Intersection))
+            .doc("Returns the intersection of sets."),
+        combines("zdiff numkeys key... [WITHSCORES]", |draft, words| combinations::show(draft, words, Difference))
+            .doc("Returns the difference: the members that only the first set has."),
+        combines("zintercard numkeys key... [LIMIT limit]", combinations::length).doc("Counts the members of the intersection."),
+        stores("zunionstore destination numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)]", |draft, words| combinations::keep(draft, words, Union, "zunionstore"))
+            .doc("Stores the result of ZUNION."),
+        stores("zinterstore destination numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)]", |draft, words| combinations::keep(draft, words, Intersection, "zinterstore"))
+            .doc("Stores the result of ZINTER."),
+        stores("zdiffstore destination numkeys key...", |draft, words| combinations::keep(draft, words, Difference, "zdiffstore"))
+            .doc("Stores the result of ZDIFF."),
+    ])
+}
+
+pub(super) fn set(draft: &Draft<'_>, key: &Bytes) -> Result<Collection> {
+    find(draft, key, Kind::SortedSet)
+}
+
+fn score(record: &[u8]) -> Reply {
+    number::double(record::score(record))
+}
+
+fn scored((member, own): Record<'_>) -> (Reply, Reply) {
+    (Reply::text(member), score(own))
+}
+
+/// The options of `ZADD`.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Addition {
+    pub(super) only_new: bool,
+    pub(super) only_old: bool,
+    pub(super) counts_changes: bool,
+    only_greater: bool,
+    only_less: bool,
+    increments: bool,
+}
+
+impl Addition {
+    pub(super) fn apply(self, draft: &mut Draft<'_>, key: &Bytes, members: &[(f64, &Bytes)]) -> Result {
+        let (mut set, mut counted, mut last) = (open(draft, key, Kind::SortedSet)?, 0, None);
+        for &(given, member) in members.iter().take_while(|_| change(draft)) {
+            let old = set.get(member).map(record::score);
+            if if old.is_some() { self.only_new } else { self.only_old } {
+                continue;
+            }
+            let new = if self.increments { given + old.unwrap_or(0.0) } else { given };
+            if new.is_nan() {
+                return Err("ERR resulting score is not a number (NaN)".into());
+            }
+            if old.is_some_and(|old| (self.only_greater && new <= old) || (self.only_less && new >= old)) {
+                continue;
+            }
+            last = Some(new);
+            if old != last {
+                set.put(member, &record::from_score(new));
+                counted += usize::from(old.is_none() || self.counts_changes);
+            }
+        }
+        set.save(draft, &[if self.increments { "zincr" } else { "zadd" }])?;
+        Ok(if self.increments { last.map_or(Reply::Null, number::double) } else { count(counted) })
+    }
+}
+
+fn zadd(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (mut how, mut rest) = (Addition::default(), words.tail(2));
+    while let [option, after @ ..] = rest {
+        let is = |name: &[u8]| option.eq_ignore_ascii_case(name);
+        *match option.len() {
+            2 if is(b"nx") => &mut how.only_new,
+            2 if is(b"xx") => &mut how.only_old,
+            2 if is(b"gt") => &mut how.only_greater,
+            2 if is(b"lt") => &mut how.only_less,
+            2 if is(b"ch") => &mut how.counts_changes,
+            4 if is(b"incr") => &mut how.increments,
+            _ => break,
+        } = true;
+        rest = after;
+    }
+    let (pairs @ [_, ..], []) = rest.as_chunks() else { return Err(SYNTAX) };
+    if how.only_new && how.only_old {
+        return Err("ERR XX and NX options at the same time are not compatible".into());
+    }
+    if [how.only_new, how.only_greater, how.only_less].into_iter().filter(|is_set| *is_set).count() > 1 {
+        return Err("ERR GT, LT, and/or NX options at the same time are not compatible".into());
+    }
+    if how.increments && pairs.len() > 1 {
+        return Err("ERR INCR option supports a single increment-element pair".into());
+    }
+    let members =
+        pairs.iter().map(|[score, member]| Ok((parse_double(score).ok_or(number::NOT_A_FLOAT)?, member)));
+    how.apply(draft, words.get(1), &members.collect::<Result<Vec<_>>>()?)
+}
+
+fn incrby(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let delta = parse_double(words.get(2)).ok_or(number::NOT_A_FLOAT)?;
+    Addition { increments: true, ..Addition::default() }.apply(draft, words.get(1), &[(delta, words.get(3))])
+}
+
+fn rem(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let mut set = open(draft, words.get(1), Kind::SortedSet)?;
+    let removed = words.tail(2).iter().filter(|member| change(draft) && set.delete(member)).count();
+    set.save(draft, &["zrem"]).map(|()| count(removed))
+}
+
+fn mscore(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let set = set(draft, words.get(1))?;
+    Ok(Reply::Array(replies(
+        draft,
+        words.tail(2).iter().map(|member| set.get(member).map_or(Reply::Null, score)),
+    )))
+}
+
+fn rank(draft: &Draft<'_>, words: Words<'_>, descends: bool) -> Result {
+    let with_score = match words.len() {
+        3 => false,
+        4 if words.is(3, "withscore") => true,
+        4 => return Err(SYNTAX),
+        _ => return Err(super::wrong_arguments(if descends { "zrevrank" } else { "zrank" })),
+    };
+    let set = set(draft, words.get(1))?;
+    let Some(own) = set.get(words.get(2)) else {
+        return Ok(if with_score { Reply::NullArray } else { Reply::Null });
+    };
+    let rank = set.rank(record::ordinal_of(own), words.get(2));
+    let rank = count(if descends { set.len() - 1 - rank } else { rank });
+    Ok(if with_score { Reply::Array(vec![rank, score(own)]) } else { rank })
+}
+
+fn scan(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    collections::scan(
+        draft,
+        words,
+        Kind::SortedSet,
+        Some(|own| Reply::text(number::text(record::score(own)))),
+    )
+}
+
+/// Pops up to `count` members, with their scores.
+fn take(draft: &mut Draft<'_>, key: &Bytes, is_max: bool, count: usize) -> Result<Vec<(Reply, Reply)>> {
+    let mut set = open(draft, key, Kind::SortedSet)?;
+    let ranks = end(set.len(), count, is_max);
+    let members = pairs(draft, set.walk(ranks.clone(), is_max).map(scored));
+    collections::remove_ranks(draft, &mut set, ranks);
+    set.save(draft, &[if is_max { "zpopmax" } else { "zpopmin" }]).map(|()| members)
+}
+
+fn pop(draft: &mut Draft<'_>, words: Words<'_>, is_max: bool) -> Result {
+    match words.tail(2) {
+        [] => Ok(Reply::Array(
+            take(draft, words.get(1), is_max, 1)?.into_iter().flat_map(<[Reply; 2]>::from).collect(),
+        )),
+        [count] => take(draft, words.get(1), is_max, positive(count)?).map(Reply::Pairs),
+        _ => Err(SYNTAX),
+    }
+}
+
+fn bpop(draft: &mut Draft<'_>, words: Words<'_>, is_max: bool) -> Result {
+    timeout(words.get(words.len() - 1))?;
+    for key in &words.0[1..words.len() - 1] {
+        if let Some((member, score)) = take(draft, key, is_max, 1)?.pop() {
+            return Ok(Reply::Array(vec![Reply::Bulk(key.clone()), member, score]));
+        }
+    }
+    Ok(Reply::NullArray)
+}
+
+/// `place` is that of the number of keys.
+fn mpop(draft: &mut Draft<'_>, words: Words<'_>, place: usize) -> Result {
+    let (keys, is_max, count) = several(words, place, ["min", "max"])?;
+    words.0[1..place].iter().try_for_each(|word| timeout(word).map(drop))?;
+    for key in keys {
+        let members = take(draft, key, is_max, count)?;
+        if !members.is_empty() {
+            let members = members.into_iter().map(|(member, score)| Reply::Array(vec![member, score]));
+            return Ok(Reply::Array(vec![Reply::Bulk(key.clone()), Reply::Array(members.collect())]));
+        }
+    }
+    Ok(Reply::NullArray)
+}

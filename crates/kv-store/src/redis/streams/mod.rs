@@ -1,0 +1,312 @@
+//! Commands on streams: entries here, then `reads`, `groups` and `information`.
+
+mod groups;
+mod information;
+mod reads;
+
+use bytes::Bytes;
+use kv_protocol::command::since::TYPES_SINCE;
+
+use super::collections::{Opened, at_least, change, find, open, remove_ranks, replies};
+use super::spec::*;
+use super::{Draft, Options, Reply, Result, SYNTAX, Words, count, wrong_arguments};
+use crate::value::record::Records;
+use crate::value::stream::{Facts, Id, Stream, StreamEditor};
+use crate::value::{Collection, Kind};
+pub(super) use reads::{Request, pinned, unread};
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    family("stream", "stream", TYPES_SINCE, [
+        write("xadd key [NOMKSTREAM] [(MAXLEN|MINID) [=|~] threshold [LIMIT count]] entry-id (field value)...", add)
+            .key(1, RW | UPDATE).flags(DENYOOM | FAST).doc("Appends an entry, and optionally trims the stream.")
+            .differs("An entry has at most `max_value_bytes`. `~` removes entries in steps of 100."),
+        write("xdel key entry-id...", del).key(1, RW | DELETE).flags(FAST).doc("Removes entries and counts those that were there."),
+        write("xtrim key (MAXLEN|MINID) [=|~] threshold [LIMIT count]", trim).key(1, RW | DELETE).doc("Removes the oldest entries."),
+        write("xsetid key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]", setid)
+            .key(1, RW | UPDATE).flags(DENYOOM | FAST).doc("Sets the last ID of a stream."),
+        read("xlen key", |draft, words| Ok(count(Stream(&stream(draft, words.get(1))?).len()))).key(1, RO).flags(FAST)
+            .doc("Counts the entries."),
+        read("xrange key first last [COUNT count]", |draft, words| range(draft, words, false)).key(1, RO | ACCESS)
+            .doc("Returns a range of entries."),
+        read("xrevrange key last first [COUNT count]", |draft, words| range(draft, words, true)).key(1, RO | ACCESS)
+            .doc("Returns a range of entries, the newest first."),
+        read("xread [COUNT count] [BLOCK milliseconds] STREAMS key... entry-id...", reads::read)
+            .found_keys(("STREAMS", 1), KeySearch::Streams, RO | ACCESS).flags(BLOCKING).doc("Returns the entries after an ID, or waits for some."),
+        write("xreadgroup GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key... entry-id...", reads::read_group)
+            .found_keys(("STREAMS", 4), KeySearch::Streams, RO | ACCESS).flags(BLOCKING)
+            .doc("Delivers new entries to a consumer, or waits for some, or returns its pending ones.")
+            .differs("A consumer far behind gets fewer entries than it asks for: at most 50,000, and what fits into one write."),
+
+        write("xack key group entry-id...", groups::ack).key(1, RW | UPDATE).flags(FAST).doc("Acknowledges pending entries."),
+        read("xpending key group [[IDLE min-idle-time] first last count [consumer]]", groups::pending).key(1, RO | ACCESS)
+            .doc("Describes the pending entries of a group."),
+        write("xclaim key group consumer min-idle-time entry-id... [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID last-id]", groups::claim)
+            .key(1, RW | UPDATE).flags(FAST).doc("Gives pending entries to another consumer."),
+        write("xautoclaim key group consumer min-idle-time first [COUNT count] [JUSTID]", groups::autoclaim)
+            .key(1, RW | DELETE).flags(FAST).doc("Gives idle pending entries to another consumer."),
+
+        container("xgroup").doc("Manages consumer groups."),
+        write("xgroup|create key group entry-id [MKSTREAM] [ENTRIESREAD entries-read]", |draft, words| groups::set(draft, words, true))
+            .key(2, RW | INSERT).flags(DENYOOM).doc("Creates a consumer group."),
+        write("xgroup|setid key group entry-id [ENTRIESREAD entries-read]", |draft, words| groups::set(draft, words, false))
+            .key(2, RW | UPDATE).doc("Sets the last entry that a group was given."),
+        write("xgroup|destroy key group", groups::destroy).key(2, RW | DELETE).doc("Removes a group."),
+        write("xgroup|createconsumer key group consumer", groups::create_consumer).key(2, RW | INSERT).flags(DENYOOM)
+            .doc("Adds a consumer to a group."),
+        write("xgroup|delconsumer key group consumer", groups::delete_consumer).key(2, RW | DELETE)
+            .doc("Removes a consumer with its pending entries."),
+
+        container("xinfo").doc("Describes streams."),
+        read("xinfo|stream key [FULL [COUNT count]]", information::stream).key(2, RO | ACCESS).doc("Describes a stream.")
+            .differs("There is no radix tree: its figures are estimates."),
+        read("xinfo|groups key", information::groups).key(2, RO | ACCESS).doc("Describes the groups of a stream."),
+        read("xinfo|consumers key group", information::consumers).key(2, RO | ACCESS).doc("Describes the consumers of a group."),
+    ])
+}
+
+const BAD_ID: &str = "ERR Invalid stream ID specified as stream command argument";
+
+/// Redis keeps so many entries in a node, and `~` removes whole nodes.
+const NODE_ENTRIES: usize = 100;
+
+fn stream(draft: &Draft<'_>, key: &Bytes) -> Result<Collection> {
+    find(draft, key, Kind::Stream)
+}
+
+fn edit<'a>(opened: &'a mut Opened<'_>) -> StreamEditor<'a> {
+    StreamEditor(opened)
+}
+
+fn number(text: &str) -> Option<u64> {
+    text.parse().ok()
+}
+
+/// Reads `MS-SEQUENCE`, or `MS` with this `sequence`.
+fn id(word: &[u8], sequence: u64) -> Result<Id> {
+    let text = str::from_utf8(word).map_err(|_| BAD_ID)?;
+    let parts = match text.split_once('-') {
+        Some((milliseconds, sequence)) => number(milliseconds).zip(number(sequence)),
+        None => number(text).zip(Some(sequence)),
+    };
+    parts.map(|(milliseconds, sequence)| Id::new(milliseconds, sequence)).ok_or(BAD_ID.into())
+}
+
+/// Reads an end of a range: also `-`, `+`, and an ID after `(`, which is left out.
+fn bound(word: &[u8], is_last: bool) -> Result<Id> {
+    let sequence = if is_last { u64::MAX } else { 0 };
+    match word {
+        b"-" => Ok(Id::ZERO),
+        b"+" => Ok(Id::MAX),
+        [b'(', rest @ ..] if is_last => {
+            id(rest, sequence)?.0.checked_sub(1).map(Id).ok_or("ERR invalid end ID for the interval".into())
+        }
+        [b'(', rest @ ..] => id(rest, sequence)?.next().ok_or("ERR invalid start ID for the interval".into()),
+        _ => id(word, sequence),
+    }
+}
+
+fn text(id: Id) -> Reply {
+    Reply::Bulk(id.to_string().into())
+}
+
+fn entry((id, pairs): (Id, Records<'_>)) -> Reply {
+    Reply::Array(vec![text(id), Reply::Array(pairs.flat_map(<[&[u8]; 2]>::from).map(Reply::text).collect())])
+}
+
+/// The options of `XADD` and `XTRIM`.
+#[derive(Default)]
+struct Trimming {
+    /// The entries to keep: so many, or those from an ID on.
+    kept: Option<Result<usize, Id>>,
+    is_approximate: bool,
+    limit: Option<usize>,
+    needs_stream: bool,
+}
+
+impl Trimming {
+    /// Also returns the place of the first word that is no option.
+    fn parse(words: Words<'_>, is_add: bool) -> Result<(Trimming, usize)> {
+        let (mut own, mut place) = (Trimming::default(), 2);
+        while place < words.len() {
+            let has_value = place + 1 < words.len();
+            if has_value && (words.is(place, "maxlen") || words.is(place, "minid")) {
+                if own.kept.is_some() {
+                    return Err(
+                        "ERR syntax error, MAXLEN and MINID options at the same time are not compatible"
+                            .into(),
+                    );
+                }
+                let has_sign =
+                    place + 2 < words.len() && (words.is(place + 1, "~") || words.is(place + 1, "="));
+                let value = place + 1 + usize::from(has_sign);
+                own.is_approximate = has_sign && words.is(place + 1, "~");
+                own.kept = Some(match words.is(place, "maxlen") {
+                    true => Ok(usize::try_from(words.integer(value)?)
+                        .map_err(|_| "ERR The MAXLEN argument must be >= 0.")?),
+                    false => Err(id(words.get(value), 0)?),
+                });
+                place = value;
+            } else if has_value && words.is(place, "limit") {
+                place += 1;
+                own.limit = Some(
+                    usize::try_from(words.integer(place)?)
+                        .map_err(|_| "ERR The LIMIT argument must be >= 0.")?,
+                );
+            } else if !is_add {
+                return Err(SYNTAX);
+            } else if words.is(place, "nomkstream") {
+                own.needs_stream = true;
+            } else {
+                break;
+            }
+            place += 1;
+        }
+        match own {
+            Trimming { kept: None, limit: Some(1..), .. } => {
+                Err("ERR syntax error, LIMIT cannot be used without specifying a trimming strategy".into())
+            }
+            Trimming { kept: None, .. } if !is_add => {
+                Err("ERR syntax error, XTRIM must be called with a trimming strategy".into())
+            }
+            Trimming { is_approximate: false, limit: Some(_), .. } => {
+                Err("ERR syntax error, LIMIT cannot be used without the special ~ option".into())
+            }
+            _ => Ok((own, place)),
+        }
+    }
+
+    /// Returns how many entries it has removed.
+    fn apply(&self, draft: &Draft<'_>, opened: &mut Opened<'_>) -> usize {
+        let Some(kept) = self.kept else { return 0 };
+        let all = Stream(opened).ranks(Id::ZERO, Id::MAX);
+        let mut removed = match kept {
+            Ok(length) => all.len().saturating_sub(length),
+            Err(first) => Stream(opened).ranks(first, Id::MAX).start - all.start,
+        };
+        if self.is_approximate {
+            let limit =
+                self.limit.map_or(100 * NODE_ENTRIES, |limit| if limit == 0 { usize::MAX } else { limit });
+            removed = removed.min(limit);
+            removed -= if removed == all.len() { 0 } else { removed % NODE_ENTRIES };
+        }
+        remove_ranks(draft, opened, all.start..all.start + removed);
+        removed
+    }
+}
+
+fn add(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (trimming, place) = Trimming::parse(words, true)?;
+    let [word, pairs @ ..] = words.tail(place) else { return Err(wrong_arguments("xadd")) };
+    // The milliseconds and the sequence number, as far as they are given.
+    let given = match word.strip_suffix(b"-*") {
+        _ if word == "*" => None,
+        Some(milliseconds) if !milliseconds.contains(&b'-') => Some((id(milliseconds, 0)?, false)),
+        _ => Some((id(word, 0)?, true)),
+    };
+    let (pairs @ [_, ..], []) = pairs.as_chunks() else { return Err(wrong_arguments("xadd")) };
+    if given == Some((Id::ZERO, true)) {
+        return Err("ERR The ID specified in XADD must be greater than 0-0".into());
+    }
+    let mut opened = open(draft, words.get(1), Kind::Stream)?;
+    if opened.is_empty() && trimming.needs_stream {
+        return Ok(Reply::Null);
+    }
+    let facts = Stream(&opened).facts();
+    let next = facts
+        .last
+        .next()
+        .ok_or("ERR The stream has exhausted the last possible ID, unable to add more items")?;
+    let id = match given {
+        None => next.max(Id::new(draft.time(), 0)),
+        Some((id, false)) if id.milliseconds() == next.milliseconds() => next,
+        Some((id, _)) if id >= next => id,
+        Some(_) => {
+            return Err(
+                "ERR The ID specified in XADD is equal or smaller than the target stream top item".into()
+            );
+        }
+    };
+    edit(&mut opened).add(id, pairs.iter().map(|[field, value]| (&field[..], &value[..])));
+    edit(&mut opened).set_facts(Facts { last: id, added: facts.added.saturating_add(1), ..facts });
+    let has_trimmed = trimming.apply(draft, &mut opened) > 0;
+    opened.save(draft, &["xadd", "xtrim"][..1 + usize::from(has_trimmed)]).map(|()| text(id))
+}
+
+fn trim(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (trimming, _) = Trimming::parse(words, false)?;
+    let mut opened = open(draft, words.get(1), Kind::Stream)?;
+    let removed = trimming.apply(draft, &mut opened);
+    opened.save(draft, &["xtrim"]).map(|()| count(removed))
+}
+
+fn del(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let mut opened = open(draft, words.get(1), Kind::Stream)?;
+    if opened.is_empty() {
+        return Ok(count(0));
+    }
+    let mut ids = words.tail(2).iter().map(|word| id(word, 0)).collect::<Result<Vec<Id>>>()?;
+    ids.retain(|id| change(draft) && edit(&mut opened).delete(*id));
+    if let Some(last) = ids.iter().max() {
+        let facts = Stream(&opened).facts();
+        edit(&mut opened).set_facts(Facts { last_deleted: facts.last_deleted.max(*last), ..facts });
+    }
+    opened.save(draft, &["xdel"]).map(|()| count(ids.len()))
+}
+
+fn setid(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (last, mut added, mut deleted, mut options) =
+        (id(words.get(2), 0)?, None, Id::ZERO, Options::new(words, 3));
+    while let Some(option) = options.next() {
+        let place = options.value()?;
+        match option.as_str() {
+            "entriesadded" => {
+                added = Some(
+                    u64::try_from(words.integer(place)?).map_err(|_| "ERR entries_added must be positive")?,
+                )
+            }
+            "maxdeletedid" => deleted = id(words.get(place), 0)?,
+            _ => return Err(SYNTAX),
+        }
+        if last < deleted {
+            return Err(
+                "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id".into()
+            );
+        }
+    }
+    let mut opened = open(draft, words.get(1), Kind::Stream)?;
+    let (stream, facts) = (Stream(&opened), Stream(&opened).facts());
+    if opened.is_empty() {
+        return Err("ERR no such key".into());
+    } else if last < facts.last_deleted {
+        return Err("ERR The ID specified in XSETID is smaller than current max_deleted_entry_id".into());
+    } else if last.next().is_some_and(|next| !stream.ranks(next, Id::MAX).is_empty()) {
+        return Err("ERR The ID specified in XSETID is smaller than the target stream top item".into());
+    } else if added.is_some_and(|added| added < stream.len() as u64) {
+        return Err(
+            "ERR The entries_added specified in XSETID is smaller than the target stream length".into()
+        );
+    }
+    let last_deleted = if deleted == Id::ZERO { facts.last_deleted } else { deleted };
+    edit(&mut opened).set_facts(Facts { last, last_deleted, added: added.unwrap_or(facts.added) });
+    opened.save(draft, &["xsetid"]).map(|()| Reply::OK)
+}
+
+fn range(draft: &Draft<'_>, words: Words<'_>, descends: bool) -> Result {
+    let swaps = usize::from(descends);
+    let (first, last) = (bound(words.get(2 + swaps), false)?, bound(words.get(3 - swaps), true)?);
+    let (mut most, mut options) = (usize::MAX, Options::new(words, 4));
+    while let Some(option) = options.next() {
+        let place = options.value().ok().filter(|_| option == "count").ok_or(SYNTAX)?;
+        most = words.integer(place)?.max(0) as usize;
+    }
+    let stream = stream(draft, words.get(1))?;
+    if most == 0 && !stream.is_empty() {
+        return Ok(Reply::NullArray);
+    }
+    Ok(Reply::Array(replies(draft, Stream(&stream).entries(first, last, descends).take(most).map(entry))))
+}
+
+fn at_least_zero(word: &[u8], error: &'static str) -> Result<u64> {
+    at_least(word, i64::MIN, error).map(|number| (number as i64).max(0) as u64)
+}

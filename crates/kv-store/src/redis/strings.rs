@@ -1,0 +1,365 @@
+//! Commands on whole strings and parts of them.
+
+use bytes::Bytes;
+use kv_protocol::command::CommandError;
+use kv_protocol::command::effect::Effect;
+
+use super::expiry::Deadline;
+use super::spec::*;
+use super::{
+    Draft, Failure, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, delete, expire_at, flag,
+    long_string, look_up_all, note_new, number, optional, put_as, string, wrong_arguments, wrong_type,
+};
+use crate::keyspace::contents::Item;
+use crate::value::Value;
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    const CHANGES: u8 = RW | ACCESS | UPDATE;
+    family("string", "string", 2, [
+        read("get key", get).key(1, RO | ACCESS).flags(FAST | LOOKUP).doc("Returns the value of a key."),
+        write("set key value [NX|XX|IFEQ expected|IFNE other] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]", set)
+            .key(1, CHANGES).narrowed(Narrowing::Set).flags(DENYOOM)
+            .doc("Sets the value of a key, with optional conditions and TTL.").differs("`IFEQ` as in Valkey 8.1, `IFNE` as in Redis 8.4."),
+        write("setnx key value", setnx).key(1, OW | INSERT).flags(DENYOOM | FAST)
+            .doc("Sets the value of a key that does not exist."),
+        write("setex key seconds value", |draft, words| set_until(draft, words, 1000, "setex"))
+            .key(1, OW | UPDATE).flags(DENYOOM).doc("Sets the value of a key, and its TTL."),
+        write("psetex key milliseconds value", |draft, words| set_until(draft, words, 1, "psetex"))
+            .key(1, OW | UPDATE).flags(DENYOOM).doc("Sets the value of a key, and its TTL."),
+        write("getset key value", getset).key(1, CHANGES).flags(DENYOOM | FAST)
+            .doc("Sets the value of a key and returns the one before."),
+        write("getdel key", getdel).key(1, RW | ACCESS | DELETE).flags(FAST).doc("Removes a key and returns its value."),
+        write("getex key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST]", getex)
+            .key(1, CHANGES).flags(FAST).doc("Returns the value of a key and sets its expiry."),
+        write("append key value", append).key(1, RW | INSERT).flags(DENYOOM | FAST).doc("Appends to the value of a key."),
+        read("strlen key", strlen).key(1, RO).flags(FAST).doc("Returns the length of a key's value."),
+        read("getrange key start end", getrange).key(1, RO | ACCESS).doc("Returns a part of a key's value."),
+        read("substr key start end", getrange).key(1, RO | ACCESS).doc("Returns a part of a key's value."),
+        write("setrange key offset value", setrange).key(1, RW | UPDATE).flags(DENYOOM).doc("Replaces a part of a key's value."),
+        read("mget key...", mget).keys(1, -1, 1, RO | ACCESS).flags(FAST | LOOKUP | CUT)
+            .doc("Returns the values of several keys, all of one moment."),
+        write("mset (key value)...", mset).keys(1, -1, 2, OW | UPDATE).flags(DENYOOM | CUT).doc("Sets several keys at once."),
+        write("msetnx (key value)...", msetnx).keys(1, -1, 2, OW | INSERT).flags(DENYOOM)
+            .doc("Sets several keys at once if none of them exists."),
+        write("incr key", |draft, words| add(draft, words, 1)).key(1, CHANGES).flags(DENYOOM | FAST)
+            .doc("Adds one to the integer in a key."),
+        write("decr key", |draft, words| add(draft, words, -1)).key(1, CHANGES).flags(DENYOOM | FAST)
+            .doc("Subtracts one from the integer in a key."),
+        write("incrby key increment", incrby).key(1, CHANGES).flags(DENYOOM | FAST).doc("Adds to the integer in a key."),
+        write("decrby key decrement", decrby).key(1, CHANGES).flags(DENYOOM | FAST).doc("Subtracts from the integer in a key."),
+        write("incrbyfloat key increment", incrbyfloat).key(1, CHANGES).flags(DENYOOM | FAST).doc("Adds to the number in a key."),
+        write("cas key expected value", cas).key(1, CHANGES).flags(DENYOOM)
+            .doc("Sets the value of a key if it has the expected one.").differs("Not in Redis."),
+        write("delifeq key expected", delifeq).key(1, RW | ACCESS | DELETE)
+            .doc("Removes a key if it has the expected value.").differs("As in Valkey 9."),
+        write("delex key [IFEQ expected|IFNE other]", delex)
+            .key(1, RW | ACCESS | DELETE).narrowed(Narrowing::Delex)
+            .doc("Removes a key, with an optional condition.").differs("As in Redis 8.4."),
+    ])
+}
+
+/// What must hold for a key before it is set or removed.
+enum Condition {
+    Always,
+    Absent,
+    Present,
+    /// It is a string and equal to this word.
+    Equal(usize),
+    /// There is no key, or it is a string that differs from this word.
+    Different(usize),
+}
+
+impl Condition {
+    fn holds(&self, words: Words<'_>, current: Option<&Bytes>) -> bool {
+        match self {
+            Condition::Always => true,
+            Condition::Absent => current.is_none(),
+            Condition::Present => current.is_some(),
+            Condition::Equal(place) => current == Some(words.get(*place)),
+            Condition::Different(place) => current != Some(words.get(*place)),
+        }
+    }
+}
+
+fn get(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    Ok(optional(string(draft, words.get(1))?.map(|(value, _)| value)))
+}
+
+fn set(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let key = words.get(1);
+    let mut condition = Condition::Always;
+    let mut deadline = Deadline::Unsaid;
+    let mut returns_old = false;
+    let mut options = Options::new(words, 3);
+    while let Some(option) = options.next() {
+        match (option.as_str(), &condition) {
+            ("nx", Condition::Always | Condition::Absent) => condition = Condition::Absent,
+            ("xx", Condition::Always | Condition::Present) => condition = Condition::Present,
+            ("ifeq", Condition::Always) => condition = Condition::Equal(options.value()?),
+            ("ifne", Condition::Always) => condition = Condition::Different(options.value()?),
+            ("get", _) => returns_old = true,
+            ("keepttl", _) if matches!(deadline, Deadline::Unsaid | Deadline::Kept) => {
+                deadline = Deadline::Kept;
+            }
+            _ => deadline = deadline.take(&option, &mut options)?.ok_or(SYNTAX)?,
+        }
+    }
+    let deadline_of = |current| deadline.resolve(words, draft.time(), current, "set");
+    deadline_of(0)?;
+    let needs_string = returns_old || matches!(condition, Condition::Equal(_) | Condition::Different(_));
+    let before = if needs_string { string(draft, key)?.map(|(value, _)| value) } else { None };
+    let needs_current = !matches!(condition, Condition::Always) || deadline == Deadline::Kept;
+    let current = if needs_current { draft.get(key) } else { None };
+    // Only `IFEQ` and `IFNE` look at the value.
+    let exists = current.as_ref().map(|_| before.clone().unwrap_or_default());
+    let is_set = condition.holds(words, exists.as_ref());
+    if is_set {
+        put_as(
+            draft,
+            "set",
+            key,
+            words.get(2),
+            deadline_of(current.as_ref().map_or(0, |item| item.deadline))?,
+        )?;
+        if matches!(deadline, Deadline::At { .. }) {
+            draft.notify(b'g', "expire", key);
+        }
+    }
+    Ok(match (returns_old, is_set) {
+        (true, _) => optional(before),
+        (false, true) => Reply::OK,
+        (false, false) => Reply::Null,
+    })
+}
+
+fn setnx(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let is_set = draft.get(words.get(1)).is_none();
+    if is_set {
+        put_as(draft, "set", words.get(1), words.get(2), 0)?;
+    }
+    Ok(flag(is_set))
+}
+
+fn set_until(draft: &mut Draft<'_>, words: Words<'_>, unit: i64, command: &str) -> Result {
+    let deadline = Deadline::At { place: 2, unit, is_absolute: false };
+    let deadline = deadline.resolve(words, draft.time(), 0, command)?;
+    put_as(draft, "set", words.get(1), words.get(3), deadline)?;
+    draft.notify(b'g', "expire", words.get(1));
+    Ok(Reply::OK)
+}
+
+fn getset(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let before = string(draft, words.get(1))?;
+    put_as(draft, "set", words.get(1), words.get(2), 0)?;
+    Ok(optional(before.map(|(value, _)| value)))
+}
+
+fn getdel(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let before = string(draft, words.get(1))?;
+    delete(draft, words.get(1));
+    Ok(optional(before.map(|(value, _)| value)))
+}
+
+fn getex(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let mut deadline = Deadline::Unsaid;
+    let mut options = Options::new(words, 2);
+    while let Some(option) = options.next() {
+        deadline = match option.as_str() {
+            "persist" if matches!(deadline, Deadline::Unsaid | Deadline::Never) => Deadline::Never,
+            _ => deadline.take(&option, &mut options)?.ok_or(SYNTAX)?,
+        };
+    }
+    let Some((value, current)) = string(draft, words.get(1))? else { return Ok(Reply::Null) };
+    let until = deadline.resolve(words, draft.time(), current, "getex")?;
+    if deadline != Deadline::Unsaid && until != current {
+        expire_at(draft, words.get(1), until);
+    }
+    Ok(Reply::Bulk(value))
+}
+
+fn append(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (key, bytes) = (words.get(1), words.get(2).clone());
+    let (value, offset) = long_string(draft, key)?;
+    let length = offset + bytes.len();
+    draft.count_work(value.patch_cost(length));
+    draft.check(key, length)?;
+    note_new(draft, key);
+    draft.apply(Effect::Patch { database: draft.database(), key: key.clone(), offset, bytes });
+    draft.notify(b'$', "append", key);
+    Ok(count(length))
+}
+
+fn strlen(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    Ok(count(length(draft, words.get(1))?))
+}
+
+fn length(draft: &Draft<'_>, key: &Bytes) -> Result<usize> {
+    Ok(long_string(draft, key)?.1)
+}
+
+fn getrange(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let (start, end) = (words.integer(2)?, words.integer(3)?);
+    let (value, length) = long_string(draft, words.get(1))?;
+    let range = range(length, start, end);
+    draft.take_turn(range.len());
+    Ok(Reply::Bulk(value.part(range)))
+}
+
+/// Offsets as Redis reads them: both ends count, negative ones from the end, beyond is cut.
+pub fn range(length: usize, start: i64, end: i64) -> std::ops::Range<usize> {
+    let length = length as i64;
+    let absolute = |offset: i64| if offset < 0 { (length.saturating_add(offset)).max(0) } else { offset };
+    let (first, last) = (absolute(start), absolute(end).min(length - 1));
+    if first > last || (start < 0 && end < 0 && start > end) {
+        return 0..0;
+    }
+    first as usize..last as usize + 1
+}
+
+fn setrange(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let offset = usize::try_from(words.integer(2)?).map_err(|_| "ERR offset is out of range")?;
+    let (length, part) = (length(draft, words.get(1))?, words.get(3));
+    if part.is_empty() {
+        return Ok(count(length));
+    }
+    let end = offset.saturating_add(part.len());
+    if end > draft.bounds().value_bytes {
+        // Beyond Redis' own limit no setting helps.
+        let setting =
+            if draft.is_old() || end > 512 << 20 { "proto-max-bulk-len" } else { "max_value_bytes" };
+        return Err(format!("ERR string exceeds maximum allowed size ({setting})").into());
+    }
+    let length = patch(draft, words.get(1), offset, part.clone())?;
+    draft.notify(b'$', "setrange", words.get(1));
+    Ok(count(length))
+}
+
+/// Overwrites a part of a string, if it stays within the limits. Returns its length.
+pub(super) fn patch(draft: &mut Draft<'_>, key: &Bytes, offset: usize, bytes: Bytes) -> Result<usize> {
+    let (value, before) = long_string(draft, key)?;
+    let length = before.max(offset + bytes.len());
+    if length > draft.bounds().value_bytes {
+        return Err(CommandError::ValueTooLarge.into());
+    }
+    // An old entry copies a value once, unless it grows.
+    if !draft.is_old() || length > before || !draft.has_set(key) {
+        draft.count_work(value.patch_cost(length));
+    }
+    draft.check(key, length)?;
+    note_new(draft, key);
+    draft.apply(Effect::Patch { database: draft.database(), key: key.clone(), offset, bytes });
+    Ok(length)
+}
+
+/// Returns a copy of a part of a string. Bytes after its end are 0.
+pub(super) fn window(draft: &Draft<'_>, key: &Bytes, part: std::ops::Range<usize>) -> Result<Vec<u8>> {
+    let mut window = long_string(draft, key)?.0.part(part.clone()).to_vec();
+    window.resize(part.len(), 0);
+    Ok(window)
+}
+
+fn mget(draft: &Draft<'_>, words: Words<'_>) -> Result {
+    let value = |key: &Bytes| Ok(optional(string(draft, key).ok().flatten().map(|(value, _)| value)));
+    look_up_all(draft, words.tail(1), value, Reply::bytes).map(Reply::Array)
+}
+
+fn mset(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    if words.len().is_multiple_of(2) {
+        return Err(wrong_arguments("mset"));
+    }
+    put_pairs(draft, words)?;
+    Ok(Reply::OK)
+}
+
+fn msetnx(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    if words.len().is_multiple_of(2) {
+        return Err(wrong_arguments("msetnx"));
+    }
+    let exists = (1..words.len()).step_by(2).any(|place| draft.get(words.get(place)).is_some());
+    if !exists {
+        put_pairs(draft, words)?;
+    }
+    Ok(flag(!exists))
+}
+
+/// All of them or none.
+fn put_pairs(draft: &mut Draft<'_>, words: Words<'_>) -> Result<()> {
+    for place in (1..words.len()).step_by(2) {
+        draft.check(words.get(place), words.get(place + 1).len())?;
+    }
+    for place in (1..words.len()).step_by(2) {
+        draft.pass_key();
+        put_as(draft, "set", words.get(place), words.get(place + 1), 0)?;
+    }
+    Ok(())
+}
+
+fn incrby(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    add(draft, words, words.integer(2)?)
+}
+
+fn decrby(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let delta = words.integer(2)?.checked_neg().ok_or("ERR decrement would overflow")?;
+    add(draft, words, delta)
+}
+
+/// The text of a number, with its deadline. A string in pieces is too long for one.
+fn counter(draft: &Draft<'_>, key: &Bytes, no_number: Failure) -> Result<(Bytes, u64)> {
+    match draft.get(key) {
+        None => Ok((Bytes::from_static(b"0"), 0)),
+        Some(Item { value: Value::String(text), deadline }) => Ok((text, deadline)),
+        Some(Item { value, .. }) if value.string_len().is_some() => Err(no_number),
+        Some(_) => Err(wrong_type()),
+    }
+}
+
+fn add(draft: &mut Draft<'_>, words: Words<'_>, delta: i64) -> Result {
+    let (value, deadline) = counter(draft, words.get(1), NOT_AN_INTEGER)?;
+    let current = number::parse_integer(&value).ok_or(NOT_AN_INTEGER)?;
+    let sum = current.checked_add(delta).ok_or(CommandError::Overflow)?;
+    put_as(draft, "incrby", words.get(1), &sum.to_string().into(), deadline)?;
+    Ok(Reply::Integer(sum))
+}
+
+fn incrbyfloat(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let (value, deadline) = counter(draft, words.get(1), number::NOT_A_FLOAT.into())?;
+    let sum = Bytes::from(number::add(&value, words.get(2))?);
+    put_as(draft, "incrbyfloat", words.get(1), &sum, deadline)?;
+    Ok(Reply::Bulk(sum))
+}
+
+fn cas(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let is_set =
+        Condition::Equal(2).holds(words, string(draft, words.get(1))?.as_ref().map(|(value, _)| value));
+    if is_set {
+        put_as(draft, "set", words.get(1), words.get(3), 0)?;
+    }
+    Ok(flag(is_set))
+}
+
+fn delifeq(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    remove_if(draft, words, &Condition::Equal(2))
+}
+
+fn delex(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+    let condition = match words.len() {
+        2 => Condition::Always,
+        4 if words.is(2, "ifeq") => Condition::Equal(3),
+        4 if words.is(2, "ifne") => Condition::Different(3),
+        _ => return Err(SYNTAX),
+    };
+    remove_if(draft, words, &condition)
+}
+
+fn remove_if(draft: &mut Draft<'_>, words: Words<'_>, condition: &Condition) -> Result {
+    if matches!(condition, Condition::Always) {
+        return Ok(flag(delete(draft, words.get(1))));
+    }
+    let current = string(draft, words.get(1))?.map(|(value, _)| value);
+    let is_removed = current.is_some() && condition.holds(words, current.as_ref());
+    if is_removed {
+        delete(draft, words.get(1));
+    }
+    Ok(flag(is_removed))
+}

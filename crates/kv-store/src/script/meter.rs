@@ -1,0 +1,180 @@
+//! Limits the time and the memory that Rust functions use for a script. The virtual machine counts
+//! neither.
+
+use std::cell::{Cell, RefCell};
+use std::time::{Duration, Instant};
+
+use fiber_runtime::{sim, time};
+use mlua::{Lua, Value};
+
+use super::{Patience, Stop};
+use crate::budget::{Part, SMALL_BYTES, Scratch};
+
+/// The error that a script gets when it is stopped.
+const STOPPED: &str = "the script was stopped";
+
+/// Memory of one virtual machine, unless the budget allows less. A script that needs more gets
+/// an error.
+pub(super) const MEMORY_BYTES: usize = 256 << 20;
+
+/// Upper bound for the memory of one Lua value beside the bytes of a string: its header, its slot
+/// in a table, and the copy of that slot while the table grows.
+pub(super) const VALUE_BYTES: usize = 256;
+
+/// After so much work the clock is read.
+const CHECK_WORK: usize = 1 << 16;
+
+/// Longest result of one function, in bytes. No value and no reply is longer.
+pub(super) const MAX_BYTES: usize = 64 << 20;
+
+/// Most results of one function: the stack of Lua has no room for more.
+const MAX_RESULTS: usize = 7000;
+
+/// What a script is charged in the simulator each time it reads the clock.
+const SIMULATED_STEP: Duration = Duration::from_micros(100);
+
+thread_local! {
+    /// The meter of the script that this thread runs.
+    static PATIENCE: RefCell<Option<Patience>> = const { RefCell::new(None) };
+    static STOP: Cell<Option<Stop>> = const { Cell::new(None) };
+    /// The limit of the virtual machine, and its memory when the script began.
+    static LIMIT: Cell<usize> = const { Cell::new(MEMORY_BYTES) };
+    static BASE: Cell<usize> = const { Cell::new(0) };
+    /// By how much the virtual machine has grown since then.
+    static GROWTH: Cell<usize> = const { Cell::new(0) };
+    static SCRATCH: RefCell<Scratch> = RefCell::default();
+    /// Work since the clock was read.
+    static WORK: Cell<usize> = const { Cell::new(0) };
+    /// The sum of these steps for the program in progress.
+    static SIMULATED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// Begins a program. If one of its scripts is stopped, no further one of them runs.
+pub(crate) fn begin_program() {
+    STOP.set(None);
+    SIMULATED.take();
+}
+
+/// The time for a script. A simulated clock stands still while code runs, so there a script pays
+/// for its work, and an endless one times out.
+pub fn now() -> Instant {
+    if cfg!(feature = "sim") && sim::is_simulated() {
+        SIMULATED.set(SIMULATED.get() + SIMULATED_STEP);
+        return time::now() + SIMULATED.get();
+    }
+    time::now()
+}
+
+/// Begins a script.
+pub(super) fn begin(lua: &Lua, patience: &Patience) {
+    PATIENCE.set(Some(patience.clone()));
+    BASE.set(lua.used_memory());
+    GROWTH.set(0);
+    // A machine can reach its limit between two charges, so the limits of all fit into the budget.
+    let room = if patience.is_reader { patience.budget.share() } else { patience.budget.limit() / 2 };
+    LIMIT.set(MEMORY_BYTES.min(BASE.get() + room));
+    lua.set_memory_limit(LIMIT.get()).expect("the virtual machine has had a limit before");
+}
+
+/// Ends the charge for the memory of a script.
+pub(super) fn end() {
+    SCRATCH.take();
+}
+
+/// As [`check`], and charges the growth of the virtual machine.
+pub(super) fn check_machine(lua: &Lua) -> mlua::Result<()> {
+    GROWTH.set(lua.used_memory().saturating_sub(BASE.get()));
+    hold(0)?;
+    check()
+}
+
+/// Charges `bytes` that a function holds outside of the virtual machine, until Lua goes on.
+#[inline]
+pub(super) fn hold(bytes: usize) -> mlua::Result<()> {
+    let bytes = GROWTH.get() + bytes;
+    let charge = |it: &Patience| SCRATCH.with_borrow_mut(|own| own.set(&it.budget, Part::Scripts, bytes));
+    let fits = bytes < SMALL_BYTES || PATIENCE.with_borrow(|patience| patience.as_ref().is_none_or(charge));
+    if fits { Ok(()) } else { Err(stop(Stop::Budget)) }
+}
+
+/// Ends the script. It has had no effect.
+pub(super) fn stop(stop: Stop) -> mlua::Error {
+    STOP.set(STOP.get().or(Some(stop)));
+    mlua::Error::runtime(STOPPED)
+}
+
+/// Why the program in progress was stopped.
+pub fn stopped() -> Option<Stop> {
+    STOP.get()
+}
+
+/// Fails if the script has to end.
+pub(super) fn check() -> mlua::Result<()> {
+    let over = || PATIENCE.with_borrow(|patience| patience.as_ref().and_then(Patience::over));
+    match stopped().or_else(over) {
+        Some(reason) => Err(stop(reason)),
+        None => Ok(()),
+    }
+}
+
+/// Counts work, in bytes that are copied or looked at, and fails if the script has to end.
+#[inline]
+pub(super) fn spend(work: usize) -> mlua::Result<()> {
+    let sum = WORK.get().saturating_add(work);
+    if sum < CHECK_WORK {
+        WORK.set(sum);
+        return Ok(());
+    }
+    WORK.set(0);
+    check()
+}
+
+/// Fails if a result of so many bytes is too long. Call it before the result grows.
+#[inline]
+pub(super) fn room(bytes: usize) -> mlua::Result<()> {
+    spend(16)?;
+    if bytes > MAX_BYTES {
+        return Err(mlua::Error::MemoryError("not enough memory".to_owned()));
+    }
+    // The result is copied to a string of Lua.
+    if bytes < SMALL_BYTES { Ok(()) } else { hold(2 * bytes) }
+}
+
+/// Fails if a function has more results than it can return.
+pub(super) fn results(count: usize) -> mlua::Result<()> {
+    spend(16)?;
+    if count > MAX_RESULTS { Err(mlua::Error::runtime("too many results to unpack")) } else { Ok(()) }
+}
+
+/// Memory that Rust code may allocate in the virtual machine without a check of each allocation.
+///
+/// Under a memory limit, `mlua` wraps each new string and each write to a table in a protected
+/// call, which costs several times as much as the operation. A reservation lifts the limit until it
+/// is dropped. No Lua code may run meanwhile.
+pub(super) struct Reservation<'a> {
+    lua: &'a Lua,
+    /// The limit to restore, if it was lifted.
+    limit: Option<usize>,
+}
+
+/// Reserves `bytes`. If they do not fit, the limit stays, and the allocation that passes it fails.
+#[inline]
+pub(super) fn reserve(lua: &Lua, bytes: usize) -> Reservation<'_> {
+    let fits = lua.used_memory().saturating_add(bytes) <= LIMIT.get();
+    Reservation { lua, limit: if fits { lua.set_memory_limit(0).ok() } else { None } }
+}
+
+impl Drop for Reservation<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        if let Some(limit) = self.limit {
+            self.lua.set_memory_limit(limit).expect("the limit could be lifted");
+        }
+    }
+}
+
+/// Creates a string under a [`Reservation`].
+pub(super) fn string(lua: &Lua, bytes: &[u8]) -> mlua::Result<Value> {
+    let _reservation = reserve(lua, bytes.len() + VALUE_BYTES);
+    lua.create_string(bytes).map(Value::String)
+}

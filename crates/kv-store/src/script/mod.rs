@@ -1,0 +1,171 @@
+//! Scripts in Lua: `EVAL` and its relatives.
+//!
+//! A script runs at the leader, on a thread that runs no fibers. Only the effects of its commands
+//! reach the log, so it need not be deterministic.
+//!
+//! ```text
+//!   redis ──► run ──► Engine ──► Lua ──► api ──► Commands::call
+//! ```
+
+mod engine;
+
+mod api;
+
+mod registry;
+
+mod values;
+
+mod libraries;
+
+mod message;
+
+mod meter;
+
+mod numbers;
+
+#[cfg(test)]
+mod tests;
+
+use std::cell::Cell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use bytes::Bytes;
+use kv_protocol::command::Reply;
+use kv_protocol::command::stop::Stop;
+use sha1::{Digest as _, Sha1};
+
+use crate::budget::Budget;
+use engine::Engine;
+pub(crate) use meter::begin_program;
+pub use meter::{now, stopped};
+
+/// What a script asks of the store. `words` begin with the name of a command.
+pub trait Commands {
+    /// Executes a command.
+    fn call(&mut self, words: &[Bytes]) -> Reply;
+
+    /// Whether the user of the script may execute a command; `None` if there is no such command.
+    fn permits(&self, words: &[Bytes]) -> Option<bool>;
+
+    /// Why the script has to end, if a command was too much for it.
+    fn stopped(&self) -> Option<Stop>;
+}
+
+/// What is executed.
+pub(crate) enum Code<'a> {
+    /// A text with its SHA-1.
+    Script { digest: &'a str, text: &'a Bytes },
+    /// A function of a library.
+    Function { digest: &'a str, text: &'a Bytes, name: &'a str },
+}
+
+/// What a library tells about one of its functions.
+#[derive(Clone, Debug)]
+pub(crate) struct Function {
+    pub(crate) name: String,
+    pub(crate) flags: Vec<String>,
+    pub(crate) description: Option<String>,
+}
+
+impl Function {
+    pub(crate) fn has_flag(&self, flag: &str) -> bool {
+        self.flags.iter().any(|own| own == flag)
+    }
+}
+
+/// One script with its arguments.
+pub struct Invocation<'a> {
+    /// What errors name.
+    pub(crate) name: &'a str,
+    pub(crate) code: Code<'a>,
+    pub(crate) keys: &'a [Bytes],
+    pub(crate) arguments: &'a [Bytes],
+}
+
+/// How long scripts may run, and how much memory they may take.
+#[derive(Clone, Debug)]
+pub struct Patience {
+    /// They are stopped then.
+    pub until: Instant,
+    /// They are stopped when this is set.
+    pub killed: Arc<AtomicBool>,
+    pub budget: Arc<Budget>,
+    /// They run beside the executor, as a few others may.
+    pub is_reader: bool,
+}
+
+impl Patience {
+    fn over(&self) -> Option<Stop> {
+        if self.killed.load(Ordering::Relaxed) {
+            return Some(Stop::Killed);
+        }
+        (meter::now() >= self.until).then_some(Stop::Late)
+    }
+}
+
+thread_local! {
+    /// The virtual machine of this thread. Not there while a script runs.
+    static ENGINE: Cell<Option<Box<Engine>>> = const { Cell::new(None) };
+}
+
+/// Checks the name of a library or of a function.
+///
+/// # Errors
+/// The text of the error, with its code.
+pub(crate) fn check_name(name: &[u8]) -> Result<(), &'static str> {
+    if name.is_empty() || !name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_') {
+        return Err(
+            "ERR Library names can only contain letters, numbers, or underscores(_) and must be at least one character long",
+        );
+    }
+    Ok(())
+}
+
+/// The name of a script: 40 hexadecimal digits.
+pub fn digest(text: &[u8]) -> String {
+    // Each `EVAL` needs it, and `format!` for each byte would take longer than the hash.
+    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);
+    Sha1::digest(text).iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
+}
+
+/// Runs `body` with the virtual machine of this thread.
+fn with_engine<T>(body: impl FnOnce(&mut Engine) -> Result<T, String>) -> Result<T, String> {
+    let mut engine = match ENGINE.take() {
+        Some(engine) => engine,
+        None => Box::new(Engine::new().map_err(|error| format!("ERR Lua does not start: {error}"))?),
+    };
+    // The virtual machine panics when it has no room for a further value.
+    let result = crate::contain::contain(|| body(&mut engine)).unwrap_or_else(|| {
+        meter::stop(Stop::Values);
+        Err(String::new())
+    });
+    meter::end();
+    if meter::stopped().is_none() && engine.is_sound() {
+        ENGINE.set(Some(engine));
+    }
+    result
+}
+
+/// Checks that a text is a script.
+///
+/// # Errors
+/// What the compiler says.
+pub(crate) fn check(digest: &str, text: &Bytes) -> Result<(), String> {
+    with_engine(|engine| engine.compile(digest, text).map(drop))
+}
+
+/// Loads a library and gives its functions.
+///
+/// # Errors
+/// The text of the error, with its code.
+pub(crate) fn load(patience: &Patience, digest: &str, code: &Bytes) -> Result<Vec<Function>, String> {
+    with_engine(|engine| engine.load(digest, code, patience))
+}
+
+/// Runs a script. If it is [stopped], the reply has no meaning.
+pub fn run(patience: &Patience, invocation: &Invocation<'_>, commands: &mut dyn Commands) -> Reply {
+    let result = with_engine(|engine| engine.run(invocation, patience, commands));
+    result.unwrap_or_else(|text| Reply::Error(text.into()))
+}

@@ -1,0 +1,70 @@
+//! `Editor`: a command's own version of a collection, and the edits that have made it.
+
+use std::ops::{Deref, Range};
+
+use kv_protocol::command::edit::Edit;
+
+use super::Collection;
+
+/// Dropping it leaves the key as it was.
+pub struct Editor {
+    pub(crate) collection: Collection,
+    /// One after the other, as the log gets them.
+    pub(crate) edits: Vec<u8>,
+    /// Bytes of the longest field, value or element that was added.
+    pub(crate) longest: usize,
+}
+
+impl Editor {
+    pub(crate) fn new(collection: Collection) -> Editor {
+        Editor { collection, edits: Vec::new(), longest: 0 }
+    }
+
+    pub(crate) fn has_changed(&self) -> bool {
+        !self.edits.is_empty()
+    }
+
+    pub(crate) fn apply(&mut self, edit: &Edit<'_>) {
+        let longest = match edit {
+            Edit::Put { field, value } => field.len().max(value.len()),
+            Edit::Insert { element, .. } => element.len(),
+            Edit::Delete { .. } | Edit::Remove { .. } => 0,
+        };
+        self.longest = self.longest.max(longest);
+        // Most commands then allocate once.
+        self.edits.reserve(longest + 32);
+        edit.put(&mut self.edits);
+        self.collection.apply(edit);
+    }
+
+    pub(crate) fn put(&mut self, field: &[u8], value: &[u8]) {
+        self.apply(&Edit::Put { field, value });
+    }
+
+    /// Returns whether the field was there.
+    pub(crate) fn delete(&mut self, field: &[u8]) -> bool {
+        let exists = self.get(field).is_some();
+        if exists {
+            self.apply(&Edit::Delete { field });
+        }
+        exists
+    }
+
+    pub(crate) fn insert(&mut self, rank: usize, element: &[u8]) {
+        self.apply(&Edit::Insert { rank, element });
+    }
+
+    pub(crate) fn remove(&mut self, ranks: Range<usize>) {
+        if !ranks.is_empty() {
+            self.apply(&Edit::Remove { ranks });
+        }
+    }
+}
+
+impl Deref for Editor {
+    type Target = Collection;
+
+    fn deref(&self) -> &Collection {
+        &self.collection
+    }
+}

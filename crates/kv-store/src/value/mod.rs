@@ -1,0 +1,93 @@
+//! What a key holds: a string or a collection. Values know nothing of keys and revisions.
+//!
+//! A collection is a sequence of records, each a field with a value:
+//!
+//! | type | field | value | order |
+//! |---|---|---|---|
+//! | hash | field | deadline, value | of insertion while it is packed, then by hash |
+//! | set | member | | the same; packed integers ascend |
+//! | sorted set | member | score | by score and member |
+//! | list | element | | as inserted |
+//! | stream | see [`stream`] | | by field |
+//! | long string | number of the piece | 4 KiB | by field |
+//!
+//! A small collection is [packed] into one string. A large one is a persistent [tree]. Either is
+//! cloned in constant time, so pins and snapshots keep old versions as they keep strings. Only an
+//! [`Edit`](kv_protocol::command::edit::Edit) changes a collection.
+
+mod allocation;
+mod builder;
+mod collection;
+mod editor;
+mod large;
+mod pace;
+mod packed;
+mod pieces;
+pub mod record;
+pub mod stream;
+mod tree;
+
+#[cfg(test)]
+mod tests;
+
+use bytes::Bytes;
+pub use kv_protocol::command::edit::Kind;
+pub use kv_protocol::table::parse_integer;
+
+pub(crate) use allocation::allocation_bytes;
+pub use builder::Builder;
+pub use collection::Collection;
+pub use editor::Editor;
+pub use pace::Pace;
+pub(crate) use packed::Outline;
+pub use tree::lazily_freed;
+
+/// The value of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Value {
+    String(Bytes),
+    /// Also a long string that was changed in part, see [`Kind::Pieces`].
+    Collection(Collection),
+}
+
+impl Value {
+    /// The bytes of the string or of the records. Equal on every node, and stated in snapshots.
+    pub fn len(&self) -> usize {
+        match self {
+            Value::String(value) => value.len(),
+            Value::Collection(collection) => collection.bytes(),
+        }
+    }
+
+    /// The memory of a large collection; `None` for a value that is one string of bytes.
+    pub fn tree_bytes(&self) -> Option<usize> {
+        match self {
+            Value::String(_) => None,
+            Value::Collection(collection) => collection.tree_bytes(),
+        }
+    }
+
+    /// Returns about the bytes that were allocated or hashed to make this version of it.
+    pub(crate) fn take_allocated(&mut self) -> usize {
+        match self {
+            Value::String(value) => value.len(),
+            Value::Collection(collection) => collection.take_allocated(),
+        }
+    }
+
+    /// What `TYPE` returns.
+    pub(crate) fn type_name(&self) -> &'static str {
+        match self {
+            Value::String(_) => "string",
+            Value::Collection(collection) => collection.kind().name(),
+        }
+    }
+
+    /// The first deadline of a field; 0 if none has one.
+    pub(crate) fn next_expiry(&self) -> u64 {
+        match self {
+            Value::String(_) => 0,
+            Value::Collection(collection) => collection.next_expiry(),
+        }
+    }
+}

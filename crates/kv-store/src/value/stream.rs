@@ -1,0 +1,319 @@
+//! Streams as records. The first byte of a field says what the record is:
+//!
+//! ```text
+//!   c group consumer      → Consumer
+//!   e ID                  → the fields and values of an entry
+//!   f                     → Facts; so an empty stream has a record
+//!   g name                → Group
+//!   o group consumer ID   →                 the pending entries of a consumer
+//!   p group ID            → Pending
+//! ```
+//!
+//! A name that other parts follow begins with its length, in four bytes.
+
+use std::fmt;
+use std::ops::Range;
+
+use kv_protocol::command::codec::{put_varint, take_varint};
+
+use super::record::{self, Record, Records};
+use super::{Collection, Editor};
+
+/// The ID of an entry: the milliseconds in the high half, the sequence number in the low one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Id(pub u128);
+
+impl Id {
+    pub const ZERO: Id = Id(0);
+    pub(crate) const MAX: Id = Id(u128::MAX);
+
+    pub(crate) fn new(milliseconds: u64, sequence: u64) -> Id {
+        Id(u128::from(milliseconds) << 64 | u128::from(sequence))
+    }
+
+    pub(crate) fn milliseconds(self) -> u64 {
+        (self.0 >> 64) as u64
+    }
+
+    pub(crate) fn sequence(self) -> u64 {
+        self.0 as u64
+    }
+
+    pub(crate) fn next(self) -> Option<Id> {
+        self.0.checked_add(1).map(Id)
+    }
+
+    /// The one at the end of a field.
+    fn of(field: &[u8]) -> Id {
+        Id(field.last_chunk().map_or(0, |bytes| u128::from_be_bytes(*bytes)))
+    }
+}
+
+impl fmt::Display for Id {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.milliseconds(), self.sequence())
+    }
+}
+
+/// What a stream remembers beside its entries.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Facts {
+    pub(crate) last: Id,
+    pub(crate) last_deleted: Id,
+    /// Entries that were ever added.
+    pub(crate) added: u64,
+}
+
+/// A consumer group.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Group {
+    pub(crate) last_delivered: Id,
+    /// How many entries were added up to that one, if it is known.
+    pub(crate) read: Option<u64>,
+}
+
+/// When a consumer has last asked for entries, and when it has last got some; 0 for never.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Consumer {
+    pub(crate) seen: u64,
+    pub(crate) active: u64,
+}
+
+/// An entry that was delivered and is not acknowledged.
+#[derive(Clone, Debug)]
+pub struct Pending {
+    pub(crate) consumer: Vec<u8>,
+    pub(crate) delivered: u64,
+    pub(crate) deliveries: u64,
+}
+
+/// Returns the start of the fields of a section.
+fn prefix(section: u8, names: &[&[u8]]) -> Vec<u8> {
+    let mut prefix = Vec::with_capacity(64);
+    prefix.push(section);
+    for name in names {
+        prefix.extend_from_slice(&(name.len() as u32).to_be_bytes());
+        prefix.extend_from_slice(name);
+    }
+    prefix
+}
+
+fn field(section: u8, names: &[&[u8]], last: &[u8]) -> Vec<u8> {
+    let mut field = prefix(section, names);
+    field.extend_from_slice(last);
+    field
+}
+
+fn numbers<const COUNT: usize>(mut value: &[u8]) -> ([u64; COUNT], &[u8]) {
+    (std::array::from_fn(|_| take_varint(&mut value).unwrap_or(0)), value)
+}
+
+fn value(numbers: &[u64], rest: &[u8]) -> Vec<u8> {
+    let mut value = Vec::with_capacity(32 + rest.len());
+    numbers.iter().for_each(|number| put_varint(&mut value, *number));
+    value.extend_from_slice(rest);
+    value
+}
+
+fn group(value: &[u8]) -> Group {
+    let ([milliseconds, sequence, read], _) = numbers(value);
+    Group { last_delivered: Id::new(milliseconds, sequence), read: read.checked_sub(1) }
+}
+
+fn consumer(value: &[u8]) -> Consumer {
+    let ([seen, active], _) = numbers(value);
+    Consumer { seen, active }
+}
+
+/// Reads a stream.
+#[derive(Clone, Copy)]
+pub(crate) struct Stream<'a>(pub(crate) &'a Collection);
+
+impl<'a> Stream<'a> {
+    /// The ranks of the fields that begin with `prefix`.
+    fn section(self, mut prefix: Vec<u8>) -> Range<usize> {
+        let start = self.0.rank(0, &prefix);
+        while prefix.pop_if(|last| *last == u8::MAX).is_some() {}
+        *prefix.last_mut().expect("it begins with a letter") += 1;
+        start..self.0.rank(0, &prefix)
+    }
+
+    /// The ranks of the fields that consist of `prefix` and an ID from `first` to `last`.
+    fn between(self, prefix: &[u8], first: Id, last: Id) -> Range<usize> {
+        let rank = |id: Id, after: &[u8]| self.0.rank(0, &[prefix, &id.0.to_be_bytes(), after].concat());
+        let start = rank(first, &[]);
+        start..rank(last, &[0]).max(start)
+    }
+
+    pub(crate) fn facts(self) -> Facts {
+        let ([a, b, c, d, added], _) = numbers(self.0.get(b"f").unwrap_or_default());
+        Facts { last: Id::new(a, b), last_deleted: Id::new(c, d), added }
+    }
+
+    /// The ranks of the entries from `first` to `last`.
+    pub(crate) fn ranks(self, first: Id, last: Id) -> Range<usize> {
+        self.between(b"e", first, last)
+    }
+
+    pub(crate) fn len(self) -> usize {
+        self.ranks(Id::ZERO, Id::MAX).len()
+    }
+
+    pub(crate) fn entries(
+        self,
+        first: Id,
+        last: Id,
+        descends: bool,
+    ) -> impl Iterator<Item = (Id, Records<'a>)> {
+        self.0.walk(self.ranks(first, last), descends).map(|(field, pairs)| (Id::of(field), Records(pairs)))
+    }
+
+    pub(crate) fn entry(self, id: Id) -> Option<Records<'a>> {
+        self.0.get(&field(b'e', &[], &id.0.to_be_bytes())).map(Records)
+    }
+
+    /// The ID of the first entry; zero if there is none.
+    pub(crate) fn first(self) -> Id {
+        self.entries(Id::ZERO, Id::MAX, false).next().map_or(Id::ZERO, |(id, _)| id)
+    }
+
+    /// How many entries were added up to an ID, if that can be known.
+    pub(crate) fn added_until(self, id: Id) -> Option<u64> {
+        let (Facts { last, last_deleted, added }, length, first) =
+            (self.facts(), self.len() as u64, self.first());
+        if added == 0 || id == last || (length == 0 && id < last) {
+            return Some(added);
+        }
+        (id <= first && id < last && last_deleted < first)
+            .then(|| added.saturating_sub(length) + u64::from(id == first))
+    }
+
+    /// Whether an entry from `id` on may have been deleted.
+    pub(crate) fn has_gaps(self, id: Id) -> bool {
+        let deleted = self.facts().last_deleted;
+        deleted != Id::ZERO && id <= deleted && self.len() > 0 && self.first() <= deleted
+    }
+
+    pub(crate) fn group(self, name: &[u8]) -> Option<Group> {
+        self.0.get(&field(b'g', &[], name)).map(group)
+    }
+
+    pub(crate) fn group_count(self) -> usize {
+        self.section(vec![b'g']).len()
+    }
+
+    pub(crate) fn groups(self) -> impl Iterator<Item = (&'a [u8], Group)> {
+        self.0.range(self.section(vec![b'g'])).map(|(field, value)| (&field[1..], group(value)))
+    }
+
+    pub(crate) fn consumer(self, group: &[u8], name: &[u8]) -> Option<Consumer> {
+        self.0.get(&field(b'c', &[group], name)).map(consumer)
+    }
+
+    pub(crate) fn consumer_count(self, group: &[u8]) -> usize {
+        self.section(prefix(b'c', &[group])).len()
+    }
+
+    pub(crate) fn consumers(self, group: &[u8]) -> impl Iterator<Item = (&'a [u8], Consumer)> + use<'a> {
+        let prefix = prefix(b'c', &[group]);
+        let skipped = prefix.len();
+        self.0.range(self.section(prefix)).map(move |(field, value)| (&field[skipped..], consumer(value)))
+    }
+
+    pub(crate) fn pending(self, group: &[u8], id: Id) -> Option<Pending> {
+        let ([delivered, deliveries], consumer) =
+            numbers(self.0.get(&field(b'p', &[group], &id.0.to_be_bytes()))?);
+        Some(Pending { consumer: consumer.to_vec(), delivered, deliveries })
+    }
+
+    /// The ranks of the pending entries of a group, or of one of its consumers.
+    pub(crate) fn pending_ranks(
+        self,
+        group: &[u8],
+        consumer: Option<&[u8]>,
+        first: Id,
+        last: Id,
+    ) -> Range<usize> {
+        let prefix =
+            consumer.map_or_else(|| prefix(b'p', &[group]), |consumer| prefix(b'o', &[group, consumer]));
+        self.between(&prefix, first, last)
+    }
+
+    /// The IDs at such ranks.
+    pub(crate) fn ids(self, ranks: Range<usize>) -> impl Iterator<Item = Id> + use<'a> {
+        self.0.range(ranks).map(|(field, _)| Id::of(field))
+    }
+}
+
+/// Changes a stream.
+pub(crate) struct StreamEditor<'a>(pub(crate) &'a mut Editor);
+
+impl StreamEditor<'_> {
+    pub(crate) fn read(&self) -> Stream<'_> {
+        Stream(self.0)
+    }
+
+    pub(crate) fn set_facts(&mut self, Facts { last, last_deleted, added }: Facts) {
+        let numbers = [
+            last.milliseconds(),
+            last.sequence(),
+            last_deleted.milliseconds(),
+            last_deleted.sequence(),
+            added,
+        ];
+        self.0.put(b"f", &value(&numbers, &[]));
+    }
+
+    pub(crate) fn add<'a>(&mut self, id: Id, pairs: impl IntoIterator<Item = Record<'a>>) {
+        let mut packed = Vec::new();
+        pairs.into_iter().for_each(|pair| record::put(&mut packed, pair));
+        self.0.put(&field(b'e', &[], &id.0.to_be_bytes()), &packed);
+    }
+
+    /// Returns whether the entry was there.
+    pub(crate) fn delete(&mut self, id: Id) -> bool {
+        self.0.delete(&field(b'e', &[], &id.0.to_be_bytes()))
+    }
+
+    pub(crate) fn set_group(&mut self, name: &[u8], Group { last_delivered: id, read }: Group) {
+        let read = read.map_or(0, |read| read.saturating_add(1));
+        self.0.put(&field(b'g', &[], name), &value(&[id.milliseconds(), id.sequence(), read], &[]));
+    }
+
+    /// Returns whether the group was there.
+    pub(crate) fn delete_group(&mut self, name: &[u8]) -> bool {
+        for section in *b"cop" {
+            self.0.remove(self.read().section(prefix(section, &[name])));
+        }
+        self.0.delete(&field(b'g', &[], name))
+    }
+
+    pub(crate) fn set_consumer(&mut self, group: &[u8], name: &[u8], Consumer { seen, active }: Consumer) {
+        self.0.put(&field(b'c', &[group], name), &value(&[seen, active], &[]));
+    }
+
+    /// Removes a consumer whose entries are [released](StreamEditor::release).
+    pub(crate) fn delete_consumer(&mut self, group: &[u8], name: &[u8]) -> bool {
+        self.0.delete(&field(b'c', &[group], name))
+    }
+
+    /// Makes an entry pending for a consumer, in place of any other.
+    pub(crate) fn assign(
+        &mut self,
+        group: &[u8],
+        id: Id,
+        Pending { consumer, delivered, deliveries }: &Pending,
+    ) {
+        self.release(group, id);
+        let id = id.0.to_be_bytes();
+        self.0.put(&field(b'p', &[group], &id), &value(&[*delivered, *deliveries], consumer));
+        self.0.put(&field(b'o', &[group, consumer], &id), &[]);
+    }
+
+    /// Returns whether the entry was pending.
+    pub(crate) fn release(&mut self, group: &[u8], id: Id) -> bool {
+        let Some(Pending { consumer, .. }) = self.read().pending(group, id) else { return false };
+        self.0.delete(&field(b'o', &[group, &consumer], &id.0.to_be_bytes()));
+        self.0.delete(&field(b'p', &[group], &id.0.to_be_bytes()))
+    }
+}

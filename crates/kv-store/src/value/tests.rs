@@ -1,0 +1,272 @@
+//! Trees and collections against models, with old versions alive.
+
+use std::collections::BTreeMap;
+
+use kv_protocol::command::edit::Edit;
+
+use super::record::{self, Records};
+use super::tree::Tree;
+use super::{Builder, Collection, Editor, Kind, Outline, Pace, Value};
+use crate::machine::tests::Random;
+
+fn below(random: &mut Random, bound: usize) -> usize {
+    random.below(bound as u64) as usize
+}
+
+/// Mostly short, sometimes longer than a leaf. Many share their first 16 bytes.
+fn word(random: &mut Random, different: usize) -> Vec<u8> {
+    let number = below(random, different);
+    let padding = [0, 0, 0, 20, 20, 60, 1500][number % if different > 500 { 7 } else { 5 }];
+    [vec![b'x'; padding], number.to_string().into_bytes()].concat()
+}
+
+fn owned(collection: &Collection) -> Vec<(Vec<u8>, Vec<u8>)> {
+    collection.iter().map(|(field, value)| (field.to_vec(), value.to_vec())).collect()
+}
+
+/// Checks what must not depend on the way in which a collection was made.
+fn assert_rebuilds(collection: &Collection) {
+    let kind = collection.kind();
+    let mut again =
+        if collection.packed().is_some() { Collection::new(kind) } else { Collection::large(kind) };
+    let mut rank = 0;
+    while rank < collection.len() {
+        let part;
+        (part, rank) = collection.part(rank, 3000);
+        again.extend(Records(&part));
+    }
+    assert_eq!(
+        (again.sum(), again.bytes(), again.len()),
+        (collection.sum(), collection.bytes(), collection.len())
+    );
+    let mut backward: Vec<_> = collection.walk(0..collection.len(), true).collect();
+    backward.reverse();
+    assert!(collection.iter().eq(backward));
+}
+
+#[test]
+fn a_list_agrees_with_a_vector_and_old_versions_stay() {
+    for (seed, different, steps) in [(1, 100, 300), (2, 5000, 6000)] {
+        let (mut random, mut list, mut model, mut old) =
+            (Random(seed), Collection::new(Kind::List), Vec::new(), Vec::new());
+        for step in 0..steps {
+            let rank = [0, model.len(), below(&mut random, model.len() + 1)][below(&mut random, 3)];
+            if below(&mut random, 4) > 0 {
+                let element = word(&mut random, different);
+                list.apply(&Edit::Insert { rank, element: &element });
+                model.insert(rank, (element, Vec::new()));
+            } else {
+                let end = model.len().min(rank + if step % 499 == 0 { 700 } else { 1 });
+                list.apply(&Edit::Remove { ranks: rank..end });
+                model.drain(rank..end);
+            }
+            if step % (steps / 12) == 0 {
+                old.push((list.clone(), model.clone()));
+            }
+        }
+        for (list, model) in old {
+            assert_eq!(owned(&list), model);
+            assert_rebuilds(&list);
+        }
+    }
+}
+
+#[test]
+fn fields_agree_with_a_map_in_both_forms() {
+    for kind in [Kind::Hash, Kind::Set, Kind::SortedSet, Kind::Stream] {
+        for (different, steps) in [(60, 300), (3000, 4000)] {
+            let (mut random, mut model) = (Random(7), BTreeMap::new());
+            let mut editor = Editor::new(Collection::new(kind));
+            for _ in 0..steps {
+                let field = word(&mut random, different);
+                let value = match kind {
+                    Kind::Hash => record::with_deadline(random.below(3) * random.below(100), b"v"),
+                    Kind::SortedSet => record::from_score(random.below(50) as f64 / 4.0 - 5.0).to_vec(),
+                    Kind::Set => Vec::new(),
+                    _ => word(&mut random, different),
+                };
+                if below(&mut random, 3) == 0 {
+                    assert_eq!(editor.delete(&field), model.remove(&field).is_some());
+                } else {
+                    editor.put(&field, &value);
+                    model.insert(field, value);
+                }
+            }
+            assert_eq!(editor.packed().is_some(), different == 60 && kind != Kind::Stream, "{kind:?}");
+            assert_eq!(BTreeMap::from_iter(owned(&editor)), model, "{kind:?}");
+            assert!(model.iter().all(|(field, value)| editor.get(field) == Some(value)));
+            assert_rebuilds(&editor);
+
+            let mut follower = Collection::new(kind);
+            Edit::all(&editor.edits).for_each(|edit| follower.apply(&edit.unwrap()));
+            assert_eq!((follower.sum(), follower.packed()), (editor.sum(), editor.packed()));
+
+            if matches!(kind, Kind::SortedSet | Kind::Stream) {
+                for (rank, (field, value)) in editor.iter().enumerate() {
+                    assert_eq!(editor.rank(record::ordinal_of(value), field), rank);
+                }
+            }
+            if kind == Kind::Hash {
+                follower.expire(50);
+                model.retain(|_, value| !(1..=50).contains(&record::split_deadline(value).0));
+                assert_eq!(BTreeMap::from_iter(owned(&follower)), model);
+                assert!(follower.next_expiry() > 50);
+            }
+        }
+    }
+}
+
+#[test]
+fn the_order_of_a_list_counts_for_its_hash() {
+    let sum = |elements: &str| {
+        let mut list = Collection::large(Kind::List);
+        list.extend(elements.as_bytes().chunks(1).map(|element| (element, &[][..])));
+        list.sum()
+    };
+    assert!(sum("abc") != sum("acb") && sum("abc") != sum("bca") && sum("a") != sum("b"));
+}
+
+#[test]
+fn a_scan_returns_every_field_that_stays() {
+    let mut set = Editor::new(Collection::new(Kind::Set));
+    (0..2000).for_each(|number| set.put(format!("m{number}").as_bytes(), &[]));
+    let (mut seen, mut cursor) = (Vec::new(), 0);
+    for round in 0.. {
+        let page;
+        (page, cursor) = set.page(cursor, 10);
+        seen.extend(page.iter().map(|(member, _)| member.to_vec()).filter(|member| member[0] == b'm'));
+        set.put(format!("new{round}").as_bytes(), &[]);
+        if cursor == 0 {
+            break;
+        }
+    }
+    assert_eq!(seen.len(), 2000);
+}
+
+#[test]
+fn a_tree_stays_flat_when_it_grows_and_shrinks() {
+    let (mut tree, mut random) = (Tree::default(), Random(3));
+    for rank in 0..20_000 {
+        tree.splice(rank..rank, Some((&[7; 200], &[])));
+    }
+    assert_eq!(tree.depth(), 4);
+    while tree.len() > 10 {
+        let rank = below(&mut random, tree.len());
+        tree.splice(rank..rank + 1, None);
+    }
+    assert_eq!(tree.depth(), 1);
+}
+
+#[test]
+fn patches_of_a_long_string_agree_with_a_vector() {
+    let (mut random, mut model, mut value) = (Random(5), Vec::new(), Value::String("".into()));
+    for step in 0..300_usize {
+        let offset =
+            [model.len(), below(&mut random, model.len() + 9000), 4096 * below(&mut random, 20)][step % 3];
+        let bytes = vec![step as u8 | 1; [1, 4096, below(&mut random, 10_000)][below(&mut random, 3)]];
+        model.resize(model.len().max(offset + bytes.len()), 0);
+        model[offset..offset + bytes.len()].copy_from_slice(&bytes);
+        value = value.patched(offset, &bytes, false);
+        assert_eq!(value.string_len(), Some(model.len()));
+        let start = below(&mut random, model.len());
+        assert_eq!(value.part(start..start + 5000), model[start..model.len().min(start + 5000)]);
+    }
+    assert!(matches!(value, Value::Collection(_)) && value.string().unwrap() == model);
+}
+
+#[test]
+fn scores_keep_their_order_and_their_value() {
+    let scores = [f64::NEG_INFINITY, -1e300, -1.5, -5e-324, 0.0, 5e-324, 1.0, 7.4e15, f64::INFINITY];
+    assert!(scores.map(record::ordinal).is_sorted());
+    assert_eq!(scores.map(|score| record::score(&record::from_score(score))), scores);
+    assert_eq!(record::ordinal(-0.0), record::ordinal(0.0));
+}
+
+/// The rules of 0.3.0 for the order of a packed set, which is part of the state hash.
+fn add_as_released(set: &mut Vec<String>, member: String) {
+    let integer = |text: &String| text.parse::<i64>().ok().filter(|number| number.to_string() == *text);
+    if set.contains(&member) {
+        return;
+    }
+    let are_integers = set.iter().chain([&member]).all(|own| integer(own).is_some());
+    let next = set.iter().position(|own| are_integers && integer(own) > integer(&member));
+    set.insert(next.unwrap_or(set.len()), member);
+}
+
+#[test]
+fn a_packed_set_has_the_order_of_the_last_release() {
+    const ODD: [&str; 7] = ["", "x", "-0", "07", "-", "9223372036854775808", "-9223372036854775808"];
+    let mut random = Random(9);
+    for _ in 0..50 {
+        let mut set = Editor::new(Collection::new(Kind::Set));
+        let mut model: Vec<String> = Vec::new();
+        for _ in 0..100 {
+            let member = match random.below(40) {
+                0 => ODD[below(&mut random, ODD.len())].to_owned(),
+                _ => (random.next() as i64 >> random.below(64)).to_string(),
+            };
+            assert_eq!(
+                set.get(member.as_bytes()).is_some(),
+                model.contains(&member),
+                "{member} in {model:?}"
+            );
+            set.put(member.as_bytes(), &[]);
+            add_as_released(&mut model, member);
+            if random.below(3) > 0 {
+                let member = model.remove(below(&mut random, model.len()));
+                assert!(set.delete(member.as_bytes()));
+            }
+            assert!(set.iter().map(|(member, _)| member).eq(model.iter().map(String::as_bytes)), "{model:?}");
+            assert_eq!(set.outline(), Some(Outline::of(Kind::Set, set.packed().unwrap())));
+        }
+    }
+}
+
+#[test]
+fn a_packed_hash_knows_its_count_and_its_first_deadline() {
+    let mut random = Random(4);
+    let mut hash = Editor::new(Collection::new(Kind::Hash));
+    for _ in 0..2000 {
+        // The longest field needs two bytes for its length.
+        let field = vec![b'a' + random.below(2) as u8; [0, 1, 63, 64][below(&mut random, 4)]];
+        match random.below(8) {
+            0 => hash.collection.expire(random.below(5)),
+            1 | 2 => hash.apply(&Edit::Delete { field: &field }),
+            _ => hash.put(&field, &record::with_deadline(random.below(9), b"v")),
+        }
+        let deadlines = hash.iter().map(|(_, value)| record::split_deadline(value).0);
+        assert_eq!(hash.next_expiry(), deadlines.filter(|it| *it > 0).min().unwrap_or(0));
+        assert_eq!(hash.len(), BTreeMap::from_iter(hash.iter()).len());
+        assert!(hash.iter().all(|(field, value)| hash.get(field) == Some(value)));
+    }
+}
+
+#[test]
+fn bulk_loading_equals_one_edit_at_a_time() {
+    for kind in [Kind::Hash, Kind::List, Kind::Set, Kind::SortedSet, Kind::Stream] {
+        for (different, records) in [(50, 128), (400, 200), (3000, 4500)] {
+            let mut random = Random(2);
+            let mut builder = Builder::new(kind);
+            let mut expected = Collection::new(kind);
+            for _ in 0..records {
+                let field = word(&mut random, different);
+                let value = [random.below(5) as u8, 0];
+                builder.add((&field, &value));
+                expected.extend([(&field[..], &value[..])]);
+            }
+            let mut built = builder.finish(&Pace::new(&|| true)).unwrap().collection;
+            for rank in [20, 0] {
+                assert_eq!(built, expected);
+                assert_eq!((built.sum(), built.bytes()), (expected.sum(), expected.bytes()), "{kind:?}");
+                assert_eq!(built.packed(), expected.packed());
+                assert!(built.expired(3).eq(expected.expired(3)));
+                assert!(
+                    kind == Kind::List
+                        || expected.iter().all(|(field, value)| built.get(field) == Some(value))
+                );
+                built.apply(&Edit::Remove { ranks: rank..records / 8 + rank });
+                expected.apply(&Edit::Remove { ranks: rank..records / 8 + rank });
+            }
+        }
+    }
+}

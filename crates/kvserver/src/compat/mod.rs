@@ -1,0 +1,12 @@
+//! The released paths of what other crates define. Only `lib.rs` imports this folder.
+
+pub mod command;
+pub mod store;
+
+/// The Rust client. A program that needs no more depends on the crate `kv-client` instead.
+pub mod clerk {
+    pub use kv_client::{
+        BlockingClerk, Clerk, ClerkConfig, ClerkError, Credentials, DumpError, Lifetime, Operation,
+        Transaction, TransactionOutcome, Watch, WatchError,
+    };
+}

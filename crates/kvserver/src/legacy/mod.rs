@@ -1,9 +1,0 @@
-//! What a cluster needs while a member runs a release before 0.3.0.
-
-mod entries;
-mod replies;
-mod requests;
-
-pub(crate) use entries::{effects_entry, write_entry};
-pub(crate) use replies::restore_types;
-pub(crate) use requests::run;
