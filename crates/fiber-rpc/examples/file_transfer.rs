@@ -305,19 +305,8 @@ pub fn demonstrate(folder: &Path, size: usize) -> Result<Report, String> {
     let broken = put(&client, &path, |sent, size| sent < size / 2).err().ok_or("it was to break off")?;
     println!("put: {broken}");
     // The server may still be writing the last chunks of the first attempt.
-    let file = FileId {
-        name: "large.bin".into(),
-        size: size as u64,
-        digest: digest(&path).map_err(|error| text(&error))?,
-    };
-    let mut held = 0;
-    loop {
-        time::sleep(Duration::from_millis(50));
-        let now = client.held(&file, CallOptions::within(TRANSFER)).map_err(|error| text(&error))?.bytes;
-        if now == held {
-            break;
-        }
-        held = now;
+    while server.stats().calls_running > 0 {
+        time::sleep(Duration::from_millis(1));
     }
     let resumed = put(&client, &path, show("put"))?;
     println!("put: went on at {} of {} bytes", resumed.began_at, resumed.size);

@@ -288,7 +288,7 @@ fn calls_are_logged_by_how_they_end_and_without_what_they_carry() {
     let path = folder.path().join("log");
     let file = Mutex::new(std::fs::File::create(&path).unwrap());
     tracing_subscriber::fmt().with_ansi(false).with_max_level(Level::DEBUG).with_writer(file).init();
-    run(1, || {
+    let start = || {
         let server = Server::builder()
             .service(Any::default())
             .interceptor(LogCalls::new().slow(support::millis(0)))
@@ -296,14 +296,23 @@ fn calls_are_logged_by_how_they_end_and_without_what_they_carry() {
             .unwrap()
             .spawn();
         let caller = Intercepted::new(channel(&server), LogCalls::new());
+        (server, caller)
+    };
+    // In a simulation, a panic of any fiber fails the run.
+    run(1, move || {
+        let (server, caller) = start();
         assert_eq!(caller.unary(request("echo", "s3cret")).unwrap().payload, "s3cret");
         let error = caller.unary(request("refuse", "")).unwrap_err();
         assert_eq!(error.status().unwrap().message(), "not today");
         caller.unary(request("panic", "")).unwrap_err();
+        server.shutdown(soon());
+    });
+    support::simulate(|| {
+        let (server, caller) = start();
         caller.unary(Request::new(ANY, "sleep", "10000", time::now() + support::millis(50))).unwrap_err();
         caller.one_way(request("note", "")).unwrap();
         let calling = fiber_runtime::spawn(move || caller.unary(request("inline_sleep", "200")));
-        support::eventually("the call has arrived", || server.stats().calls == 6);
+        support::eventually("the call has arrived", || server.stats().calls == 3);
         calling.fiber().cancel();
         calling.join().unwrap_err();
         server.shutdown(soon());

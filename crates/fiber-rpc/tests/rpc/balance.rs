@@ -1,4 +1,4 @@
-//! Balancing, retries and hedging over real servers.
+//! Balancing, retries and hedging over servers and their connections.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -127,17 +127,16 @@ fn share(nodes: &[Node], of: usize, time: Duration) -> f64 {
 
 #[test]
 fn peer_that_becomes_slow_loses_its_calls_and_gets_them_back() {
-    run(2, || {
+    simulate(|| {
         let (nodes, servers) = start(5);
         let addresses = servers.iter().map(ServerHandle::local_addr);
-        // A short time constant, for a short test: other tests check the defaults in virtual time.
+        // A short time constant, for a short test: other tests check the defaults.
         let config = BalanceConfig { decay: millis(300), seed: Some(1), ..BalanceConfig::default() };
         let balanced = Balanced::channels(addresses, patient(), config);
         let stop = Arc::default();
         let callers = load(balanced, &stop);
         eventually("it gets its part", || share(&nodes, 2, millis(500)) > 5.0);
         nodes[2].takes(50);
-        // While the machine stalls, the others are as slow.
         eventually("it loses its calls", || share(&nodes, 2, millis(1500)) < 5.0);
         nodes[2].takes(0);
         eventually("it gets its part again", || share(&nodes, 2, millis(300)) > 10.0);
@@ -147,7 +146,7 @@ fn peer_that_becomes_slow_loses_its_calls_and_gets_them_back() {
 
 #[test]
 fn no_call_fails_while_a_peer_leaves_and_returns() {
-    run(2, || {
+    simulate(|| {
         let (nodes, servers) = start(3);
         let addresses: Vec<_> = servers.iter().map(ServerHandle::local_addr).collect();
         let balanced = Balanced::channels(addresses.clone(), patient(), BalanceConfig::default());
@@ -200,7 +199,7 @@ fn hedge_hides_a_peer_that_hangs() {
 
 #[test]
 fn balancer_over_pooled_peers_uses_their_connections() {
-    run(2, || {
+    simulate(|| {
         let (nodes, servers) = start(3);
         let pool = Pool::new(PoolConfig::default());
         let peer = |server: &ServerHandle| (server.local_addr(), pool.caller(server.local_addr()));
@@ -219,7 +218,7 @@ fn balancer_over_pooled_peers_uses_their_connections() {
 
 #[test]
 fn pooled_peers_that_were_idle_or_away_get_their_part_again() {
-    run(2, || {
+    simulate(|| {
         let (nodes, servers) = start(3);
         let pool = Pool::new(PoolConfig { idle_timeout: millis(60), ..PoolConfig::default() });
         let peer = |server: &ServerHandle| (server.local_addr(), pool.caller(server.local_addr()));
@@ -239,7 +238,7 @@ fn pooled_peers_that_were_idle_or_away_get_their_part_again() {
 
 #[test]
 fn stream_is_load_at_its_peer_until_it_ends() {
-    run(2, || {
+    simulate(|| {
         let (_nodes, servers) = start(2);
         let addresses = servers.iter().map(ServerHandle::local_addr);
         let config = BalanceConfig { policy: Policy::LeastLoaded, ..BalanceConfig::default() };

@@ -157,7 +157,7 @@ impl Interceptor for Refuse {
 
 #[test]
 fn refused_stream_gives_back_the_credit_of_what_had_arrived() {
-    run(1, || {
+    simulate(|| {
         let windows = Windows { stream: 256 << 10, connection: 512 << 10 };
         let limits = ServerLimits { windows, ..ServerLimits::default() };
         let builder = Server::builder().service(Budgets).interceptor(Refuse).limits(limits);
@@ -249,7 +249,7 @@ fn announced_sizes_do_not_make_the_window_wrap() {
 
 #[test]
 fn metadata_counts_as_memory_of_its_call() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let mut peer = RawPeer::connect(server.local_addr());
         // 4 KB on the wire.

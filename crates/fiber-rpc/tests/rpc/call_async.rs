@@ -21,7 +21,7 @@ fn payload(outcome: Result<Reply, CallError>) -> Bytes {
 
 #[test]
 fn calls_that_were_started_run_at_the_same_time_and_any_may_be_waited_for_first() {
-    run(2, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let channel = channel(&server);
         let mut calls: Vec<_> = (0..20).map(|_| channel.call_async(request("sleep", "300"))).collect();
@@ -56,7 +56,7 @@ fn call_on_a_connected_channel_takes_no_fiber() {
 
 #[test]
 fn finished_call_says_so_and_a_wait_that_is_too_short_leaves_it_going_on() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let channel = channel(&server);
         // The first one waits for the connection in a fiber, the second is queued.

@@ -32,9 +32,12 @@ fn payloads_of_every_size_arrive_whole_in_both_directions() {
                 assert!(reply == payload, "{size} bytes through {method}");
             }
         }
-        // As large as the default limit allows.
+        // As large as the default limit allows. Unoptimised, it takes seconds of CPU time.
         let largest = Bytes::from(pattern(64 << 20));
-        assert!(channel.call(ANY, "inline_echo", largest.clone(), soon()).unwrap() == largest);
+        assert!(
+            channel.call(ANY, "inline_echo", largest.clone(), time::now() + millis(120_000)).unwrap()
+                == largest
+        );
         assert_eq!(channel.stats().connects, 1);
         server.shutdown(soon());
     });
@@ -174,7 +177,7 @@ fn service_says_not_executed_and_names_the_leader_for_its_own_call_only() {
 
 #[test]
 fn missed_deadline_is_an_unknown_outcome_and_the_late_reply_is_dropped() {
-    run(2, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let channel = channel(&server);
         channel.call(ANY, "echo", Bytes::new(), soon()).unwrap();
@@ -182,7 +185,7 @@ fn missed_deadline_is_an_unknown_outcome_and_the_late_reply_is_dropped() {
         // If the deadline ended the service, its answer could arrive before this side has noticed
         // the deadline.
         let error = channel.call(ANY, "sleep_on", Bytes::from("500"), begin + millis(50)).unwrap_err();
-        assert!(begin.elapsed() >= millis(50));
+        assert!(time::now() - begin >= millis(50));
         assert!(error.is_deadline() && !error.is_not_sent(), "{error}");
         assert!(matches!(error, CallError::OutcomeUnknown { reason: Unknown::DeadlineExceeded, .. }));
         eventually("the late reply is dropped", || channel.stats().late_replies == 1);
@@ -249,7 +252,7 @@ fn call_whose_deadline_passed_on_the_way_is_not_started() {
 
 #[test]
 fn one_way_sends_arrive_and_are_not_answered() {
-    run(2, || {
+    simulate(|| {
         let any = Any::default();
         let seen = Arc::clone(&any.one_ways);
         let server = Server::builder().service(any).bind(any_address()).unwrap().spawn();
@@ -364,7 +367,7 @@ fn reply_above_the_servers_limit_is_an_internal_error() {
 
 #[test]
 fn calls_beyond_the_limit_are_answered_with_overloaded() {
-    run(2, || {
+    simulate(|| {
         let server = serve(ServerLimits { max_calls_per_connection: 2, ..ServerLimits::default() });
         let channel = channel(&server);
         let running: Vec<_> = (0..2)
@@ -388,7 +391,7 @@ fn calls_beyond_the_limit_are_answered_with_overloaded() {
 
 #[test]
 fn channels_limit_on_calls_is_not_sent() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let channel = fiber_rpc::Channel::new(
             server.local_addr(),
@@ -453,7 +456,7 @@ fn generated_stubs_call_the_friend_service_of_the_original() {
 
 #[test]
 fn time_that_long_arguments_take_to_arrive_counts_for_the_deadline() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let mut peer = RawPeer::connect(server.local_addr());
         let first = HeaderRef {

@@ -170,7 +170,7 @@ fn peer_that_stops_answering_goes_from_healthy_over_probing_to_disconnected() {
 
 #[test]
 fn idle_connection_is_kept_by_pings() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits { idle_timeout: millis(600), ..ServerLimits::default() });
         let mut config = patient();
         config.health.heartbeat_interval = millis(60);
@@ -225,7 +225,7 @@ fn caller_that_tries_again_at_once_does_not_keep_its_channel_from_reconnecting()
 
 #[test]
 fn outbox_of_a_peer_that_reads_nothing_stays_bounded_and_refuses_as_not_sent() {
-    run(1, || {
+    simulate(|| {
         let (listener, address) = listen();
         let _peer = greet_and_stop(&listener);
         let config = ChannelConfig { outbox_bytes: 1 << 20, ..patient() };
@@ -247,7 +247,7 @@ fn outbox_of_a_peer_that_reads_nothing_stays_bounded_and_refuses_as_not_sent() {
         let begin = time::now();
         let error = channel.call(ANY, "echo", Bytes::from(vec![0; 10_000]), begin + millis(80)).unwrap_err();
         assert!(error.is_not_sent(), "{error}");
-        assert!(begin.elapsed() >= millis(80));
+        assert!(time::now() - begin >= millis(80));
         channel.close();
     });
 }
@@ -305,7 +305,7 @@ fn calls_to_a_stopped_peer_end_by_their_deadline_and_say_whether_they_were_sent(
 
 #[test]
 fn closed_channel_ends_its_calls_and_takes_no_more() {
-    run(2, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let channel = channel(&server);
         let caller = spawn({

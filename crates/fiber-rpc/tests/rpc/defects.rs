@@ -151,11 +151,12 @@ fn end_of_stream_is_not_an_empty_reply() {
 #[test]
 fn server_holds_nothing_of_a_finished_call() {
     run(2, || {
-        let server = serve(ServerLimits { max_call_bytes: 8 << 20, ..ServerLimits::default() });
+        let (server, release) =
+            serve_waiting(ServerLimits { max_call_bytes: 8 << 20, ..ServerLimits::default() });
         let channel = channel(&server);
-        let sleeper = spawn({
+        let waiting = spawn({
             let channel = channel.clone();
-            move || channel.call(ANY, "sleep", Bytes::from("500"), soon())
+            move || channel.call(ANY, "wait", Bytes::from("held"), soon())
         });
         eventually("a call runs beside the others", || server.stats().calls_running == 1);
         // Ten times the bytes that all calls together may hold: the test passes only if each call
@@ -163,7 +164,8 @@ fn server_holds_nothing_of_a_finished_call() {
         for _ in 0..80 {
             channel.call(ANY, "echo", Bytes::from(vec![1; 1 << 20]), soon()).unwrap();
         }
-        sleeper.join().unwrap().unwrap();
+        release();
+        waiting.join().unwrap().unwrap();
         eventually("nothing is held", || (server.stats().calls_running, server.stats().call_bytes) == (0, 0));
         assert_eq!(server.stats().overloaded, 0);
         server.shutdown(soon());

@@ -9,7 +9,7 @@ mod file_transfer;
 #[path = "../../examples/friend_rpc.rs"]
 mod friend_rpc;
 
-use crate::support::run;
+use crate::support::{run, simulate};
 
 #[test]
 fn friends_are_listed_and_an_error_says_why() {
@@ -36,7 +36,7 @@ fn transfer_that_broke_off_goes_on_where_it_ended_and_arrives_as_it_was_sent() {
 
 #[test]
 fn member_that_does_not_read_misses_messages_and_delays_no_other() {
-    run(2, || {
+    simulate(|| {
         let report = chat_room::demonstrate(5, 200).unwrap();
         assert_eq!(report.heard, [1000; 5], "each member that reads gets all messages: {report:?}");
         let (heard, missed) = report.slow;

@@ -121,7 +121,7 @@ fn handler_of_a_cancelled_call_is_told_runs_to_its_end_and_counts_until_then() {
 
 #[test]
 fn handler_is_told_of_a_deadline_without_a_cancel_and_runs_to_its_end() {
-    run(2, || {
+    simulate(|| {
         let (server, steps) = serve_slow(ServerLimits::default());
         let mut peer = RawPeer::connect(server.local_addr());
         let header = HeaderRef {

@@ -1,4 +1,4 @@
-//! Calls, streams, channels, pools and servers over real sockets.
+//! Calls, streams, channels, pools and servers over real or simulated sockets.
 // Helpers of tests unwrap as tests do.
 #![allow(clippy::unwrap_used)]
 

@@ -1,6 +1,6 @@
 //! Figures per method, on both sides of real calls.
 
-use crate::support::{ANY, Any, any_address, channel, eventually, millis, run, serve, soon};
+use crate::support::{ANY, Any, any_address, channel, eventually, millis, run, serve, simulate, soon};
 use fiber_rpc::intercept::{BearerAuth, BearerToken, Intercepted};
 use fiber_rpc::metrics::{CallMetrics, MethodReport, OTHER, Outcome, Side};
 use fiber_rpc::{Caller, Code, Request, Server, ServerLimits};
@@ -86,7 +86,7 @@ fn names_that_an_interceptor_refuses_share_one_slot() {
 
 #[test]
 fn running_calls_are_in_flight_and_refused_ones_are_counted() {
-    run(2, || {
+    simulate(|| {
         let limits = ServerLimits { max_calls_per_connection: 1, ..ServerLimits::default() };
         let server = serve(limits);
         let client = CallMetrics::new();
@@ -112,7 +112,7 @@ fn running_calls_are_in_flight_and_refused_ones_are_counted() {
 
 #[test]
 fn client_distinguishes_unsent_calls_from_unknown_outcomes() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let client = CallMetrics::new();
         let caller = Intercepted::new(channel(&server), client.clone());

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use crate::support::{any_address, channel, eventually, millis, run, soon};
+use crate::support::{any_address, channel, eventually, millis, run, simulate, soon};
 use bytes::Bytes;
 use fiber_rpc::intercept::{BearerAuth, BearerToken, IncomingCall, Intercepted, Interceptor, LogCalls, Next};
 use fiber_rpc::metrics::{CallMetrics, MethodReport, Outcome};
@@ -113,7 +113,7 @@ fn both_sides_count_streams_with_the_bytes_of_their_messages() {
 
 #[test]
 fn stream_is_in_flight_until_both_halves_are_gone() {
-    run(2, || {
+    simulate(|| {
         let server = start(|builder| builder);
         let client = CallMetrics::new();
         let caller = Intercepted::new(channel(&server), client.clone());
@@ -133,7 +133,7 @@ fn stream_is_in_flight_until_both_halves_are_gone() {
 
 #[test]
 fn call_that_is_unwound_at_its_deadline_or_by_its_caller_counts_as_that() {
-    run(2, || {
+    simulate(|| {
         let server = start(|builder| builder);
         let channel = channel(&server);
         channel.unary(Request::new(NAME, "wait", "", time::now() + millis(50))).unwrap_err();
@@ -183,7 +183,7 @@ fn interceptors_of_a_server_see_how_a_stream_ends() {
 
 #[test]
 fn stream_without_a_token_is_refused_before_its_method_runs() {
-    run(2, || {
+    simulate(|| {
         let server = start(|builder| builder.interceptor(BearerAuth::new(["s3cret"])));
         let bare = exchange(&channel(&server), "double", &["a"]).unwrap_err();
         assert_eq!(bare.status().unwrap().code(), Code::Unauthenticated);

@@ -12,8 +12,8 @@ use crate::support::*;
 use bytes::Bytes;
 use fiber_rpc::backoff::BackoffConfig;
 use fiber_rpc::{
-    CallError, Channel, ChannelConfig, ChannelState, HealthConfig, ServerHandle, ServerLimits, StateChange,
-    StateChanges,
+    CallError, Caller, Channel, ChannelConfig, ChannelState, HealthConfig, PendingCall, Request,
+    ServerHandle, ServerLimits, StateChange, StateChanges,
 };
 use fiber_runtime::net::{TcpListener, TcpStream};
 use fiber_runtime::{spawn, time};
@@ -271,22 +271,27 @@ fn reset_is_noticed_at_once() {
     });
 }
 
+/// Starts a call that outlasts the test, and waits until the peer has received it.
+fn long_call(channel: &Channel) -> PendingCall {
+    channel.connect();
+    assert!(channel.wait_state(ChannelState::Healthy, soon()));
+    let call = channel.call_async(Request::new(ANY, "sleep", "60000", soon()));
+    // Short requests arrive in order.
+    channel.call(ANY, "echo", Bytes::new(), soon()).unwrap();
+    call
+}
+
 #[test]
 fn killed_process_is_noticed_at_once_and_found_again_when_it_is_back() {
     run(2, || {
         let mut peer = PeerProcess::start(any_address());
         let address = peer.address;
-        let (channel, mut changes) = healthy_channel(address);
-        let caller = spawn({
-            let channel = channel.clone();
-            move || channel.call(ANY, "sleep", Bytes::from("20000"), soon())
-        });
-        eventually("the call is on its way", || {
-            channel.in_flight() == 1 && channel.stats().outbox_frames == 0
-        });
+        let channel = Channel::new(peer.address, patient());
+        let call = long_call(&channel);
+        let mut changes = channel.state_changes();
         peer.child.kill().unwrap();
         noticed(&mut changes);
-        let error = caller.join().unwrap().unwrap_err();
+        let error = call.wait().unwrap_err();
         assert!(matches!(error, CallError::OutcomeUnknown { .. }), "{error}");
         peer.child.wait().unwrap();
         let peer = PeerProcess::start(address);
@@ -300,21 +305,16 @@ fn killed_process_is_noticed_at_once_and_found_again_when_it_is_back() {
 fn stopped_process_is_noticed_by_its_silence_and_found_again_when_it_goes_on() {
     run(2, || {
         let peer = PeerProcess::start(any_address());
-        let (channel, mut changes) = healthy_channel(peer.address);
-        let caller = spawn({
-            let channel = channel.clone();
-            move || channel.call(ANY, "sleep", Bytes::from("20000"), soon())
-        });
-        eventually("the call is on its way", || {
-            channel.in_flight() == 1 && channel.stats().outbox_frames == 0
-        });
+        let channel = Channel::new(peer.address, ChannelConfig::lan());
+        let call = long_call(&channel);
+        let mut changes = channel.state_changes();
         peer.signal("-STOP");
         // The kernel of a stopped process still accepts connections, so only unanswered pings show
         // the loss.
         let change = noticed(&mut changes);
         assert_eq!(change.from, ChannelState::Probing, "{change:?}");
         assert!(change.cause.as_ref().unwrap().contains("3 pings in a row were not answered"), "{change:?}");
-        let error = caller.join().unwrap().unwrap_err();
+        let error = call.wait().unwrap_err();
         assert!(matches!(error, CallError::OutcomeUnknown { .. }), "{error}");
         peer.signal("-CONT");
         recovers(&channel);

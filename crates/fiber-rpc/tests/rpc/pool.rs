@@ -43,7 +43,7 @@ fn thousand_concurrent_calls_open_at_most_ten_connections() {
 
 #[test]
 fn busy_channels_get_company_up_to_the_limit() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let address = server.local_addr();
         let config =
@@ -73,7 +73,7 @@ fn busy_channels_get_company_up_to_the_limit() {
 
 #[test]
 fn idle_channels_are_discarded_and_held_ones_are_not() {
-    run(1, || {
+    simulate(|| {
         let servers = [serve(ServerLimits::default()), serve(ServerLimits::default())];
         let pool = Pool::new(PoolConfig { idle_timeout: millis(60), ..PoolConfig::default() });
         let held = pool.channel(servers[0].local_addr());
@@ -316,7 +316,7 @@ fn lease_that_arrives_at_the_deadline_goes_to_the_next_in_line() {
 
 #[test]
 fn caller_of_a_pool_passes_deadlines_and_sends_on() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let pool = Pool::new(narrow(1, 10));
         let caller = pool.caller(server.local_addr());
@@ -331,7 +331,7 @@ fn caller_of_a_pool_passes_deadlines_and_sends_on() {
 
 #[test]
 fn minimum_is_made_at_first_use_and_kept_when_idle() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let address = server.local_addr();
         let config = PoolConfig {
@@ -393,7 +393,7 @@ fn closed_channel_is_replaced() {
 
 #[test]
 fn channels_that_do_not_reconnect_are_given_up_while_others_work() {
-    run(2, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let address = server.local_addr();
         let config = PoolConfig {
@@ -424,7 +424,7 @@ fn channels_that_do_not_reconnect_are_given_up_while_others_work() {
         let limits = ServerLimits { max_connections: 1, ..ServerLimits::default() };
         let server = Server::builder().service(Any::default()).limits(limits).bind(address).unwrap().spawn();
         eventually("only what works is left", || {
-            // On a slow machine the idle channels go before the last one has connected again.
+            // The idle channels may go before the last one has connected again.
             pool.channel(address).call(ANY, "echo", Bytes::new(), soon()).is_ok()
                 && pool.stats().channels == 1
         });

@@ -87,7 +87,7 @@ fn one_peer_cannot_take_the_last_places() {
 
 #[test]
 fn one_peer_with_many_connections_cannot_take_all_calls() {
-    run(2, || {
+    simulate(|| {
         let (server, release) = serve_waiting(ServerLimits { max_calls: 90, ..ServerLimits::default() });
         let mut greedy: Vec<_> = (0..5).map(|_| RawPeer::connect_from(GREEDY, server.local_addr())).collect();
         for peer in &mut greedy {
@@ -129,7 +129,7 @@ fn one_peer_with_many_connections_cannot_take_all_calls() {
 
 #[test]
 fn one_peer_cannot_take_all_bytes() {
-    run(2, || {
+    simulate(|| {
         let limits = ServerLimits { max_call_bytes: 900_000, ..ServerLimits::default() };
         let server = serve(limits);
         let mut greedy: Vec<_> = (0..3).map(|_| RawPeer::connect_from(GREEDY, server.local_addr())).collect();

@@ -1,7 +1,7 @@
 //! The limits of a server for peers that are faulty, slow or greedy.
 
 use fiber_rpc::frame::Kind;
-use fiber_rpc::{Code, ServerLimits};
+use fiber_rpc::{Code, Server, ServerLimits};
 use fiber_runtime::net::TcpStream;
 use fiber_runtime::time;
 
@@ -84,7 +84,7 @@ fn frame_that_trickles_in_is_cut_off() {
 
 #[test]
 fn large_frame_has_the_time_its_size_needs() {
-    run(1, || {
+    simulate(|| {
         // 100 ms for the frame and 1 s more for each 100 kB.
         let server =
             serve(ServerLimits { frame_timeout: millis(100), min_bytes_per_second: 100_000, ..limits() });
@@ -114,7 +114,7 @@ fn connection_without_a_first_frame_is_closed() {
 
 #[test]
 fn idle_connection_is_closed_but_not_while_a_call_runs() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits { idle_timeout: millis(80), ..limits() });
         let mut peer = RawPeer::connect(server.local_addr());
         peer.send(&request(1, "sleep", b"300"));
@@ -151,7 +151,7 @@ fn connection_beyond_the_limit_is_told_so() {
 /// A peer that requests far more data than it reads.
 #[test]
 fn peer_that_does_not_read_its_replies_is_not_read_either() {
-    run(1, || {
+    simulate(|| {
         let server =
             serve(ServerLimits { write_timeout: millis(300), reply_queue_bytes: 2 << 20, ..limits() });
         let mut greedy = RawPeer::connect(server.local_addr());
@@ -174,13 +174,13 @@ fn peer_that_does_not_read_its_replies_is_not_read_either() {
 
 #[test]
 fn replies_of_call_fibers_wait_for_room_too() {
-    run(1, || {
+    simulate(|| {
         let limits = ServerLimits { max_calls_per_connection: 8, reply_queue_bytes: 2 << 20, ..limits() };
         let server = serve(ServerLimits { write_timeout: millis(300), ..limits });
         let mut greedy = RawPeer::connect(server.local_addr());
-        for id in 0..500 {
-            greedy.send(&request(id, "make", b"1000000"));
-        }
+        // One write, so that the server reads more than eight calls before it stops reading.
+        let calls: Vec<u8> = (0..500).flat_map(|id| request(id, "make", b"1000000")).collect();
+        greedy.send(&calls);
         eventually("the greedy peer is cut off", || {
             server.stats().accepted == 1 && server.stats().connections == 0
         });
@@ -220,7 +220,7 @@ fn greeting_that_does_not_end_gets_no_more_time_than_one_that_does_not_come() {
 #[test]
 fn machine_of_a_silent_peer_is_asked_whether_it_is_there() {
     run(1, || {
-        let server = serve(limits());
+        let server = Server::builder().service(Any::default()).bind(localhost()).unwrap().spawn();
         let mut peer = RawPeer::connect(server.local_addr());
         peer.send(&request(1, "sleep", b"60000"));
         eventually("it runs", || server.stats().calls_running == 1);
@@ -229,7 +229,8 @@ fn machine_of_a_silent_peer_is_asked_whether_it_is_there() {
         let ends = format!("0100007F:{own:04X} 0100007F:{other:04X} 01");
         eventually("the system watches", || {
             let table = std::fs::read_to_string("/proc/self/net/tcp").unwrap();
-            let line = table.lines().find(|line| line.contains(&ends)).expect("the connection is listed");
+            // A read can miss a line while other sockets open and close.
+            let line = table.lines().find(|line| line.contains(&ends)).unwrap_or_default();
             line.split_whitespace().nth(5).is_some_and(|timer| timer.starts_with("02:"))
         });
         server.shutdown(time::now());
@@ -238,9 +239,8 @@ fn machine_of_a_silent_peer_is_asked_whether_it_is_there() {
 
 #[test]
 fn peer_is_not_blamed_for_the_time_in_which_it_is_not_read() {
-    run(1, || {
+    simulate(|| {
         let limits = ServerLimits {
-            // Long enough for reading the replies on a busy machine.
             frame_timeout: millis(5000),
             min_bytes_per_second: 1 << 30,
             reply_queue_bytes: 1 << 20,

@@ -89,7 +89,7 @@ fn calls_that_do_not_end_are_abandoned_at_the_deadline() {
 
 #[test]
 fn call_on_the_reader_that_does_not_end_is_abandoned_as_well() {
-    run(2, || {
+    simulate(|| {
         let service = Any::default();
         let sleeping = Arc::clone(&service.sleeping);
         let server = Server::builder().service(service).bind(any_address()).unwrap().spawn();
@@ -108,7 +108,7 @@ fn call_on_the_reader_that_does_not_end_is_abandoned_as_well() {
 
 #[test]
 fn new_calls_of_a_peer_that_stays_are_answered_with_unavailable() {
-    run(1, || {
+    simulate(|| {
         let server = serve(ServerLimits::default());
         let mut peer = RawPeer::connect(server.local_addr());
         peer.send(&request(1, "sleep", b"300"));
@@ -218,7 +218,7 @@ fn talk(channel: &Channel, deadline: std::time::Instant) -> Result<ClientStream,
 
 #[test]
 fn open_streams_go_on_to_their_end_and_no_new_ones_begin() {
-    run(2, || {
+    simulate(|| {
         let server = Server::builder().service(Talk).bind(any_address()).unwrap().spawn();
         let channel = channel(&server);
         let mut stream = talk(&channel, soon()).unwrap();

@@ -242,7 +242,7 @@ fn slow_reader_bounds_what_the_server_sends_and_delays_no_other_call() {
 
 #[test]
 fn slow_server_bounds_what_the_client_sends() {
-    run(2, || {
+    simulate(|| {
         let limits = ServerLimits {
             windows: Windows { stream: 64 << 10, connection: 1 << 20 },
             ..ServerLimits::default()
@@ -285,7 +285,7 @@ fn connection_window_is_given_back_by_streams_that_are_dropped_unread() {
 
 #[test]
 fn dropped_receiver_cancels_the_call_on_the_server() {
-    run(2, || {
+    simulate(|| {
         let (server, seen) = start(ServerLimits::default());
         let channel = channel(&server);
         let ClientStream { sender, receiver } = open(&channel, "hang");
@@ -302,7 +302,7 @@ fn dropped_receiver_cancels_the_call_on_the_server() {
 
 #[test]
 fn sender_dropped_before_the_end_is_no_end() {
-    run(2, || {
+    simulate(|| {
         let (server, _) = start(ServerLimits::default());
         let channel = channel(&server);
         let ClientStream { sender, mut receiver } = open(&channel, "sum");
@@ -345,7 +345,7 @@ fn caller_that_times_out_ends_the_handler_unless_it_must_run_on() {
 
 #[test]
 fn end_of_the_connection_ends_the_handlers() {
-    run(2, || {
+    simulate(|| {
         let (server, seen) = start(ServerLimits::default());
         let channel = channel(&server);
         let stream = open(&channel, "hang");
@@ -485,7 +485,7 @@ fn hundred_megabytes_do_not_hold_up_small_calls() {
         let large = Bytes::from(pattern(100 << 20));
         let transfer = spawn({
             let (channel, large) = (channel.clone(), large.clone());
-            move || channel.call(SERVICE, "echo_counted", large, soon()).unwrap()
+            move || channel.call(SERVICE, "echo_counted", large, time::now() + millis(120_000)).unwrap()
         });
         eventually("the transfer runs", || server.stats().call_bytes > 0);
         // Small calls that began during the request of the long one, and during its reply.

@@ -4,8 +4,12 @@ use std::net::SocketAddr;
 
 use crate::support::*;
 use bytes::Bytes;
-use fiber_rpc::{Caller, Channel, Pool, PoolConfig, Request, ServerHandle, ServerLimits, Target};
+use fiber_rpc::{Caller, Channel, Pool, PoolConfig, Request, Server, ServerHandle, Target};
 use fiber_runtime::net::TcpListener;
+
+fn serve_locally() -> ServerHandle {
+    Server::builder().service(Any::default()).bind(localhost()).unwrap().spawn()
+}
 
 fn named(server: &ServerHandle) -> Target {
     format!("localhost:{}", server.local_addr().port()).parse().unwrap()
@@ -23,10 +27,10 @@ fn wait_for(channel: &Channel, server: &ServerHandle) {
 
 #[test]
 fn channel_tries_its_places_in_order_at_each_reconnect() {
-    run(2, || {
+    simulate(|| {
         // It accepts connections and never greets.
         let silent = TcpListener::bind(any_address()).unwrap();
-        let (second, third) = (serve(ServerLimits::default()), serve(ServerLimits::default()));
+        let (second, third) = (serve_locally(), serve_locally());
         let target = Target::from(silent.local_addr().unwrap()).or(&named(&second)).or(&named(&third));
         let channel = Channel::to(target, patient());
         wait_for(&channel, &second);
@@ -40,7 +44,7 @@ fn error_names_the_failure_at_each_place() {
     run(1, || {
         let silent = [(); 2].map(|()| TcpListener::bind(any_address()).unwrap());
         let places = silent.each_ref().map(|listener| listener.local_addr().unwrap().to_string());
-        let channel = Channel::to(places.join(",").parse().unwrap(), patient());
+        let channel = Channel::to(places.join(",").parse().unwrap(), quick());
         let error = channel.call(ANY, "echo", Bytes::new(), soon()).unwrap_err();
         assert!(error.is_not_sent(), "{error}");
         assert!(places.iter().all(|place| error.to_string().contains(&format!("{place}: "))), "{error}");
@@ -50,7 +54,7 @@ fn error_names_the_failure_at_each_place() {
 #[test]
 fn new_target_ends_the_connection_only_if_it_lacks_its_place() {
     run(2, || {
-        let (first, second) = (serve(ServerLimits::default()), serve(ServerLimits::default()));
+        let (first, second) = (serve_locally(), serve_locally());
         let channel = Channel::to(named(&first), patient());
         wait_for(&channel, &first);
         channel.set_target(named(&second).or(&named(&first)));
@@ -63,7 +67,7 @@ fn new_target_ends_the_connection_only_if_it_lacks_its_place() {
 #[test]
 fn pool_shares_the_connections_of_equal_targets() {
     run(1, || {
-        let (server, pool) = (serve(ServerLimits::default()), Pool::new(PoolConfig::default()));
+        let (server, pool) = (serve_locally(), Pool::new(PoolConfig::default()));
         assert_eq!(answering(&pool.channel_to(&named(&server))), Some(server.local_addr()));
         assert_eq!(answering(&pool.caller_to(&named(&server))), Some(server.local_addr()));
         assert_eq!(pool.stats().channels, 1);

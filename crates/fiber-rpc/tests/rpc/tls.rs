@@ -110,7 +110,8 @@ fn certificate_must_have_the_host_name_of_the_target() {
     run(1, || {
         let authority = Authority::new();
         for (name, is_accepted) in [("localhost", true), ("db.test", false)] {
-            let server = serve_tls(server_tls(&authority.server(name)), ServerLimits::default());
+            let server = Server::builder().service(Any::default()).tls(server_tls(&authority.server(name)));
+            let server = server.bind(localhost()).unwrap().spawn();
             let tls = Some(ClientTls::builder().root_pem(&authority.root).build().unwrap());
             let target = format!("localhost:{}", server.local_addr().port()).parse().unwrap();
             let channel = Channel::to(target, ChannelConfig { tls, ..unhurried() });
@@ -179,10 +180,12 @@ fn without_a_name_the_certificate_must_contain_the_address() {
     run(1, || {
         let authority = Authority::new();
         let by_name = serve_tls(server_tls(&authority.server("db.test")), ServerLimits::default());
-        let by_address = serve_tls(server_tls(&authority.server("127.0.0.1")), ServerLimits::default());
+        let tls = server_tls(&authority.server("127.0.0.1"));
+        let by_address =
+            Server::builder().service(Any::default()).tls(tls).bind(localhost()).unwrap().spawn();
         let tls = ClientTls::builder().root_pem(&authority.root).build().unwrap();
         let (client, _) = refusal(&by_name, Some(tls.clone()));
-        assert!(client.contains("127.0.0.1"), "{client}");
+        assert!(client.contains(&by_name.local_addr().ip().to_string()), "{client}");
         tls_channel(by_address.local_addr(), tls).call(ANY, "echo", Bytes::new(), soon()).unwrap();
         by_name.shutdown(soon());
         by_address.shutdown(soon());
@@ -454,7 +457,7 @@ fn reader_is_not_held_up_by_a_writer_that_waits() {
 
 #[test]
 fn calls_in_flight_end_when_the_server_stops() {
-    run(2, || {
+    simulate(|| {
         let authority = Authority::new();
         let server = serve_tls(server_tls(&authority.server("db.test")), ServerLimits::default());
         let channel = tls_channel(server.local_addr(), client_tls(&authority));
@@ -472,7 +475,7 @@ fn calls_in_flight_end_when_the_server_stops() {
 
 #[test]
 fn cut_connection_is_not_taken_for_an_orderly_end() {
-    run(1, || {
+    simulate(|| {
         let authority = Authority::new();
         let server = serve_tls(server_tls(&authority.server("db.test")), ServerLimits::default());
         let listener = fiber_runtime::net::TcpListener::bind(any_address()).unwrap();

@@ -5,7 +5,7 @@
 
 use std::io::Write;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
@@ -32,7 +32,8 @@ pub fn run<T: Send + 'static>(workers: usize, body: impl FnOnce() -> T + Send + 
     runtime.block_on(body)
 }
 
-/// Runs `body` on virtual time and simulated sockets. Only such a test may limit a duration.
+/// Runs `body` on virtual time and simulated sockets. Only such a test may limit a duration, or
+/// expect a step to happen before a short sleep or timeout ends.
 pub fn simulate<T>(body: impl FnOnce() -> T) -> T {
     fiber_runtime::sim::Sim::new(1).run(body)
 }
@@ -143,7 +144,19 @@ pub fn pattern(len: usize) -> Vec<u8> {
     bytes
 }
 
+/// Any port of a loopback address that no other test has. So no other test takes a port that was
+/// closed, and no channel of another test reconnects to it.
 pub fn any_address() -> SocketAddr {
+    static NEXT: AtomicU16 = AtomicU16::new(1);
+    if fiber_runtime::sim::is_simulated() {
+        return localhost();
+    }
+    let [high, low] = NEXT.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+    SocketAddr::from(([127, 3, high, low], 0))
+}
+
+/// Any port of the address that the name `localhost` has.
+pub fn localhost() -> SocketAddr {
     "127.0.0.1:0".parse().unwrap()
 }
 
@@ -159,8 +172,8 @@ pub fn serve_waiting(limits: ServerLimits) -> (ServerHandle, impl Fn()) {
     (server, move || released.store(true, Ordering::SeqCst))
 }
 
-/// A server at an address that another one had. A connection of another test may have taken the
-/// port for a moment.
+/// A server at an address that another one had. A child process of another test holds a copy of
+/// the old listener until its `exec`.
 pub fn serve_again(address: SocketAddr) -> ServerHandle {
     let deadline = soon();
     loop {
@@ -204,10 +217,11 @@ pub fn quick() -> ChannelConfig {
     }
 }
 
-/// As [`quick`], but with the default intervals of health: on a busy machine an answer may take
-/// longer than `quick` waits.
+/// As [`quick`], but with the default timeouts: on a busy machine a greeting or an answer may
+/// take longer than `quick` waits.
 pub fn patient() -> ChannelConfig {
-    ChannelConfig { health: HealthConfig::default(), ..quick() }
+    let ChannelConfig { health, connect_timeout, .. } = ChannelConfig::default();
+    ChannelConfig { health, connect_timeout, ..quick() }
 }
 
 pub fn channel(server: &ServerHandle) -> Channel {
