@@ -1,4 +1,5 @@
-//! The same fibers on a real runtime, real time and the real disk.
+//! The same fibers on a real runtime, real time, the real disk and RPC. A test that needs one
+//! leader for many steps, or a short timeout, runs on virtual time and simulated sockets.
 
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 
@@ -9,6 +10,11 @@ use crate::core::{ConfState, Membership, SnapshotMeta};
 use crate::replica::snapshots::save_aside;
 use crate::snapshot::SnapshotStore;
 use crate::wal::{Disk, RealDisk};
+
+/// A deadline that a successful test never reaches, even with the fsyncs of a busy disk.
+fn soon() -> Instant {
+    time::now() + Duration::from_secs(60)
+}
 
 /// A single node has no peers to send to.
 struct Nowhere;
@@ -122,6 +128,9 @@ fn a_panic_of_the_state_machine_stops_the_node() {
 /// Returns a free port on a loopback address of its own, where no other test can take it.
 fn free_address() -> std::net::SocketAddr {
     static HOST: AtomicU64 = AtomicU64::new(1);
+    if sim::is_simulated() {
+        return fiber_runtime::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    }
     let address = format!("127.0.2.{}:0", HOST.fetch_add(1, Ordering::Relaxed));
     std::net::TcpListener::bind(address).unwrap().local_addr().unwrap()
 }
@@ -189,8 +198,8 @@ impl RpcNode {
         config.fill_bytes = 1 << 18;
         config.snapshot_entries = 200;
         config.core.trailing_entries = 10;
-        // Long timeouts, because this machine may build and test other code meanwhile.
-        config.core.election_ticks = 50;
+        // On the real clock, a stalled thread must not cause an election.
+        config.core.election_ticks = if sim::is_simulated() { 50 } else { 300 };
         tune(&mut config);
         let peers =
             addresses.iter().filter(|(peer, _)| peer.0 != id).map(|(&peer, &at)| (peer, at)).collect();
@@ -219,7 +228,7 @@ impl RpcNode {
 
 /// Sends the command to the current leader and waits until it is appended.
 fn propose(nodes: &[RpcNode], value: u64) {
-    let deadline = time::now() + Duration::from_secs(20);
+    let deadline = soon();
     loop {
         for node in nodes {
             match node.replica.propose(vec![command(value)], deadline) {
@@ -237,8 +246,7 @@ fn propose(nodes: &[RpcNode], value: u64) {
 fn send_a_snapshot<D: Disk>(disks: [D; 3], tune: fn(&mut ReplicaConfig)) {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().to_owned();
-    let runtime = crate::testing::start(Runtime::builder().workers(2)).unwrap();
-    runtime.block_on(move || {
+    Sim::new(1).run(move || {
         let addresses: BTreeMap<NodeId, _> = (0..3).map(|id| (NodeId(id), free_address())).collect();
         let start = |id, disk| RpcNode::start(&addresses, id, disk, &dir, tune);
         let [first, second, third] = disks;
@@ -247,7 +255,7 @@ fn send_a_snapshot<D: Disk>(disks: [D; 3], tune: fn(&mut ReplicaConfig)) {
             propose(&nodes, value);
         }
         let third = start(2, third);
-        let deadline = time::now() + Duration::from_secs(20);
+        let deadline = soon();
         while third.shown.lock(|shown| shown.len()) < 450 {
             assert!(time::now() < deadline, "never caught up: {:#?}", third.replica.status());
             time::sleep(Duration::from_millis(10));
@@ -264,8 +272,7 @@ fn send_a_snapshot<D: Disk>(disks: [D; 3], tune: fn(&mut ReplicaConfig)) {
 fn large_entries_among_small_ones_are_sent_once() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().to_owned();
-    let runtime = crate::testing::start(Runtime::builder().workers(2)).unwrap();
-    runtime.block_on(move || {
+    Sim::new(1).run(move || {
         let addresses: BTreeMap<NodeId, _> = (0..3).map(|id| (NodeId(id), free_address())).collect();
         let nodes: Vec<_> = (0..3).map(|id| RpcNode::start(&addresses, id, RealDisk, &dir, |_| {})).collect();
         propose(&nodes, 1);
@@ -301,7 +308,7 @@ fn over_rpc_heartbeats_have_their_own_connection_and_every_node_measures_and_rea
         let addresses: BTreeMap<NodeId, _> = (0..3).map(|id| (NodeId(id), free_address())).collect();
         let nodes: Vec<_> = (0..3).map(|id| RpcNode::start(&addresses, id, RealDisk, &dir, |_| {})).collect();
         propose(&nodes, 1);
-        let deadline = time::now() + Duration::from_secs(20);
+        let deadline = soon();
         for RpcNode { replica, connections, shown, .. } in &nodes {
             let measures =
                 || addresses.keys().all(|id| replica.round_trip(*id).is_some() == (*id != replica.id()));
@@ -363,8 +370,7 @@ fn frames_that_are_not_for_this_node_are_refused() {
 fn a_node_joins_over_rpc_at_an_address_that_only_the_list_of_members_names() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().to_owned();
-    let runtime = crate::testing::start(Runtime::builder().workers(2)).unwrap();
-    runtime.block_on(move || {
+    Sim::new(1).run(move || {
         const CLUSTER: u64 = 0xabd;
         let addresses = [free_address(), free_address()];
         let start = |id: u64, peers: BTreeMap<NodeId, _>| {
@@ -383,7 +389,7 @@ fn a_node_joins_over_rpc_at_an_address_that_only_the_list_of_members_names() {
             (replica, shown, server, transport)
         };
         let nodes = [start(0, BTreeMap::new()), start(1, BTreeMap::from([(NodeId(0), addresses[0])]))];
-        let deadline = time::now() + Duration::from_secs(20);
+        let deadline = soon();
         while nodes[0].0.propose(vec![command(1)], deadline).is_err() {
             assert!(time::now() < deadline, "never a leader: {:?}", nodes[0].0.status());
             time::sleep(Duration::from_millis(5));
@@ -433,7 +439,7 @@ fn transport_reaches_a_name_then_further_places_and_keeps_those_of_a_node_that_i
     crate::testing::start(Runtime::builder().workers(1)).unwrap().block_on(|| {
         let serve = || fiber_rpc::Server::builder().bind(([127, 0, 0, 1], 0).into()).unwrap().spawn();
         let (recorded, further, id) = (serve(), serve(), NodeId(1));
-        let transport = RpcTransport::new(CLUSTER, &BTreeMap::new(), &fiber_rpc::ChannelConfig::lan());
+        let transport = RpcTransport::new(CLUSTER, &BTreeMap::new(), &fiber_rpc::ChannelConfig::default());
         let reaches = |server: &fiber_rpc::ServerHandle| {
             let (channel, deadline) = (transport.channel(id).unwrap(), soon());
             while channel.ping(deadline).is_err() || channel.peer() != server.local_addr() {
@@ -463,7 +469,7 @@ fn every_node_takes_commands_and_reads_over_sockets() {
     crate::testing::start(Runtime::builder().workers(2)).unwrap().block_on(move || {
         let addresses: BTreeMap<NodeId, _> = (0..3).map(|id| (NodeId(id), free_address())).collect();
         let nodes: Vec<_> = (0..3).map(|id| RpcNode::start(&addresses, id, RealDisk, &dir, |_| {})).collect();
-        let deadline = time::now() + Duration::from_secs(60);
+        let deadline = soon();
         for (before, node) in nodes.iter().enumerate() {
             let replica = node.replica.clone().with_forwarding();
             replica.read_barrier(deadline).unwrap();
@@ -501,7 +507,7 @@ fn a_leader_of_a_release_without_forwarding_is_reported_as_such() {
         let peers = BTreeMap::from([(NodeId(1), server.local_addr())]);
         let transport = RpcTransport::new(CLUSTER, &peers, &fiber_rpc::ChannelConfig::default());
         let request = Forwarded { from: NodeId(0), to: NodeId(1), commands: vec![command(1)] };
-        let deadline = time::now() + Duration::from_secs(60);
+        let deadline = soon();
         assert_eq!(transport.forward(request, deadline), Err(ForwardError::Unsupported));
     });
 }
@@ -533,7 +539,7 @@ fn with_four_workers_the_state_machine_runs_on_the_second() {
         let config = ReplicaConfig::new(NodeId(0), vec![NodeId(0)], "/data");
         let replica =
             Replica::start(config, Whereabouts, Arc::new(SimDisk::new(1)), Arc::new(Nowhere)).unwrap();
-        let deadline = time::now() + Duration::from_secs(20);
+        let deadline = soon();
         let threads = replica.clone().with_forwarding().propose(vec![command(1)], deadline).unwrap();
         replica.stop();
         threads
