@@ -31,6 +31,10 @@ use shelf::{FailRequest, FindReply, FindRequest, ShelfServer, StoreReply};
 struct Shelf;
 
 impl shelf::Shelf for Shelf {
+    fn is_interruptible(&self, method: &str) -> bool {
+        method == "Fail"
+    }
+
     fn find(&self, cx: &CallContext, request: FindRequest) -> Result<FindReply, Status> {
         let book = book::Book {
             title: request.title,
@@ -261,7 +265,8 @@ fn each_kind_of_failure_has_its_status_and_its_sentence() {
         let (status, text) = call("test.Bare.Echo", "{}");
         assert!(status == 1 && text.contains("known by name only"), "{text}");
         assert_eq!(call("Find", "{}").0, 2);
-        let slow = ["--deadline", "200ms", "call", "test.shelf.Shelf.Fail", r#"{"pauseMs": 5000}"#];
+        // The deadline also applies to the connect and to reflection, which must succeed.
+        let slow = ["--deadline", "4s", "call", "test.shelf.Shelf.Fail", r#"{"pauseMs": 60000}"#];
         let (status, text) = failed(rpcctl(address, &slow));
         assert!([1, 3].contains(&status) && text.contains("deadline"), "{status} {text}");
         assert_eq!(failed(rpcctl(address, &["--deadline", "soon", "list"])).0, 2);
@@ -282,7 +287,7 @@ fn an_address_without_a_listener_means_not_sent() {
 #[test]
 fn a_silent_peer_is_reported_as_one_without_a_greeting() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let (status, text) = failed(rpcctl(listener.local_addr().unwrap(), &["--deadline", "500ms", "list"]));
+    let (status, text) = failed(rpcctl(listener.local_addr().unwrap(), &["--deadline", "2s", "list"]));
     assert!(status == 4 && text.contains("did not greet"), "{text}");
 }
 
