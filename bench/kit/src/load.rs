@@ -289,19 +289,26 @@ pub struct Pacer {
     until: Instant,
     interval: Duration,
     next: u32,
+    calls: u64,
 }
 
 impl Pacer {
-    /// Starts calls at the load's rate, from now on until the meter's end.
+    /// Starts calls at the load's rate, from now on until the meter's end or the number of calls.
     pub fn new(load: &Load, meter: &Meter) -> Self {
         let interval = Duration::from_secs_f64(1.0 / load.rate.max(1.0));
-        Pacer { start: Instant::now(), until: meter.until, interval, next: 0 }
+        Pacer {
+            start: Instant::now(),
+            until: meter.until,
+            interval,
+            next: 0,
+            calls: load.calls.unwrap_or(u64::MAX),
+        }
     }
 
     /// Returns the next call that is due by now, and its number; `None` if none is due.
     pub fn due(&mut self, now: Instant) -> Option<(Instant, usize)> {
         let due = self.next();
-        (due <= now).then(|| {
+        (due <= now && u64::from(self.next) < self.calls).then(|| {
             self.next += 1;
             (due, self.next as usize)
         })
@@ -314,7 +321,7 @@ impl Pacer {
 
     /// Whether all calls have been made.
     pub fn is_over(&self, now: Instant) -> bool {
-        now >= self.until
+        now >= self.until || u64::from(self.next) >= self.calls
     }
 }
 

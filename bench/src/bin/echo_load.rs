@@ -126,8 +126,10 @@ impl Load {
         let mut back = vec![0; message.len()];
         let start = Instant::now();
         let (mut sent, mut received, mut counted) = (0_u64, 0_u64, 0_u64);
+        let first_round = connections.len() as u64;
         let may_send = |sent: u64, now: Instant| match limit {
-            Limit::Time(length) => now - start < length,
+            // The first answer always counts: a stall may take the whole time.
+            Limit::Time(length) => now - start < length || sent <= first_round,
             Limit::Requests(requests) => sent < requests,
         };
         for connection in connections.iter_mut() {

@@ -56,8 +56,10 @@ pub(crate) fn measure(session: &Session) -> Table {
 
 fn highest(session: &Session) -> Row {
     let mut row = Row::new("highest rate", "calls/s", Better::Higher, None);
-    let ask =
-        format!("open connections={CONNECTIONS} rate={BEYOND} most={SATURATED} millis={}", session.millis);
+    let ask = format!(
+        "open connections={CONNECTIONS} rate={BEYOND} most={SATURATED} {}",
+        length(session, BEYOND as f64)
+    );
     for contestant in session.turns(ALL, session.rounds) {
         let results = exchange(&session.programs, contestant, &ask, session.patience());
         row.add(contestant, find(&results, "rate"));
@@ -77,11 +79,20 @@ fn waits(session: &Session, what: &str, rate: impl Fn(Contestant) -> Option<f64>
     for contestant in session.turns(ALL, session.rounds) {
         let Some(rate) = rate(contestant) else { continue };
         let rate = rate.max(FEWEST_CALLS * 1000.0 / session.millis as f64);
-        let ask = format!("open connections={CONNECTIONS} rate={rate:.0} millis={}", session.millis);
+        let ask = format!("open connections={CONNECTIONS} rate={rate:.0} {}", length(session, rate));
         let results = exchange(&session.programs, contestant, &ask, session.patience());
         for (name, row) in &mut rows {
             row.add(contestant, find(&results, name));
         }
     }
     rows.into_iter().map(|(_, row)| row).collect()
+}
+
+/// Returns the length of a measurement, as a parameter. With `--quick` it is a number of calls, not
+/// a time, in which a busy machine might begin no call at all.
+fn length(session: &Session, rate: f64) -> String {
+    match session.quick {
+        true => format!("calls={:.0}", rate * session.millis as f64 / 1000.0),
+        false => format!("millis={}", session.millis),
+    }
 }

@@ -102,7 +102,8 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
 /// Runs the whole test; returns the errors that it found.
 fn soak(arguments: &Arguments, folder: &std::path::Path) -> Result<Vec<String>, Failure> {
     let (executed, ended) = (folder.join("executed"), folder.join("ended"));
-    let process = Process::start(SocketAddr::from(([127, 0, 0, 1], 0)), &executed)?;
+    // On 127.0.0.1, any outgoing connection could take the port while the server is down.
+    let process = Process::start(SocketAddr::from(([127, 4, 0, 1], 0)), &executed)?;
     let address = process.address;
     let process = Arc::new(Mutex::new(process));
     let before = Figures::of_this_process();
