@@ -4,10 +4,11 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::common::{PATIENCE, on_fibers, runtime};
-use fiber_runtime::{FiberBuilder, JoinHandle, Priority, Runtime, park, spawn_local, yield_now};
+use fiber_runtime::sync::channel;
+use fiber_runtime::{FiberBuilder, JoinHandle, Priority, Runtime, park, spawn, spawn_local, yield_now};
 
 fn builder(priority: Priority) -> FiberBuilder {
     FiberBuilder::new().priority(priority)
@@ -180,6 +181,45 @@ fn a_fiber_of_low_priority_is_not_starved_by_busy_ones() {
             }
             low.join().unwrap();
             assert!(busy > 0);
+        });
+    }
+}
+
+/// Keeps its worker busy with two fibers that wake each other and compute for long. Meanwhile it
+/// spawns two more, each of which counts `unstarted` down.
+fn spawn_amid_long_runs(unstarted: &Arc<AtomicUsize>) {
+    let (ask, questions) = channel::bounded(1);
+    let (answer, answers) = channel::bounded(1);
+    spawn_local(move || while questions.recv().is_ok() && answer.send(()).is_ok() {}).detach();
+    let count = {
+        let unstarted = Arc::clone(unstarted);
+        move || unstarted.fetch_sub(1, Ordering::SeqCst)
+    };
+    let began = Instant::now();
+    for round in (0..).take_while(|_| unstarted.load(Ordering::SeqCst) > 0) {
+        assert!(began.elapsed() < PATIENCE, "{unstarted:?} fibers have not started in {round} rounds");
+        if round == 100 {
+            spawn(count.clone()).detach();
+            spawn_local(count.clone()).detach();
+        }
+        let end = Instant::now() + Duration::from_micros(200);
+        while Instant::now() < end {}
+        ask.send(()).unwrap();
+        answers.recv().unwrap();
+    }
+}
+
+#[test]
+fn new_fibers_are_not_starved_by_long_runs() {
+    for workers in [1, 2] {
+        on_fibers(workers, move || {
+            let unstarted = Arc::new(AtomicUsize::new(2 * workers));
+            let start = |worker| {
+                let unstarted = Arc::clone(&unstarted);
+                FiberBuilder::new().worker(worker).spawn(move || spawn_amid_long_runs(&unstarted))
+            };
+            let busy: Vec<_> = (0..workers).map(start).collect();
+            busy.into_iter().for_each(|fiber| fiber.join().unwrap());
         });
     }
 }

@@ -62,6 +62,7 @@ impl Worker {
                 if sample && let Some(fiber) = next() {
                     self.resume_timed(fiber, &trace);
                 }
+                self.start_overdue();
                 continue;
             }
             match next() {
@@ -273,6 +274,20 @@ impl Worker {
         }
         self.publish();
         self.is_sample_due()
+    }
+
+    /// Starts a new fiber of each queue, if short budgets have left them no share.
+    #[cold]
+    #[inline(never)]
+    fn start_overdue(&self) {
+        if !self.note_budget() {
+            return;
+        }
+        for pop in [Worker::pop_unstarted, Worker::pop_oldest_stealable] {
+            if let Some(fiber) = pop(self) {
+                self.resume(fiber, |_| {});
+            }
+        }
     }
 
     /// As [`Worker::resume`], and notes how long the fiber ran.

@@ -17,6 +17,7 @@ pub(super) mod ring;
 pub(crate) mod unstarted;
 mod yield_last;
 
+use std::cell::Cell;
 use std::ptr::NonNull;
 
 use crossbeam_deque::Worker as Deque;
@@ -32,6 +33,10 @@ use crate::engine::fiber::header::{Header, Unstarted};
 /// starves.
 const START_SHARE: u32 = 8;
 
+/// Long runs make each budget shorter than [`START_SHARE`]. Then new fibers start after so many
+/// resumes. The short budgets that follow a single long run have fewer.
+const OVERDUE_RESUMES: u32 = 2 * START_SHARE;
+
 /// See the module's documentation. Each queue owns the runtime's reference to its fibers.
 pub(super) struct RunQueues {
     pub(super) started: FiberRing,
@@ -39,6 +44,8 @@ pub(super) struct RunQueues {
     pub(super) stealable: Deque<Unstarted>,
     pub(super) last: YieldLast,
     pub(super) low_priority: LowPriority,
+    /// The resumes of the short budgets in a row, since new fibers were last overdue.
+    short_resumes: Cell<u32>,
 }
 
 impl RunQueues {
@@ -49,6 +56,7 @@ impl RunQueues {
             stealable,
             last: YieldLast::default(),
             low_priority: LowPriority::new(),
+            short_resumes: Cell::new(0),
         }
     }
 }
@@ -92,11 +100,27 @@ impl Worker {
     /// Takes a started fiber, or a new one if there is none or if its share is due.
     #[cold]
     fn next_or_unstarted(&self) -> Option<NonNull<Header>> {
-        let unstarted = || self.queues.unstarted.pop(|yielded| self.push_started(yielded));
         if self.budget.get().is_multiple_of(START_SHARE) {
-            return unstarted();
+            return self.pop_unstarted();
         }
-        self.queues.started.pop().or_else(unstarted)
+        self.queues.started.pop().or_else(|| self.pop_unstarted())
+    }
+
+    #[inline(always)]
+    pub(super) fn pop_unstarted(&self) -> Option<NonNull<Header>> {
+        self.queues.unstarted.pop(|yielded| self.push_started(yielded))
+    }
+
+    pub(super) fn pop_oldest_stealable(&self) -> Option<NonNull<Header>> {
+        self.pop_stealable(START_SHARE)
+    }
+
+    /// Counts a new budget, and returns whether new fibers are [overdue](OVERDUE_RESUMES).
+    pub(super) fn note_budget(&self) -> bool {
+        let budget = self.interval.get();
+        let resumes = if budget < START_SHARE { self.queues.short_resumes.get() + budget } else { 0 };
+        self.queues.short_resumes.set(resumes % OVERDUE_RESUMES);
+        resumes >= OVERDUE_RESUMES
     }
 
     /// Appends a fiber to `started`, with the runtime's reference to it.
