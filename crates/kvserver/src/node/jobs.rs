@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use kv_store::machine::KvMachine;
-use raft_core::core::{NodeId, PeerStatus, ReplicationState};
+use raft_core::core::{NodeId, PeerStatus};
 use raft_core::replica::{Replica, ReplicaStatus};
 
 use super::Node;
@@ -55,8 +55,7 @@ fn note_snapshots(failures: &Failures, replica: &Replica<KvMachine>, peers: &[Pe
     failures.set(Job::SnapshotSave, snapshots.save);
     failures.set(Job::SnapshotReceive, snapshots.receive);
     failures.set(Job::SnapshotPrune, snapshots.prune);
-    let mut behind = peers.iter().filter(|peer| peer.state != ReplicationState::Replicate);
-    let waiting = behind.find_map(|peer| snapshots.send.get_key_value(&peer.id));
+    let waiting = peers.iter().find_map(|peer| snapshots.send.get_key_value(&peer.id));
     failures.set(Job::SnapshotSend, waiting.map(|(id, reason)| format!("node {id} needs one, but {reason}")));
     waiting.map(|(id, _)| *id)
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::core::NodeId;
+use crate::core::{Index, NodeId, ReplicationState};
 use crate::snapshot::SnapshotError;
 
 use super::event::ReplicaEvent;
@@ -13,7 +13,7 @@ use super::handle::Replica;
 use super::state_machine::StateMachine;
 
 /// The errors of the background work on snapshots. A success clears the error of its kind. A new
-/// role or leader clears those of transfers.
+/// role or leader clears those of transfers, and so does a receiver that catches up by the log.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct SnapshotFailures {
@@ -23,6 +23,8 @@ pub struct SnapshotFailures {
     pub save: Option<String>,
     /// Why the snapshot of the leader was not stored.
     pub receive: Option<String>,
+    /// The last entry of that snapshot.
+    pub(super) receive_index: Index,
     /// Why a peer that could take a snapshot did not get it.
     pub send: BTreeMap<NodeId, String>,
     /// Why old snapshots were not removed.
@@ -41,7 +43,16 @@ pub enum SnapshotCheck {
 impl<S: StateMachine> Replica<S> {
     /// Returns what fails about the snapshots now.
     pub fn snapshot_failures(&self) -> SnapshotFailures {
-        self.shared.snapshot_failures.lock(|failures| failures.clone())
+        let status = self.status();
+        self.shared.snapshot_failures.lock(|failures| {
+            if status.applied_index >= failures.receive_index {
+                failures.receive = None;
+            }
+            for peer in status.peers.iter().filter(|peer| peer.state == ReplicationState::Replicate) {
+                failures.send.remove(&peer.id);
+            }
+            failures.clone()
+        })
     }
 
     /// Checks the snapshot that the next start needs, if there is one. If it is missing or damaged,

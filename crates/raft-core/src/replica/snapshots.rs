@@ -161,6 +161,7 @@ impl<D: Disk, O: Send + 'static> SnapshotFiles for Receiving<D, O> {
             return SnapshotAck::Refused(ChunkRefusal::Unavailable);
         }
         let (from, term) = (chunk.from, chunk.term);
+        let index = chunk.meta.last.index;
         match self.store_chunk(chunk) {
             Ok((SnapshotAck::Complete(meta), members)) => {
                 self.shared.snapshot_failures.lock(|failures| failures.receive = None);
@@ -174,7 +175,10 @@ impl<D: Disk, O: Send + 'static> SnapshotFiles for Receiving<D, O> {
             Err(error) => {
                 tracing::warn!(%error, %from, "cannot store a snapshot");
                 let reason = error.to_string();
-                self.shared.snapshot_failures.lock(|failures| failures.receive = Some(reason));
+                self.shared.snapshot_failures.lock(|failures| {
+                    failures.receive = Some(reason);
+                    failures.receive_index = index;
+                });
                 SnapshotAck::Refused(ChunkRefusal::Unavailable)
             }
         }

@@ -213,6 +213,34 @@ fn a_paused_follower_costs_the_leader_no_memory_and_catches_up() {
 }
 
 #[test]
+fn a_snapshot_that_was_not_stored_is_no_failure_once_the_log_has_brought_its_entries() {
+    simulate(5, plain, |cluster| {
+        let leader = cluster.leader();
+        let receiver = (leader + 1) % 3;
+        let index = cluster.propose(leader, &[1]).unwrap()[0] + 1;
+        cluster.wait_equal(Some(&[1]));
+        let replica = cluster.replica(receiver);
+        let term = replica.status().term;
+        let disk = &cluster.machines[receiver].disk;
+        disk.set_shortage(Some(crate::sim::Shortage::Inodes), 0);
+        replica.deliver_chunk(SnapshotChunk {
+            from: NodeId(leader as u64),
+            to: NodeId(receiver as u64),
+            term,
+            meta: crate::core::SnapshotMeta { last: EntryId { term, index }, ..Default::default() },
+            total: 100,
+            offset: 96,
+            data: Bytes::from_static(b"last"),
+        });
+        assert!(replica.snapshot_failures().receive.is_some());
+        disk.set_shortage(None, 0);
+        cluster.propose(leader, &[2]).unwrap();
+        cluster.wait("no failure", |_| replica.snapshot_failures().receive.is_none().then_some(()));
+        cluster.end();
+    });
+}
+
+#[test]
 fn chunks_of_strangers_and_old_terms_are_refused() {
     simulate(5, small, |cluster| {
         let leader = cluster.leader();
