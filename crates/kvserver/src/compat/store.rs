@@ -224,3 +224,8 @@ impl FrozenState for Frozen {
         Box::new(self.0).write_to(sink)
     }
 }
+
+// The released type has it. The inner pin does the work.
+impl Drop for Pin {
+    fn drop(&mut self) {}
+}

@@ -123,7 +123,7 @@ impl Volume {
 
 impl Disk for Volume {
     type File = VolumeFile;
-    type Lock = Box<dyn Send>;
+    type Lock = Box<dyn Send + Sync>;
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         either!(self, disk => disk.create_dir(path))
