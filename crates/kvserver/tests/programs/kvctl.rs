@@ -225,3 +225,10 @@ fn flags_of_kvctl_win_over_the_environment() {
     assert_eq!(kvctl(&[], &address), found);
     assert_eq!(kvctl(&[], "nonsense").0, Some(2));
 }
+
+#[test]
+fn kvctl_contains_no_lua() {
+    let has_lua = |program| Command::new("grep").args(["-q", "loop in gettable", program]).status().unwrap();
+    assert_eq!(has_lua(env!("CARGO_BIN_EXE_kvserver")).code(), Some(0));
+    assert_eq!(has_lua(env!("CARGO_BIN_EXE_kvctl")).code(), Some(1));
+}

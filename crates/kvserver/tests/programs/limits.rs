@@ -102,3 +102,21 @@ fn a_node_raises_the_limit_of_open_files_as_far_as_it_may() {
     assert_eq!(hard, limits("self").1);
     assert!(soft >= hard.min(1_000), "soft {soft}, hard {hard}");
 }
+
+/// The script runs for 4.5 s, and a lease lasts 3 s. A simulated script takes no time.
+#[test]
+fn a_busy_executor_ends_no_lease() {
+    let (place, ports) = Place::with_listeners("log_level=info,kvserver::group=debug\n");
+    let log = place.folder.path().join("log");
+    let mut node = Guard::start(place.kvserver(&["--id", "0"]).stderr(std::fs::File::create(&log).unwrap()));
+    let is_logged = |text| std::fs::read_to_string(&log).unwrap().contains(text);
+    place.wait_until_served();
+    let worker = std::thread::spawn(move || redis(ports.resp, "BLPOP jobs 0"));
+    wait_until("the worker waits", || is_logged("a blocking command finds nothing"));
+    assert!(redis(ports.resp, "EVAL \"while true do end\" 0").starts_with('-'));
+    assert_eq!(redis(ports.resp, "RPUSH jobs job"), ":1");
+    assert_eq!(worker.join().unwrap(), "*2");
+    node.signal("TERM");
+    assert!(node.wait_for_end().success());
+    assert!(!is_logged("the lease of a node has expired"));
+}

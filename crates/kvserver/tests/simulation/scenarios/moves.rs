@@ -201,6 +201,30 @@ fn a_round_trip_carries_more_than_two_mebibytes() {
 }
 
 #[test]
+fn a_move_pauses_no_request_for_more_than_100_ms_and_three_commits() {
+    two_shards("", |cluster, [mut source, _]| {
+        fill(&mut source, "a", 64);
+        set_apart(cluster, 1 << 20);
+        let timed = |client: &mut Client, command| {
+            let began = time::now();
+            assert!(client.call(command).number() > 0);
+            time::now() - began
+        };
+        timed(&mut source, "INCR b");
+        let commit = timed(&mut source, "INCR b");
+        let operator = || assert!(timed_move(cluster, "a", 1) > 3 * commit);
+        during(operator, |goes_on| {
+            let mut client = cluster.leader(0).connect();
+            while goes_on() {
+                let took = timed(&mut client, "COPY {a}0 {a}1 REPLACE");
+                assert!(took <= Duration::from_millis(100) + 3 * commit, "{took:?}, a commit {commit:?}");
+                time::sleep(Duration::from_millis(10));
+            }
+        });
+    });
+}
+
+#[test]
 fn writers_that_outrun_a_move_are_not_paused_for_long() {
     two_shards("", |cluster, [mut source, _]| {
         source.call("SETRANGE a 60000 x");
