@@ -51,14 +51,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-pub use fiber_rpc::tls::ClientTls;
+pub use bytes::Bytes;
+pub use fiber_rpc::tls::{ClientTls, ClientTlsBuilder, TlsError};
 use fiber_rpc::{CallError, Code};
 use fiber_runtime::time;
 pub use kv_protocol::command::{
-    Activity, BackupStatus, Change, Choice, CommandError, Compare, Condition, DatabaseCounts, Event, Health,
-    MemberHealth, NodeStatus, Outcome, Read, ReadMode, ReadOutcome, Relation, Reply, Role, ScanPage, Test,
-    Write,
+    Activity, BackupStatus, Call, Change, Choice, CommandError, Compare, Condition, DatabaseCounts, Event,
+    Health, Limits, MemberHealth, NodeStatus, Outcome, Program, Read, ReadMode, ReadOutcome, Relation, Reply,
+    Role, ScanPage, Test, Watched, Write,
 };
 use kv_protocol::command::{KvError, Refusal, Request, Response};
 pub use kv_protocol::password::Password;
@@ -158,7 +158,7 @@ impl Clerk {
     }
 
     /// As [`Clerk::new`]; with `tls`, connections are encrypted.
-    /// `kvserver::config::Config::client_tls` makes it from a conf file.
+    /// [`ClientTls::builder`] makes it, and so does `kvserver::config::Config::client_tls`.
     ///
     /// # Errors
     /// None at present.

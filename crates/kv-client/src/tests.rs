@@ -47,10 +47,12 @@ struct State {
     writes: Vec<Request>,
 }
 
-impl Kv for Arc<Fake> {
+struct Service(Arc<Fake>);
+
+impl Kv for Service {
     fn execute(&self, _cx: &CallContext, request: ExecuteRequest) -> Result<ExecuteResponse, Status> {
         let batch = decode_requests(request.batch).unwrap();
-        let mut state = self.state.lock();
+        let mut state = self.0.state.lock();
         let state = &mut *state;
         let fault = state.faults.pop_front();
         let mut answers = Vec::new();
@@ -60,7 +62,7 @@ impl Kv for Arc<Fake> {
                 answers.resize(batch.len(), Err(KvError::refused(reason)));
                 return Ok(ExecuteResponse {
                     answers: encode_answers(&answers),
-                    leader: self.leader.clone(),
+                    leader: self.0.leader.clone(),
                 });
             }
             Some(Fault::Forget) => state.machine = KvMachine::new(),
@@ -83,7 +85,7 @@ impl Kv for Arc<Fake> {
         if let Some(Fault::LoseReply) = fault {
             return Err(Status::application("lost"));
         }
-        Ok(ExecuteResponse { answers: encode_answers(&answers), leader: self.leader.clone() })
+        Ok(ExecuteResponse { answers: encode_answers(&answers), leader: self.0.leader.clone() })
     }
 
     fn status(&self, _cx: &CallContext, _request: StatusRequest) -> Result<StatusResponse, Status> {
@@ -100,7 +102,7 @@ fn serve(faults: &[Fault], leader: Option<SocketAddr>) -> (Arc<Fake>, ServerHand
     };
     let leader = leader.map(|leader| leader.to_string()).unwrap_or_default();
     let fake = Arc::new(Fake { state: Mutex::new(state), leader });
-    let service = KvServer::new(Arc::clone(&fake));
+    let service = KvServer::new(Service(Arc::clone(&fake)));
     let server = Server::builder().service(service).bind("127.0.0.1:0".parse().unwrap()).unwrap().spawn();
     (fake, server)
 }

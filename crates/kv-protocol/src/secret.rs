@@ -94,6 +94,15 @@ impl ClusterSecret {
     }
 }
 
+/// Reads secrets that are separated by commas, as in `cluster_secret`.
+impl std::str::FromStr for ClusterSecret {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<ClusterSecret, String> {
+        ClusterSecret::read(text)
+    }
+}
+
 impl fmt::Debug for ClusterSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.secrets.is_empty() { "(none)" } else { "(hidden)" })
@@ -119,7 +128,7 @@ mod tests {
 
     #[test]
     fn only_none_keeps_the_port_open() {
-        let is_required = |text| ClusterSecret::read(text).unwrap().is_required();
+        let is_required = |text: &str| text.parse::<ClusterSecret>().unwrap().is_required();
         assert!(["a", "a,b", "a,", ",a"].into_iter().all(is_required));
         assert!(!["", "none", "off", "a, none"].into_iter().any(is_required));
         assert!(ClusterSecret::read("a,b,c,d,e").is_err());

@@ -195,7 +195,7 @@ pub trait Backend: Send + Sync + 'static {
         vec![Err(KvError::Invalid { message }); programs.len()]
     }
 
-    /// The users that clients have made, as [`View::users`](kv_store::keyspace::View::users) gives
+    /// The users that clients have made, as `View::users` gives
     /// them. `None` if they have made none.
     fn users(&self) -> Option<Bytes> {
         None

@@ -48,7 +48,7 @@ pub enum Effect {
     /// Gives a blocked client its encoded reply. An empty one has it ask again.
     Served { ticket: u64, reply: Bytes },
     /// The same for a reply that has taken something, since version 8. A
-    /// [reserved key](kv_store::keyspace::reserved::reply_key) holds it until the deadline.
+    /// [reserved key](super::reserved::reply_key) holds it until the deadline.
     Kept { ticket: u64, reply: Bytes, deadline: u64 },
     /// Tells the node that has forwarded a batch the encoded answers since its last receipt. Only
     /// an author follows it.

@@ -568,7 +568,7 @@ pub struct RelayRequest {
     /// The first ticket of the caller's blocked clients. With 0, it gets the notices for all nodes.
     #[prost(fixed64, tag = "4")]
     pub reader: u64,
-    /// The caller's channels and patterns: see kvserver's `keyspace/interest.rs`. If it is empty, the caller gets all messages.
+    /// The caller's channels and patterns: see kv-store's `keyspace/interest.rs`. If it is empty, the caller gets all messages.
     #[prost(bytes = "bytes", tag = "5")]
     pub interest: ::prost::bytes::Bytes,
     /// The `cluster` of the last response, or 0. If the receiver has another one, it answers only with the end of its log.
@@ -2920,7 +2920,7 @@ impl<C: ::fiber_rpc::Caller> KvShardsClient<C> {
         ::fiber_rpc::typed::call_async(&self.caller, "moon.kv.KvShards", "Notices", request, options)
     }
 }
-/// Shards. The texts are JSON: see kvserver's `wire/shards.rs`. Nodes before 0.3.0 do not have it.
+/// Shards. The texts are JSON: see kv-protocol's `wire/shards.rs`. Nodes before 0.3.0 do not have it.
 #[allow(unreachable_pub)]
 pub trait KvShards: ::core::marker::Send + ::core::marker::Sync + 'static {
     /// Returns the Description of the receiver's shard.
@@ -3136,7 +3136,7 @@ impl<C: ::fiber_rpc::Caller> KvOwnersClient<C> {
         ::fiber_rpc::typed::call_async(&self.caller, "moon.kv.KvOwners", "Inquire", request, options)
     }
 }
-/// Who owns the slots. The texts are JSON: see kvserver's `wire/owners.rs`. Nodes before 0.4.0 do not have it.
+/// Who owns the slots. The texts are JSON: see kvserver's `peers/owners.rs`. Nodes before 0.4.0 do not have it.
 #[allow(unreachable_pub)]
 pub trait KvOwners: ::core::marker::Send + ::core::marker::Sync + 'static {
     /// Takes an Inquiry, and returns the receiver's Testimony.

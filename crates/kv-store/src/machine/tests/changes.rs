@@ -31,11 +31,13 @@ impl Driver {
     /// The same as text.
     fn told(&self, from: u64, scope: &Scope) -> Vec<String> {
         let text = |bytes: &bytes::Bytes| String::from_utf8(bytes.to_vec()).unwrap();
+        #[deny(clippy::wildcard_enum_match_arm)]
         let line = |Change { revision, event }| match event {
             Event::Set { key, value, .. } => format!("{revision} {}={}", text(&key), text(&value)),
             Event::Removed { key } => format!("{revision} -{}", text(&key)),
             Event::Changed { key } => format!("{revision} ~{}", key.escape_ascii()),
             Event::AllRemoved => format!("{revision} -*"),
+            _ => kv_protocol::unknown_variant(),
         };
         self.changes(from, scope, 1 << 20).unwrap().into_iter().map(line).collect()
     }
@@ -93,10 +95,12 @@ fn portions_of_any_size_have_the_same_changes() {
         assert_eq!(driver.changes(1, &prefix("key"), portion), Ok(all.clone()));
     }
     for Change { revision, event } in all {
+        #[deny(clippy::wildcard_enum_match_arm)]
         match event {
             Event::Set { key, value, .. } => drop(state.insert(key, (revision, value))),
             Event::Removed { key } => assert!(state.remove(&key).is_some(), "{key:?} was there"),
             Event::Changed { .. } | Event::AllRemoved => unreachable!(),
+            _ => kv_protocol::unknown_variant(),
         }
     }
     let page = driver.machine.store().view().pin().page(None, &bytes(""), 100, true);
