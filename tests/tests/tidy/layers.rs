@@ -89,9 +89,9 @@ fn modules_import_only_from_lower_layers() {
         for source in files(&folder, "rs") {
             let path: Vec<&str> =
                 source.path[folder.len() + 1..].trim_end_matches(".rs").split('/').collect();
-            // A program is a crate of its own.
+            // A program is a crate of its own. `manual` is a test that writes files.
             if ["lib", "bin"].contains(&path[0])
-                || path.iter().any(|part| ["testing", "tests"].contains(part))
+                || path.iter().any(|part| ["manual", "testing", "tests"].contains(part))
             {
                 continue;
             }

@@ -9,8 +9,8 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     matches_within(pattern, text, |_| true)
 }
 
-/// As [`matches()`]. Reports to `spend` the steps that it takes beyond a few for each byte of `text`,
-/// and gives up with false when `spend` does.
+/// As [`matches()`]. Reports to `spend` the steps that it takes beyond a few for each byte of
+/// `text`, and gives up with false when `spend` does.
 pub fn matches_within(pattern: &[u8], text: &[u8], mut spend: impl FnMut(usize) -> bool) -> bool {
     let (mut p, mut t) = (0, 0);
     let mut star: Option<(usize, usize)> = None;

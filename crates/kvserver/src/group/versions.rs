@@ -1,9 +1,8 @@
 //! Sees to it that the log has no command that a member does not understand.
 //!
 //! The list of members records which version of the application each of them runs
-//! ([`APPLICATION_VERSION`](kv_protocol::command::APPLICATION_VERSION)). The lowest one decides which
-//! requests the nodes take.
-//! The member code records them.
+//! ([`APPLICATION_VERSION`](kv_protocol::command::APPLICATION_VERSION)). The lowest one decides
+//! which requests the nodes take. The member code records them.
 
 use std::sync::atomic::Ordering;
 

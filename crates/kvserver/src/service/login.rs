@@ -1,4 +1,5 @@
-//! The serving side of [`KvLogin`](kv_protocol::wire::login), and who a connection has logged in as.
+//! The serving side of [`KvLogin`](kv_protocol::wire::login), and who a connection has logged in
+//! as.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};

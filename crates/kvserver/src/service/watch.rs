@@ -8,8 +8,8 @@
 //! ```
 //!
 //! A shard has the changes of its own slots only. A clerk that names the shard gets its
-//! [holdings](kv_protocol::slots::Holding) among the changes, and follows the slots. Another watch ends
-//! with an error as soon as the shard lacks one of its slots.
+//! [holdings](kv_protocol::slots::Holding) among the changes, and follows the slots. Another watch
+//! ends with an error as soon as the shard lacks one of its slots.
 
 use std::time::Duration;
 

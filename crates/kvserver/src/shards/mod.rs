@@ -121,8 +121,8 @@ impl Shards<'_> {
         if self.is_own(shard) { Ok(()) } else { self.0.await_leader(shard, deadline) }
     }
 
-    /// Has a shard execute [commands that may be repeated](kv_store::redis::is_between_shards), until
-    /// all are answered. Returns the last reply.
+    /// Has a shard execute [commands that may be repeated](kv_store::redis::is_between_shards),
+    /// until all are answered. Returns the last reply.
     ///
     /// # Errors
     /// One of them has failed, or there is no answer until `deadline`.
