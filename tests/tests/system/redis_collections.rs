@@ -292,17 +292,17 @@ fn collections_outlive_snapshots_restarts_and_a_replaced_disk() {
 
 #[test]
 fn commands_that_multiply_their_input_or_reach_hidden_keys_are_refused_without_effect() {
-    // A command is refused when it has filled the budget.
+    // A command is refused when it has filled the budget. These would take eight times as much.
     let cluster = Cluster::start(&Options::nodes(1).set("memory_budget", "64MiB"));
     let mut client = cluster.client(0);
-    let (long, keys, ids) = ("x".repeat(1 << 20), "s ".repeat(5000), "0 ".repeat(5000));
+    let (long, keys, ids) = ("x".repeat(1 << 20), "s ".repeat(500), "0 ".repeat(500));
     let mut call = |command: &str| client.call(&command.split_whitespace().collect::<Vec<_>>()).unwrap();
     call(&format!("XADD s 1-0 field {long}"));
     call("XGROUP CREATE s group 0");
     call("XREADGROUP GROUP group a STREAMS s >");
     (2..100).for_each(|id| drop(call(&format!("XADD s {id}-0 field value"))));
     call(&format!("HSET weight field {long}"));
-    call(&format!("RPUSH list {}", "t ".repeat(5000)));
+    call(&format!("RPUSH list {}", "t ".repeat(500)));
     let before = call("XPENDING s group");
     for command in [
         format!("XREADGROUP GROUP group a STREAMS {keys} {ids}"),
