@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kv_protocol::command::{Call, KvError, Program, Reply};
+use kv_protocol::command::{Call, Error, Program, Reply};
 use kv_protocol::wire::programs::Failure;
 
 use super::{Attempts, Clerk, ClerkError};
@@ -107,7 +107,7 @@ impl Batch<'_> {
     /// Takes the replies up to the first program that must be retried.
     fn take(
         &mut self,
-        answers: Vec<Result<Reply, KvError>>,
+        answers: Vec<Result<Reply, Error>>,
         attempts: &mut Attempts,
     ) -> Result<(), ClerkError> {
         for answer in answers {
@@ -119,7 +119,9 @@ impl Batch<'_> {
                     self.replies.push(reply);
                     self.rest = &self.rest[1..];
                 }
-                Err(KvError::Invalid { message }) => return Err(ClerkError::Invalid { message }),
+                Err(error) if !error.is_transient() => {
+                    return Err(ClerkError::Invalid { message: error.to_string() });
+                }
                 Err(error) => {
                     attempts.note(error.to_string());
                     break;

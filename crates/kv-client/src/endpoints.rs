@@ -14,7 +14,7 @@ use fiber_rpc::trace::PassContext;
 use fiber_rpc::{CallError, Channel, ChannelConfig, Pool, PoolConfig, Target};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
-use kv_protocol::command::{Health, KvError, Program, ReadMode, Refusal, Request, Response};
+use kv_protocol::command::{Error, Health, Program, ReadMode, Refusal, Request, Response};
 use kv_protocol::slots::{FIRST_SHARD, Map, ShardId, Slots};
 use kv_protocol::table::Route;
 use kv_protocol::wire::programs::ProgramAnswer;
@@ -36,7 +36,7 @@ const MAP_AGE: Duration = Duration::from_millis(20);
 #[derive(Debug)]
 pub(super) enum Attempt {
     /// A node answered.
-    Answered(Result<Response, KvError>),
+    Answered(Result<Response, Error>),
     /// The request was certainly not executed.
     NotSent(String),
     /// The request may have been executed.

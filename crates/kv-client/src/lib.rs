@@ -60,7 +60,7 @@ pub use kv_protocol::command::{
     Health, Limits, MemberHealth, NodeStatus, Outcome, Program, Read, ReadMode, ReadOutcome, Relation, Reply,
     Role, ScanPage, Test, Watched, Write,
 };
-use kv_protocol::command::{KvError, Refusal, Request, Response};
+use kv_protocol::command::{Error, Refusal, Request, Response};
 pub use kv_protocol::password::Password;
 pub use kv_protocol::secret::ClusterSecret;
 use kv_protocol::slots::ShardId;
@@ -311,7 +311,8 @@ impl Clerk {
             match self.attempt(self.shared.endpoints.owner(route), &batch, &attempts) {
                 Attempt::Answered(Ok(Response::Read(outcome))) => return Ok(outcome),
                 Attempt::Answered(Ok(other)) => return Err(unexpected(&other)),
-                Attempt::Answered(Err(KvError::Invalid { message })) => {
+                Attempt::Answered(Err(error)) if !error.is_transient() => {
+                    let message = error.to_string();
                     return Err(ClerkError::Invalid { message });
                 }
                 Attempt::Answered(Err(error)) => attempts.note(error.to_string()),
@@ -423,7 +424,7 @@ fn classify(error: CallError) -> Attempt {
                 Attempt::NotSent(status.to_string())
             }
             code if code == Code::InvalidArgument || kv_protocol::wire::is_refusal(&status) => {
-                Attempt::Answered(Err(KvError::Invalid { message: status.to_string() }))
+                Attempt::Answered(Err(Error::Rejected { message: status.to_string() }))
             }
             _ => Attempt::Lost(status.to_string()),
         },
@@ -439,6 +440,6 @@ fn unexpected(answer: &dyn std::fmt::Debug) -> ClerkError {
 }
 
 /// The result of an attempt at a node that does not lead.
-fn is_refusal(answer: &Result<Response, KvError>, reason: Refusal) -> bool {
-    matches!(answer, Err(KvError::NotAppended { reason: found, .. }) if *found == reason)
+fn is_refusal(answer: &Result<Response, Error>, reason: Refusal) -> bool {
+    matches!(answer, Err(Error::NotExecuted { reason: found, .. }) if *found == reason)
 }

@@ -11,7 +11,7 @@ use fiber_runtime::sim::{Host, Sim};
 use fiber_runtime::sync::Mutex;
 use fiber_runtime::{Runtime, time};
 use kv_protocol::command::{
-    CommandError, KvError, Refusal, Reply, Request, Response, decode_requests, encode_answers,
+    CommandError, Error, Refusal, Reply, Request, Response, decode_requests, encode_answers,
 };
 use kv_protocol::wire::proto::{
     ExecuteRequest, ExecuteResponse, Kv, KvServer, StatusRequest, StatusResponse,
@@ -59,7 +59,7 @@ impl Kv for Service {
         match fault {
             Some(Fault::LoseCall) => return Err(Status::application("lost")),
             Some(Fault::Refuse(reason)) => {
-                answers.resize(batch.len(), Err(KvError::refused(reason)));
+                answers.resize(batch.len(), Err(Error::refused(reason)));
                 return Ok(ExecuteResponse {
                     answers: encode_answers(&answers),
                     leader: self.0.leader.clone(),

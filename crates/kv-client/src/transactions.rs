@@ -23,9 +23,7 @@ use bytes::Bytes;
 use fiber_runtime::time;
 use kv_protocol::command::program::decode_replies;
 use kv_protocol::command::write::MAX_VALUE_BYTES;
-use kv_protocol::command::{
-    Call, Choice, Compare, KvError, Limits, Outcome, Program, Relation, Reply, Test, Write,
-};
+use kv_protocol::command::{Call, Choice, Compare, Limits, Outcome, Program, Relation, Reply, Test, Write};
 use kv_protocol::table;
 use kv_protocol::wire::programs::Failure;
 
@@ -306,7 +304,9 @@ impl Clerk {
             match self.shared.endpoints.run(std::slice::from_ref(program), deadline, self.read_mode) {
                 Ok(mut answers) => match answers.remove(0) {
                     Ok(reply) => return Ok(reply),
-                    Err(KvError::Invalid { message }) => return Err(ClerkError::Invalid { message }),
+                    Err(error) if !error.is_transient() => {
+                        return Err(ClerkError::Invalid { message: error.to_string() });
+                    }
                     Err(error) => attempts.note(error.to_string()),
                 },
                 Err(Failure::NotStarted(reason)) => attempts.note_silence(reason.to_string()),

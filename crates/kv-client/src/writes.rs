@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
-use kv_protocol::command::{Command, CommandError, KvError, Outcome, Request, Response, Session, Write};
+use kv_protocol::command::{Command, CommandError, Error, Outcome, Request, Response, Session, Write};
 use kv_protocol::slots::{Elsewhere, FIRST_SHARD, ShardId, slot};
 use kv_protocol::table::{CROSS_SLOT, Route};
 
@@ -134,12 +134,13 @@ impl Clerk {
                         return Err(Miss::Moved(owner));
                     }
                     match error {
+                        Error::NotExecuted { .. } => {}
+                        Error::OutcomeUnknown { .. } => uncertain = has_effect,
                         // The shard has looked at the session first, and refuses all later
                         // attempts.
-                        KvError::Invalid { message } if !uncertain || message == CROSS_SLOT => {
-                            return Err(Miss::Failed(ClerkError::Invalid { message }));
+                        _ if !uncertain || error == Error::CrossSlot => {
+                            return Err(Miss::Failed(ClerkError::Invalid { message: error.to_string() }));
                         }
-                        KvError::OutcomeUnknown { .. } => uncertain = has_effect,
                         _ => {}
                     }
                 }

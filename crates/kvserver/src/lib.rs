@@ -17,6 +17,7 @@ pub mod resp;
 pub mod service;
 pub mod traces;
 
+mod api;
 mod background;
 mod compat;
 mod durable;

@@ -34,7 +34,7 @@ impl KvProgram for Slow {
         let answer = if needed < timeout {
             Ok(Reply::OK)
         } else {
-            Err(KvError::OutcomeUnknown { reason: "late".into() })
+            Err(Error::OutcomeUnknown { reason: "late".into() })
         };
         let answers = encode_answers(&vec![answer; programs.len()], Types::Flat);
         out.send(&ExecuteResponse { answers, leader: String::new() })?;

@@ -1,18 +1,11 @@
-//! The interface between the protocol servers and the node: it takes a batch of requests, and
-//! returns an answer for each.
-
-use std::collections::BTreeMap;
-use std::time::Instant;
+//! Requests with their responses, and the status of a node.
 
 use bytes::Bytes;
-use raft_core::core::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::codec::{DecodeError, Reader, VERSION, put_varint};
-use super::health::{Health, MemberHealth};
-use super::position::position;
-use super::program::{Program, Reply};
-use super::read::{KeyPage, KeyPageBuilder, MAX_SCAN_KEYS, Read, ReadMode, ReadOutcome};
+use super::error::Error;
+use super::read::{Read, ReadOutcome};
 use super::write::{Command, Outcome};
 
 /// Most requests in one encoded batch.
@@ -36,36 +29,8 @@ pub enum Response {
     Read(ReadOutcome),
 }
 
-/// Why a request has no answer. The two kinds must never be mixed up: clients send a refused
-/// command again.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum KvError {
-    /// The command was not appended to the log and never will be: sending it again is safe.
-    #[error("not executed, safe to retry: {reason}")]
-    NotAppended {
-        /// Why.
-        reason: Refusal,
-        /// The leader, as far as this node knows.
-        leader: Option<NodeId>,
-    },
-    /// The command may have been appended, or may still be: it can have taken effect, now or later.
-    /// Only a client with a session may send it again.
-    #[error("outcome unknown: {reason}")]
-    OutcomeUnknown {
-        /// What happened, for people.
-        reason: String,
-    },
-    /// The request is not one this node takes; sending it again does not help. Nothing was
-    /// appended.
-    #[error("{message}")]
-    Invalid {
-        /// What is wrong with it, for people.
-        message: String,
-    },
-}
-
 /// About how many bytes an answer takes when it is sent.
-pub fn answer_bytes(answer: &Result<Response, KvError>) -> usize {
+pub fn answer_bytes(answer: &Result<Response, Error>) -> usize {
     let optional = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len) + 12;
     16 + match answer {
         Ok(Response::Read(ReadOutcome::Value(value))) => optional(value),
@@ -79,240 +44,6 @@ pub fn answer_bytes(answer: &Result<Response, KvError>) -> usize {
         Ok(_) => 0,
         Err(_) => 128,
     }
-}
-
-impl KvError {
-    /// A refusal without a known leader.
-    pub fn refused(reason: Refusal) -> KvError {
-        KvError::NotAppended { reason, leader: None }
-    }
-}
-
-/// Why a command was not appended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
-    /// No leader is known, and none appeared in time.
-    #[error("no leader")]
-    NoLeader,
-    /// Another node leads, and this one does not forward.
-    #[error("not the leader")]
-    NotLeader,
-    /// The leader is known but cannot be reached from here.
-    #[error("leader unreachable")]
-    LeaderUnreachable,
-    /// Too much is queued: slow down and try again.
-    #[error("overloaded")]
-    Overloaded,
-    /// The leadership is being handed over.
-    #[error("leadership transfer in progress")]
-    Transferring,
-    /// The node has not recovered its state yet.
-    #[error("node is starting")]
-    Starting,
-    /// The node is shutting down.
-    #[error("node is stopping")]
-    Stopping,
-    /// The deadline passed before the command was handed over.
-    #[error("deadline exceeded")]
-    DeadlineExceeded,
-    /// An earlier request of the same batch failed, so this one was not started.
-    #[error("an earlier request of the batch failed")]
-    Skipped,
-}
-
-/// Executes the requests of the protocol servers: a node, or in tests something simpler.
-pub trait Backend: Send + Sync + 'static {
-    /// Executes a batch in order: a request sees the effect of every earlier write of the batch.
-    /// Answers come in the order of the requests, one each. Called on a fiber, which waits; other
-    /// fibers' batches run at the same time.
-    fn execute(&self, batch: Vec<Request>, deadline: Instant) -> Vec<Result<Response, KvError>>;
-
-    /// A page of about `limit` keys in the order of their [positions](super::position), from
-    /// position `from` on. Linearizable. A walk over all pages gives every key that exists all the
-    /// time, whichever nodes answer.
-    ///
-    /// Unless it is implemented, each page costs a look at all keys.
-    ///
-    /// # Errors
-    /// Never [`KvError::OutcomeUnknown`]: the question may always be asked again.
-    fn scan(&self, from: u64, limit: u32, deadline: Instant, mode: ReadMode) -> Result<KeyPage, KvError> {
-        let _ = mode;
-        let mut keys = Vec::new();
-        let mut after = None;
-        loop {
-            let read = Read::Scan { after, prefix: Bytes::new(), limit: MAX_SCAN_KEYS, values: false };
-            let answer = self.execute(vec![Request::Read(read)], deadline).pop();
-            let Some(Response::Read(ReadOutcome::Page(page))) = answer.transpose()? else {
-                return Err(KvError::Invalid { message: "a scan was not answered with a page".to_owned() });
-            };
-            after = page.entries.last().map(|(key, _)| key.clone());
-            let found = page.entries.into_iter().map(|(key, _)| (position(&key), key));
-            keys.extend(found.filter(|(position, _)| *position >= from));
-            if !page.more || after.is_none() {
-                break;
-            }
-        }
-        keys.sort_unstable();
-        let mut page = KeyPageBuilder::new(limit);
-        keys.into_iter().all(|(position, key)| page.push(position, || Some(key)));
-        Ok(page.finish())
-    }
-
-    /// Executes the first requests of a batch, as many as about `reply_bytes` of answers belong to,
-    /// and at least one. Gives their answers; the other requests were not started. A request may
-    /// need an answer that is larger.
-    ///
-    /// After a request without an answer ([`KvError::NotAppended`], [`KvError::OutcomeUnknown`])
-    /// nothing is started, and all that follow are answered as skipped.
-    fn execute_some(
-        &self,
-        batch: &[Request],
-        deadline: Instant,
-        reply_bytes: usize,
-        mode: ReadMode,
-    ) -> Vec<Result<Response, KvError>> {
-        let _ = (reply_bytes, mode);
-        self.execute(batch.to_vec(), deadline)
-    }
-
-    /// Whether [`Backend::run`] works now. It does once every node of the cluster knows programs.
-    fn takes_programs(&self) -> bool {
-        false
-    }
-
-    /// Executes the first programs of a batch in order, as many as about `reply_bytes` of replies
-    /// belong to, and at least one. Gives their replies; the other programs were not started. After
-    /// an error nothing is started, and all that follow are answered as skipped.
-    fn run(
-        &self,
-        programs: &[Program],
-        deadline: Instant,
-        reply_bytes: usize,
-        mode: ReadMode,
-    ) -> Vec<Result<Reply, KvError>> {
-        let _ = (deadline, reply_bytes, mode);
-        let message = "this command needs a newer release on all nodes".to_owned();
-        vec![Err(KvError::Invalid { message }); programs.len()]
-    }
-
-    /// The users that clients have made, as `View::users` gives
-    /// them. `None` if they have made none.
-    fn users(&self) -> Option<Bytes> {
-        None
-    }
-
-    /// Whether [`Backend::users`] has every change that was acknowledged before the node started.
-    fn knows_users(&self) -> bool {
-        true
-    }
-
-    /// Whether users can be changed now. They can once every node of the cluster checks their
-    /// rights.
-    ///
-    /// # Errors
-    /// The nodes that do not.
-    fn keeps_users(&self) -> Result<(), KvError> {
-        Ok(())
-    }
-
-    /// Where the node stands, without waiting for anything.
-    fn status(&self) -> NodeStatus;
-
-    /// What is unsafe about the configuration, for people.
-    fn warnings(&self) -> Vec<String> {
-        Vec::new()
-    }
-
-    /// The names of the background jobs that keep failing, each with its last error.
-    fn failing_jobs(&self) -> BTreeMap<&'static str, String> {
-        BTreeMap::new()
-    }
-
-    /// Which members are up, without waiting for anything. Unless it is implemented, all are.
-    fn health(&self) -> Health {
-        let status = self.status();
-        let match_index = status.commit_index;
-        let up = |member: &Member| MemberHealth {
-            id: member.id,
-            votes: true,
-            is_up: true,
-            match_index,
-            ..MemberHealth::default()
-        };
-        Health { members: status.members.iter().map(up).collect(), ..Health::default() }
-    }
-
-    /// Whether requests are sent on to the leader. If not, clients are sent there.
-    fn forwards(&self) -> bool {
-        false
-    }
-
-    /// The states of all members, this node first.
-    fn cluster(&self) -> Vec<NodeStatus> {
-        vec![self.status()]
-    }
-
-    /// The counts of each database, the first one first, without waiting for anything.
-    fn databases(&self) -> Vec<DatabaseCounts> {
-        vec![DatabaseCounts { keys: self.status().keys, ..DatabaseCounts::default() }]
-    }
-
-    /// All shards, as `kvctl shard list --json` prints them. `None` if the cluster has none.
-    fn shards(&self) -> Option<serde_json::Value> {
-        None
-    }
-
-    /// Scripts that `EVALSHA` finds.
-    fn remembered_scripts(&self) -> usize {
-        0
-    }
-
-    /// Keys that were removed because they had ended, since the start.
-    fn ended_keys(&self) -> u64 {
-        0
-    }
-
-    /// The most bytes that keys and values may take; 0 is no limit. `None` if the limit cannot be
-    /// changed while the node runs.
-    fn max_memory(&self) -> Option<u64> {
-        None
-    }
-
-    /// Changes that limit of this node until its next start. One of
-    /// [`Backend::keep_settings`] takes precedence.
-    fn set_max_memory(&self, bytes: u64) {
-        let _ = bytes;
-    }
-
-    /// The value that `CONFIG SET` has given a setting on all nodes.
-    fn setting(&self, name: &str) -> Option<i64> {
-        let _ = name;
-        None
-    }
-
-    /// Changes settings on all nodes, all of them or none. Returns false if they cannot be kept
-    /// with the data: the caller then changes its own.
-    ///
-    /// # Errors
-    /// As a write.
-    fn keep_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, KvError> {
-        let _ = (settings, deadline);
-        Ok(false)
-    }
-
-    /// Why no command can be queued for a transaction now. Others may take another way.
-    fn refusal_to_queue(&self) -> Option<&'static str> {
-        None
-    }
-
-    /// Appends metrics in the Prometheus text format.
-    fn metrics(&self, out: &mut String);
-
-    /// Whether the node can serve clients now; if not, why.
-    ///
-    /// # Errors
-    /// The reason, for people.
-    fn ready(&self) -> Result<(), String>;
 }
 
 /// The counts of one database.
@@ -540,7 +271,7 @@ pub fn decode_requests(bytes: Bytes) -> Result<Vec<Request>, DecodeError> {
 }
 
 /// The binary form of a batch's answers: version byte, count, answers.
-pub fn encode_answers(answers: &[Result<Response, KvError>]) -> Bytes {
+pub fn encode_answers(answers: &[Result<Response, Error>]) -> Bytes {
     let mut out = Vec::with_capacity(16 * answers.len() + 16);
     out.push(VERSION);
     put_varint(&mut out, answers.len() as u64);
@@ -556,7 +287,7 @@ pub fn encode_answers(answers: &[Result<Response, KvError>]) -> Bytes {
 /// # Errors
 /// The first error of `send`.
 pub fn encode_answers_in_parts<E>(
-    answers: &[Result<Response, KvError>],
+    answers: &[Result<Response, Error>],
     part_bytes: usize,
     mut send: impl FnMut(Bytes) -> Result<(), E>,
 ) -> Result<(), E> {
@@ -581,7 +312,7 @@ pub fn encode_answers_in_parts<E>(
 ///
 /// # Errors
 /// The first thing that is not as it would have been written.
-pub fn decode_answers(bytes: Bytes) -> Result<Vec<Result<Response, KvError>>, DecodeError> {
+pub fn decode_answers(bytes: Bytes) -> Result<Vec<Result<Response, Error>>, DecodeError> {
     let mut reader = Reader::new(bytes);
     reader.version()?;
     let answers = reader.list(MAX_BATCH_REQUESTS, super::binary_form::take_answer)?;

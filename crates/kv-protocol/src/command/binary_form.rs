@@ -6,9 +6,10 @@
 use bytes::Bytes;
 use raft_core::core::NodeId;
 
-use super::backend::{KvError, Refusal, Request, Response};
+use super::backend::{Request, Response};
 use super::choice::Choice;
 use super::codec::{DecodeError, Reader, put_bytes, put_optional, put_signed, put_varint};
+use super::error::{Error, Refusal};
 use super::read::{MAX_SCAN_KEYS, Read, ReadOutcome, ScanPage};
 use super::write::{
     Command, CommandError, Condition, MAX_KEY_BYTES, MAX_KEYS_PER_COMMAND, MAX_VALUE_BYTES, Outcome, Session,
@@ -450,7 +451,7 @@ impl Refusal {
     }
 }
 
-pub(super) fn put_answer(out: &mut Vec<u8>, answer: &Result<Response, KvError>) {
+pub(super) fn put_answer(out: &mut Vec<u8>, answer: &Result<Response, Error>) {
     match answer {
         Ok(Response::Written(outcome)) => {
             out.push(1);
@@ -460,7 +461,7 @@ pub(super) fn put_answer(out: &mut Vec<u8>, answer: &Result<Response, KvError>) 
             out.push(2);
             outcome.put(out);
         }
-        Err(KvError::NotAppended { reason, leader }) => {
+        Err(Error::NotExecuted { reason, leader }) => {
             out.push(3);
             out.push(reason.tag());
             match leader {
@@ -471,13 +472,13 @@ pub(super) fn put_answer(out: &mut Vec<u8>, answer: &Result<Response, KvError>) 
                 }
             }
         }
-        Err(KvError::OutcomeUnknown { reason }) => {
+        Err(Error::OutcomeUnknown { reason }) => {
             out.push(4);
             put_message(out, reason);
         }
-        Err(KvError::Invalid { message }) => {
+        Err(error) => {
             out.push(5);
-            put_message(out, message);
+            put_message(out, &error.to_string());
         }
     }
 }
@@ -486,7 +487,7 @@ pub(super) fn put_answer(out: &mut Vec<u8>, answer: &Result<Response, KvError>) 
 /// gathered first.
 pub(super) fn put_answer_in_steps<E>(
     out: &mut Vec<u8>,
-    answer: &Result<Response, KvError>,
+    answer: &Result<Response, Error>,
     mut step: impl FnMut(&mut Vec<u8>) -> Result<(), E>,
 ) -> Result<(), E> {
     let Ok(Response::Read(ReadOutcome::Values(values))) = answer else {
@@ -503,16 +504,16 @@ pub(super) fn put_answer_in_steps<E>(
     })
 }
 
-pub(super) fn take_answer(reader: &mut Reader) -> Result<Result<Response, KvError>, DecodeError> {
+pub(super) fn take_answer(reader: &mut Reader) -> Result<Result<Response, Error>, DecodeError> {
     Ok(match reader.byte()? {
         1 => Ok(Response::Written(Outcome::take(reader)?)),
         2 => Ok(Response::Read(ReadOutcome::take(reader)?)),
-        3 => Err(KvError::NotAppended {
+        3 => Err(Error::NotExecuted {
             reason: Refusal::take(reader)?,
             leader: if reader.flag()? { Some(NodeId(reader.varint()?)) } else { None },
         }),
-        4 => Err(KvError::OutcomeUnknown { reason: reader.text("message", MAX_MESSAGE_BYTES)? }),
-        5 => Err(KvError::Invalid { message: reader.text("message", MAX_MESSAGE_BYTES)? }),
+        4 => Err(Error::OutcomeUnknown { reason: reader.text("message", MAX_MESSAGE_BYTES)? }),
+        5 => Err(Error::from_text(reader.text("message", MAX_MESSAGE_BYTES)?)),
         tag => return Err(DecodeError::Tag { what: "answer", tag }),
     })
 }

@@ -34,7 +34,7 @@ pub mod effect;
 
 pub mod edit;
 
-pub mod elsewhere;
+pub mod error;
 
 pub mod events;
 
@@ -58,12 +58,13 @@ pub mod since;
 mod tests;
 
 pub use backend::{
-    Activity, Backend, BackupStatus, DatabaseCounts, KvError, Member, NodeStatus, Refusal, Request, Response,
-    Role, decode_answers, decode_requests, encode_answers, encode_requests,
+    Activity, BackupStatus, DatabaseCounts, Member, NodeStatus, Request, Response, Role, decode_answers,
+    decode_requests, encode_answers, encode_requests,
 };
 pub use change::{Change, Event};
 pub use choice::{Choice, Compare, Relation, Test};
 pub use codec::DecodeError;
+pub use error::{Error, Refusal};
 pub use health::{Health, MemberHealth};
 pub use origin::Origin;
 pub use program::{Call, Program, Reply, Watched};

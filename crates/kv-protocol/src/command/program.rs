@@ -22,11 +22,11 @@
 
 use bytes::Bytes;
 
-use super::backend::KvError;
 use super::binary_form::{put_answer, take_answer};
 use super::choice::Choice;
 use super::codec::{DecodeError, Reader, VERSION, put_bytes, put_varint};
 use super::effect::{self, Effects};
+use super::error::Error;
 pub use super::reply::Reply;
 use super::reply::Types;
 use super::since::CORRECTED_SINCE;
@@ -330,7 +330,7 @@ pub fn decode_replies_with(bytes: Bytes, types: Types) -> Result<Vec<Reply>, Dec
 }
 
 /// The binary form of what a node answers to programs.
-pub fn encode_answers(answers: &[Result<Reply, KvError>], types: Types) -> Bytes {
+pub fn encode_answers(answers: &[Result<Reply, Error>], types: Types) -> Bytes {
     let mut out = Vec::new();
     put_varint(&mut out, answers.len() as u64);
     for answer in answers {
@@ -349,7 +349,7 @@ pub fn encode_answers(answers: &[Result<Reply, KvError>], types: Types) -> Bytes
 }
 
 /// Reads what [`encode_answers`] wrote.
-pub fn decode_answers(bytes: Bytes) -> Result<Vec<Result<Reply, KvError>>, DecodeError> {
+pub fn decode_answers(bytes: Bytes) -> Result<Vec<Result<Reply, Error>>, DecodeError> {
     let mut reader = Reader::new(bytes);
     let answers = reader.list(MAX_PROGRAMS, |reader| {
         if reader.flag()? {

@@ -1,6 +1,6 @@
 //! Why a command, a transaction or a script is stopped before its end. It has then changed nothing.
 
-use super::elsewhere::Elsewhere;
+use super::error::Elsewhere;
 
 /// The error at `max_memory`. Client libraries know it, because Redis sends the same.
 pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";

@@ -54,7 +54,7 @@ fn requests() -> Vec<Request> {
     requests
 }
 
-fn answers() -> Vec<Result<Response, KvError>> {
+fn answers() -> Vec<Result<Response, Error>> {
     let outcomes = [
         Outcome::Done { revision: u64::MAX },
         Outcome::Length(5),
@@ -74,10 +74,10 @@ fn answers() -> Vec<Result<Response, KvError>> {
         ReadOutcome::Page(ScanPage { entries: vec![(b("k"), None), (b("l"), Some(b("v")))], more: true }),
     ];
     let errors = [
-        KvError::NotAppended { reason: Refusal::NoLeader, leader: None },
-        KvError::NotAppended { reason: Refusal::Skipped, leader: Some(NodeId(2)) },
-        KvError::OutcomeUnknown { reason: "connection to the leader broke".to_owned() },
-        KvError::Invalid { message: "größer".to_owned() },
+        Error::NotExecuted { reason: Refusal::NoLeader, leader: None },
+        Error::NotExecuted { reason: Refusal::Skipped, leader: Some(NodeId(2)) },
+        Error::OutcomeUnknown { reason: "connection to the leader broke".to_owned() },
+        Error::Rejected { message: "größer".to_owned() },
     ];
     outcomes
         .into_iter()
@@ -193,9 +193,9 @@ fn numbers_survive_and_padded_varints_are_refused() {
 
 #[test]
 fn oversize_messages_are_cut_to_what_a_decoder_accepts() {
-    let answer = vec![Err(KvError::OutcomeUnknown { reason: "ä".repeat(4_000) })];
+    let answer = vec![Err(Error::OutcomeUnknown { reason: "ä".repeat(4_000) })];
     let decoded = decode_answers(encode_answers(&answer)).unwrap();
-    assert!(matches!(&decoded[0], Err(KvError::OutcomeUnknown { reason }) if reason.len() == 4_096));
+    assert!(matches!(&decoded[0], Err(Error::OutcomeUnknown { reason }) if reason.len() == 4_096));
 }
 
 #[test]

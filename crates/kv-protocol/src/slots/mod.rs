@@ -36,7 +36,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub use crate::command::elsewhere::{Elsewhere, ShardId};
+pub use crate::command::error::{Elsewhere, ShardId};
 pub use audit::{Action, Facts, Witness};
 pub use breach::{Breach, BreachKind, silence};
 pub use holding::Holding;

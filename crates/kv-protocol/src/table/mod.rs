@@ -15,9 +15,10 @@ mod words;
 
 use std::sync::LazyLock;
 
+pub use crate::command::error::CROSS_SLOT;
 use flags::MISSING;
 pub use needs::{Needs, needs, only_reads, runs_scripts};
-pub use routes::{CROSS_SLOT, Route};
+pub use routes::Route;
 pub use signature::Signature;
 pub(crate) use words::Behind;
 pub use words::{AsWords, parse_integer};

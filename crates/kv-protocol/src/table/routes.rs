@@ -6,9 +6,6 @@ use crate::command::reserved::is_hidden;
 use crate::command::{Program, Read, Request, Write};
 use crate::slots::{Slots, slot};
 
-/// The error for [`Route::Refused`]. Client libraries know it, because Redis sends the same.
-pub const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
     /// It names no key.

@@ -11,10 +11,10 @@ use super::proto::{self, ExecuteRequest, ExecuteResponse, KvProgramClient};
 use super::requests::Options;
 use super::{TRANSFER, is_refusal};
 use crate::command::program::{decode_answers, encode_programs};
-use crate::command::{KvError, Program, ReadMode, Refusal, Reply};
+use crate::command::{Error, Program, ReadMode, Refusal, Reply};
 
 /// The reply to one program.
-pub type ProgramAnswer = Result<Reply, KvError>;
+pub type ProgramAnswer = Result<Reply, Error>;
 
 /// Name of the metadata with which a node asks for replies in the types of RESP3. Other callers
 /// get flat replies, and nodes before 0.3.0 ignore it.

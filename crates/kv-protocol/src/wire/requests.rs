@@ -20,11 +20,11 @@ use fiber_runtime::time;
 use super::TRANSFER;
 use super::proto::{self, ExecuteRequest, KvClient, KvStreamClient};
 use crate::command::{
-    KvError, Read, ReadMode, ReadOutcome, Request, Response, decode_answers, encode_requests,
+    Error, Read, ReadMode, ReadOutcome, Request, Response, decode_answers, encode_requests,
 };
 
 /// The answer to one request.
-pub type Answer = Result<Response, KvError>;
+pub type Answer = Result<Response, Error>;
 
 /// The size of a reply of one frame without its value.
 const OVERHEAD: usize = 64 << 10;
@@ -160,7 +160,7 @@ fn from_last_release<C: Caller + Clone>(
                 let message = format!(
                     "the value of {length} bytes exceeds max_frame_bytes, and the leader runs an older release"
                 );
-                return Ok(Answers { answers: vec![Err(KvError::Invalid { message })], ..answers });
+                return Ok(Answers { answers: vec![Err(Error::Rejected { message })], ..answers });
             }
             Some(Ok(_)) => {}
             _ => return Ok(answers),

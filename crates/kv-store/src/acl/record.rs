@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_protocol::command::{Call, KvError, Program, Reply, Watched};
+use kv_protocol::command::{Call, Error, Program, Reply, Watched};
 use kv_protocol::password::Password;
 
 use super::Directory;
@@ -16,7 +16,7 @@ const TRIES: usize = 1000;
 ///
 /// # Errors
 /// Those of `run`.
-pub fn read(run: impl FnOnce(Program) -> Result<Reply, KvError>) -> Result<Option<Bytes>, KvError> {
+pub fn read(run: impl FnOnce(Program) -> Result<Reply, Error>) -> Result<Option<Bytes>, Error> {
     match run(Program::Single(call("GET", None)))? {
         Reply::Bulk(record) => Ok(Some(record)),
         Reply::Null => Ok(None),
@@ -27,9 +27,9 @@ pub fn read(run: impl FnOnce(Program) -> Result<Reply, KvError>) -> Result<Optio
 /// The users in a record. `conf` is the password of the conf file.
 ///
 /// # Errors
-/// [`KvError::Invalid`] if it cannot be read.
-pub fn parse(record: Option<&Bytes>, conf: &Password) -> Result<Directory, KvError> {
-    Directory::read(record, conf).map_err(|error| KvError::Invalid {
+/// [`Error::Rejected`] if it cannot be read.
+pub fn parse(record: Option<&Bytes>, conf: &Password) -> Result<Directory, Error> {
+    Directory::read(record, conf).map_err(|error| Error::Rejected {
         message: format!("the users cannot be read ({error}): a newer release may have written them"),
     })
 }
@@ -38,13 +38,13 @@ pub fn parse(record: Option<&Bytes>, conf: &Password) -> Result<Directory, KvErr
 /// in place of the users if there is nothing to change.
 ///
 /// # Errors
-/// That of `edit` as [`KvError::Invalid`], and those of [`read`] and [`parse`]. Then nothing is
+/// That of `edit` as [`Error::Rejected`], and those of [`read`] and [`parse`]. Then nothing is
 /// changed.
 pub fn change<T>(
-    run: impl Fn(Program) -> Result<Reply, KvError>,
+    run: impl Fn(Program) -> Result<Reply, Error>,
     conf: &Password,
     edit: impl Fn(&Directory) -> Result<(Option<Directory>, T), String>,
-) -> Result<(Arc<Directory>, T), KvError> {
+) -> Result<(Arc<Directory>, T), Error> {
     change_parsed(run, |record| parse(record, conf), edit)
 }
 
@@ -53,15 +53,12 @@ pub fn change<T>(
 ///
 /// # Errors
 /// As [`change`].
-pub fn unlock(
-    run: impl Fn(Program) -> Result<Reply, KvError>,
-    deletes_unreadable: bool,
-) -> Result<(), KvError> {
+pub fn unlock(run: impl Fn(Program) -> Result<Reply, Error>, deletes_unreadable: bool) -> Result<(), Error> {
     // The nodes know the password.
     let conf = Password::default();
     let parse = |record: Option<&Bytes>| match parse(record, &conf) {
         Err(_) if deletes_unreadable => parse(None, &conf),
-        Err(KvError::Invalid { message }) => Err(KvError::Invalid {
+        Err(Error::Rejected { message }) => Err(Error::Rejected {
             message: format!(
                 "{message}. Use its kvctl, or delete all users but default with kvctl unlock --delete-unreadable"
             ),
@@ -75,23 +72,23 @@ pub fn unlock(
 ///
 /// # Errors
 /// As [`change`].
-pub fn replace(run: impl Fn(Program) -> Result<Reply, KvError>, record: &Bytes) -> Result<(), KvError> {
+pub fn replace(run: impl Fn(Program) -> Result<Reply, Error>, record: &Bytes) -> Result<(), Error> {
     let conf = Password::default();
     let others = parse(Some(record), &conf)?;
     change(run, &conf, |users| Ok((Some(users.replaced_by(&others)), ()))).map(drop)
 }
 
 fn change_parsed<T>(
-    run: impl Fn(Program) -> Result<Reply, KvError>,
-    parse: impl Fn(Option<&Bytes>) -> Result<Directory, KvError>,
+    run: impl Fn(Program) -> Result<Reply, Error>,
+    parse: impl Fn(Option<&Bytes>) -> Result<Directory, Error>,
     edit: impl Fn(&Directory) -> Result<(Option<Directory>, T), String>,
-) -> Result<(Arc<Directory>, T), KvError> {
+) -> Result<(Arc<Directory>, T), Error> {
     for _ in 0..TRIES {
         let calls = vec![call("WATCH", None), call("GET", None)];
         let reply = run(Program::Transaction { watched: Vec::new(), calls })?;
         let (revision, record) = seen(&reply).ok_or_else(|| unexpected(&reply))?;
         let users = parse(record.as_ref())?;
-        let (changed, result) = edit(&users).map_err(|message| KvError::Invalid { message })?;
+        let (changed, result) = edit(&users).map_err(|message| Error::Rejected { message })?;
         // Without a change the record is written again. This may be the retry of a change that some
         // shard lacks, and only a write waits for all of them.
         let Some(record) = changed.as_ref().map(Directory::record).or(record) else {
@@ -108,7 +105,7 @@ fn change_parsed<T>(
             reply => return Err(unexpected(&reply)),
         }
     }
-    Err(KvError::Invalid { message: "others change the users all the time".to_owned() })
+    Err(Error::Rejected { message: "others change the users all the time".to_owned() })
 }
 
 fn call(command: &'static str, value: Option<Bytes>) -> Call {
@@ -129,14 +126,14 @@ fn seen(reply: &Reply) -> Option<(u64, Option<Bytes>)> {
 }
 
 /// The error for a reply that another command would have.
-fn unexpected(reply: &Reply) -> KvError {
+fn unexpected(reply: &Reply) -> Error {
     let message = match reply {
-        Reply::Error(text) => text.trim_start_matches("ERR ").to_owned(),
+        Reply::Error(text) => return Error::from_reply(text),
         Reply::Array(replies) => match replies.first() {
             Some(reply) => return unexpected(reply),
             None => "the users cannot be changed".to_owned(),
         },
         _ => "the users cannot be changed".to_owned(),
     };
-    KvError::Invalid { message }
+    Error::Rejected { message }
 }

@@ -1,5 +1,5 @@
 //! Restores the types of RESP3 in flat replies: those of a leader that runs 0.2.0, or of a
-//! [`Backend`](kv_protocol::command::Backend) that was written for that release.
+//! `Backend` that was written for that release.
 
 use bytes::Bytes;
 use kv_protocol::command::{Program, Reply};

@@ -1,13 +1,11 @@
 //! Executes the commands of 0.1.0 as [`Request`]s: in a cluster with a member of that release, and
-//! on a [`Backend`] that takes no programs.
-
-use std::time::Instant;
+//! on a `Backend` that takes no programs.
 
 use bytes::Bytes;
 use kv_protocol::command::read::MAX_SCAN_KEYS;
 use kv_protocol::command::{
-    Backend, Call, Condition, KvError, Outcome, Program, Read, ReadMode, ReadOutcome, Reply, Request,
-    Response, Write, cursor, glob,
+    Call, Condition, Error, KeyPage, Outcome, Program, Read, ReadOutcome, Reply, Request, Response, Write,
+    cursor, glob,
 };
 
 use crate::redis::{self, Options, Result, SYNTAX, Words, count, flag, optional, range, wrong_arguments};
@@ -45,14 +43,14 @@ enum Plan {
     Program,
 }
 
-/// As [`Backend::run`], for checked commands.
+/// Answers the first of some checked commands, with one of three functions: `execute` for requests,
+/// `scan` for a page of keys from a position, and `run` for what 0.1.0 does not have.
 pub fn run(
-    backend: &dyn Backend,
     programs: &[Program],
-    deadline: Instant,
-    reply_bytes: usize,
-    mode: ReadMode,
-) -> Vec<Result<Reply, KvError>> {
+    execute: impl FnOnce(&[Request]) -> Vec<Result<Response, Error>>,
+    scan: impl FnOnce(u64, u32) -> Result<KeyPage, Error>,
+    run: impl FnOnce(&[Program]) -> Vec<Result<Reply, Error>>,
+) -> Vec<Result<Reply, Error>> {
     let (mut requests, mut shapes) = (Vec::new(), Vec::new());
     for program in programs {
         match plan(program) {
@@ -62,9 +60,9 @@ pub fn run(
             }
             Err(error) => shapes.push(Err(error)),
             Ok(_) if !shapes.is_empty() => break,
-            Ok(Plan::Program) => return backend.run(&programs[..1], deadline, reply_bytes, mode),
+            Ok(Plan::Program) => return run(&programs[..1]),
             Ok(Plan::Scan { position, limit, pattern, is_string }) => {
-                return vec![backend.scan(position, limit, deadline, mode).map(|page| {
+                return vec![scan(position, limit).map(|page| {
                     let next = page.next.map_or(0, cursor::from_position).to_string();
                     let keys = page.keys.into_iter().filter(|_| is_string);
                     Reply::Array(vec![Reply::Bulk(next.into()), matching(keys, pattern.as_ref())])
@@ -72,8 +70,7 @@ pub fn run(
             }
         }
     }
-    let execute = || backend.execute_some(&requests, deadline, reply_bytes, mode);
-    let mut responses = if requests.is_empty() { Vec::new() } else { execute() }.into_iter();
+    let mut responses = if requests.is_empty() { Vec::new() } else { execute(&requests) }.into_iter();
     let answer = |shape: Result<Shape>| match shape {
         Ok(shape) => Some(responses.next()?.map(|response| reply(response, shape))),
         Err(error) => Some(Ok(error.into())),

@@ -38,10 +38,14 @@ pub mod read {
 
 /// The interface between the protocol servers and the node.
 pub mod backend {
+    pub use kv_protocol::command::Refusal;
     pub use kv_protocol::command::backend::{
-        Activity, Backend, BackupStatus, DatabaseCounts, KvError, MAX_BATCH_REQUESTS, Member, NodeStatus,
-        Refusal, Request, Response, Role, decode_answers, decode_requests, encode_answers, encode_requests,
+        Activity, BackupStatus, DatabaseCounts, MAX_BATCH_REQUESTS, Member, NodeStatus, Request, Response,
+        Role, decode_requests, encode_requests,
     };
+
+    pub use crate::compat::backend::Backend;
+    pub use crate::compat::error::{KvError, decode_answers, encode_answers};
 }
 
 /// Which members are up.

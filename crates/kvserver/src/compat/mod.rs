@@ -1,4 +1,9 @@
-//! The released paths of what other crates define. Only `lib.rs` imports this folder.
+//! The released API, which converts to the types inside. Only `lib.rs` imports this folder.
+
+mod backend;
+mod error;
+mod node;
+mod servers;
 
 pub mod command;
 pub mod store;

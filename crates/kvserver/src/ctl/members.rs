@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use kv_client::Clerk;
+use kv_protocol::wire::proto::{ChangeMemberRequest, MemberChange, MemberEntry};
 
 use super::arguments::MemberCommand;
 use super::survey::Survey;
 use super::{FAILED, Failure, OK, Session};
-use crate::service::proto::{ChangeMemberRequest, MemberChange, MemberEntry};
 
 /// Pause between two looks at the members.
 const PAUSE: Duration = Duration::from_millis(50);

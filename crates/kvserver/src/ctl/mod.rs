@@ -43,7 +43,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::CommandFactory as _;
 use kv_client::{BlockingClerk, Clerk, ClerkConfig, ClerkError, Lifetime, Watch};
-use kv_protocol::command::{KvError, Limits, Program, Reply};
+use kv_protocol::command::{Error, Limits, Program, Reply};
 use kv_protocol::slots::Slots;
 use kv_protocol::wire::Extent;
 use kv_store::acl::record;
@@ -357,9 +357,9 @@ fn extent(is_partial: bool) -> Extent {
 }
 
 /// Executes a program that reads or changes the users.
-fn run_one(clerk: &Clerk, program: Program) -> Result<Reply, KvError> {
+fn run_one(clerk: &Clerk, program: Program) -> Result<Reply, Error> {
     let replies = clerk.replies(&[program]);
-    let mut replies = replies.map_err(|error| KvError::Invalid { message: error.to_string() })?;
+    let mut replies = replies.map_err(|error| Error::Rejected { message: error.to_string() })?;
     Ok(replies.pop().expect("each program has a reply"))
 }
 

@@ -8,15 +8,16 @@ use std::io::{self, IsTerminal as _, Write};
 use std::ops::ControlFlow;
 use std::path::Path;
 
+use bytes::Bytes;
+use kv_client::Lifetime;
+use kv_protocol::command::{Change, Event, Reply};
+use kv_protocol::wire::proto::MemberEntry;
+use serde_json::{Map, Value, json};
+
 use super::load::{Loaded, counted};
 use super::terminal::{self, quoted};
 use super::{files, table};
 use crate::logging::escaped;
-use crate::service::proto::MemberEntry;
-use bytes::Bytes;
-use kv_client::Lifetime;
-use kv_protocol::command::{Change, Event, Reply};
-use serde_json::{Map, Value, json};
 
 /// Prints results in one of the two forms.
 #[derive(Clone, Copy)]

@@ -22,7 +22,7 @@ use kv_protocol::command::effect::Effect;
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
 use kv_protocol::command::since::{EFFECTS_SINCE, KEPT_REPLIES_SINCE, TYPES_SINCE};
 use kv_protocol::command::stop::Stop;
-use kv_protocol::command::{KvError, Origin, Program, Refusal};
+use kv_protocol::command::{Error, Origin, Program, Refusal};
 use kv_store::budget::{Budget, Charge, Part};
 use kv_store::keyspace::draft::MAX_WORK;
 use kv_store::keyspace::{Audience, Bounds, Draft, Pending, Usage};
@@ -134,7 +134,7 @@ impl Executor<'_> {
     ///
     /// # Errors
     /// No job can be executed until `deadline`.
-    fn round(&mut self, jobs: &mut Jobs, deadline: Instant) -> Result<(), KvError> {
+    fn round(&mut self, jobs: &mut Jobs, deadline: Instant) -> Result<(), Error> {
         let (group, version) = (self.group, self.group.version());
         if self.chain.is_none() && version >= Program::SINCE {
             // A new leader asks for the dates while its first entry is committed.
@@ -214,7 +214,7 @@ impl Executor<'_> {
     }
 
     /// Returns a chain on which the job with `head` can be executed.
-    fn ready_chain(&mut self, head: &Head, version: u16, deadline: Instant) -> Result<Chain, KvError> {
+    fn ready_chain(&mut self, head: &Head, version: u16, deadline: Instant) -> Result<Chain, Error> {
         let (replica, store) = (self.group.replica(), &self.group.store);
         let most_pending = store.budget.share();
         loop {
@@ -259,7 +259,7 @@ impl Executor<'_> {
                 }
             }
             if time::now() >= deadline {
-                return Err(KvError::refused(Refusal::Overloaded));
+                return Err(Error::refused(Refusal::Overloaded));
             }
             time::sleep(PAUSE);
         }
@@ -465,9 +465,7 @@ impl Round<'_> {
         }
         let refusal = match (draft.take_stop(), self.full_disk) {
             (Some(stop), _) => Some(operation.stopped(stop)),
-            (None, Some(message)) if draft.adds_data() => {
-                Some(Err(KvError::Invalid { message: message.to_owned() }))
-            }
+            (None, Some(message)) if draft.adds_data() => Some(Err(Error::from_reply(message))),
             _ => None,
         };
         let mut is_executed = refusal.is_none() && answer.is_ok();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kv_protocol::command::KvError;
+use kv_protocol::command::Error;
 use kv_store::keyspace::Summary;
 
 use super::Group;
@@ -21,7 +21,7 @@ const REMOVALS: usize = 8;
 impl Group {
     /// Removes some expired keys, and what emptied databases have left in memory, if this node
     /// leads. Returns the time until there may be more of them.
-    fn remove_some_keys(&self) -> Result<Duration, KvError> {
+    fn remove_some_keys(&self) -> Result<Duration, Error> {
         let summary = self.store.summary();
         let is_behind = |summary: &Summary| {
             let view = self.store.view();
@@ -48,7 +48,7 @@ pub(super) fn remove_keys(group: &Group) {
     while !group.stop.has_begun() {
         let result = group.remove_some_keys();
         let error = result.as_ref().err().filter(|_| group.leads());
-        group.failures.set(Job::Expiry, error.map(KvError::to_string));
+        group.failures.set(Job::Expiry, error.map(Error::to_string));
         group.stop.tick(result.unwrap_or(PERIOD));
     }
 }

@@ -9,14 +9,14 @@ use fiber_rpc::trace::TraceContext;
 use fiber_runtime::sync::channel::{Receiver, RecvTimeoutError};
 use fiber_runtime::sync::oneshot;
 use fiber_runtime::time;
-use kv_protocol::command::{KvError, Origin, Outcome, Refusal};
+use kv_protocol::command::{Error, Origin, Outcome, Refusal};
 use kv_store::budget::{Charge, SMALL_BYTES};
 use raft_core::core::Term;
 use raft_core::replica::{Appending, ProposeError};
 
 use super::executor::{Appended, Round};
 use super::operation::{Answer, Operation};
-use super::{Terms, from_propose};
+use super::{RequestOptions, from_propose};
 
 /// After so much work, or after so long, the rest of a batch waits for another turn.
 const TURN_WORK: usize = 64 << 20;
@@ -56,7 +56,7 @@ pub(super) struct Head {
 pub(super) enum Failure {
     /// It has no effect, because the state that it saw is not that of the log.
     Again,
-    Final(KvError),
+    Final(Error),
 }
 
 /// How a round has ended well.
@@ -102,7 +102,7 @@ impl<T: Operation> Job<T> {
     pub(super) fn new(
         operations: Vec<T>,
         needs_lua: bool,
-        Terms { deadline, reply_bytes, origin, .. }: Terms,
+        RequestOptions { deadline, reply_bytes, origin, .. }: RequestOptions,
     ) -> (Box<Job<T>>, Ticket<T>) {
         let (is_taken, (reply, client)) = (Arc::<AtomicBool>::default(), oneshot::channel());
         let head = Head {
@@ -139,12 +139,12 @@ impl<T: Operation> Task for Job<T> {
     fn run(&mut self, round: &mut Round<'_>) {
         if self.head.origin.ticket != 0 && !round.leaves_receipts(self.head.origin.term) {
             // Its node would conclude that it was not executed.
-            return self.answers.push(Err(KvError::refused(Refusal::NotLeader)));
+            return self.answers.push(Err(Error::refused(Refusal::NotLeader)));
         }
         let (began, mut bytes, mut work, mut logged) = (time::now(), 0, 0, 0);
         if began >= self.head.origin.start_by(self.head.deadline) {
             tracing::debug!("a batch reaches the executor after its deadline");
-            return self.answers.push(Err(KvError::refused(Refusal::DeadlineExceeded)));
+            return self.answers.push(Err(Error::refused(Refusal::DeadlineExceeded)));
         }
         let reply_bytes = round.budget().batch_bytes(self.reply_bytes);
         for (place, operation) in self.operations.iter().enumerate() {
@@ -187,7 +187,7 @@ impl<T: Operation> Task for Job<T> {
                 Ok((self.answers, None))
             }
             Ok(End::Unconfirmed(term)) => Ok((self.answers, Some(term))),
-            Err(Failure::Final(KvError::OutcomeUnknown { .. })) if !self.has_entries => Err(Failure::Again),
+            Err(Failure::Final(Error::OutcomeUnknown { .. })) if !self.has_entries => Err(Failure::Again),
             Err(failure) => Err(failure),
         };
         // The client may have given up.
@@ -204,7 +204,7 @@ impl<T: Operation> Ticket<T> {
         };
         Err(Failure::Final(match self.is_taken.swap(true, Ordering::Relaxed) {
             true => from_propose(&ProposeError::OutcomeUnknown { reason }),
-            false => KvError::refused(refusal),
+            false => Error::refused(refusal),
         }))
     }
 }

@@ -33,6 +33,7 @@ mod load;
 mod memory;
 
 mod operation;
+mod options;
 
 mod permits;
 
@@ -57,7 +58,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::{Spin, channel};
 use fiber_runtime::{FiberBuilder, time};
-use kv_protocol::command::{KvError, Origin, ReadMode, Refusal};
+use kv_protocol::command::{Error, Origin, ReadMode, Refusal};
 use kv_store::budget::{Charge, Part};
 use kv_store::keyspace::{Bounds, Store, Usage};
 use kv_store::machine::KvMachine;
@@ -75,11 +76,15 @@ use load::Load;
 pub(crate) use memory::MEMORY_SETTING;
 use operation::Chore;
 pub(crate) use operation::{Answer, Operation};
+pub(crate) use options::{Forwarding, RequestOptions};
 pub(crate) use presence::Sockets;
 pub(crate) use scripts::Scripts;
 
 /// Batches that wait for the executor. Beyond it clients wait for room.
 const MAX_WAITING: usize = 4096;
+
+/// The lag that is allowed beside the time for a failover.
+const ALLOWED_LAG: Duration = Duration::from_secs(4);
 
 /// What a group needs of its node.
 pub(crate) trait Host: Send + Sync + 'static {
@@ -118,16 +123,6 @@ pub(crate) struct Config {
     pub(crate) election_timeout: Duration,
     /// How long a command or a transaction without scripts may hold the executor.
     pub(crate) write_time: Duration,
-}
-
-/// How a batch is executed.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Terms {
-    pub(crate) deadline: Instant,
-    /// About how many bytes of answers are wanted. The operations after them are not started.
-    pub(crate) reply_bytes: usize,
-    pub(crate) read_mode: ReadMode,
-    pub(crate) origin: Origin,
 }
 
 /// See the module's documentation.
@@ -234,10 +229,10 @@ impl Group {
         if self.leads() { self.presence.lock(|counts| *counts) } else { presence::Counts::default() }
     }
 
-    fn leading_term(&self) -> Result<Term, KvError> {
-        match self.replica.get().ok_or(KvError::refused(Refusal::Starting))?.standing() {
+    fn leading_term(&self) -> Result<Term, Error> {
+        match self.replica.get().ok_or(Error::refused(Refusal::Starting))?.standing() {
             (Role::Leader, term, _) => Ok(term),
-            (_, _, leader) => Err(KvError::NotAppended { reason: Refusal::NotLeader, leader }),
+            (_, _, leader) => Err(Error::NotExecuted { reason: Refusal::NotLeader, leader }),
         }
     }
 
@@ -245,6 +240,11 @@ impl Group {
     /// second after a split vote.
     pub(crate) fn leader_patience(&self) -> Duration {
         self.config.election_timeout * 4 + self.round_trip() * 12
+    }
+
+    /// A log is current if it has all that the leader had so long ago.
+    pub(crate) fn max_lag(&self) -> Duration {
+        ALLOWED_LAG + self.leader_patience()
     }
 
     /// The longest round trip from this node to a member.
@@ -267,7 +267,7 @@ impl Group {
     ///
     /// # Errors
     /// This node does not lead, or no majority confirms it until `deadline`.
-    pub(crate) fn confirm(&self, deadline: Instant, mode: ReadMode) -> Result<(), KvError> {
+    pub(crate) fn confirm(&self, deadline: Instant, mode: ReadMode) -> Result<(), Error> {
         let barrier = if self.may_use_lease(mode) { Replica::lease_barrier } else { Replica::read_barrier };
         barrier(self.replica(), deadline).map(drop).map_err(from_read)
     }
@@ -285,14 +285,18 @@ impl Group {
     /// Executes the first operations of a batch, at least one, and returns their answers.
     ///
     /// # Errors
-    /// [`KvError::OutcomeUnknown`] if any of the batch may take effect, otherwise why none does.
-    pub(crate) fn execute<T: Operation>(&self, batch: &[T], terms: Terms) -> Result<Vec<Answer<T>>, KvError> {
+    /// [`Error::OutcomeUnknown`] if any of the batch may take effect, otherwise why none does.
+    pub(crate) fn execute<T: Operation>(
+        &self,
+        batch: &[T],
+        options: RequestOptions,
+    ) -> Result<Vec<Answer<T>>, Error> {
         if let Some(answer) = batch[0].answer_at_once(&self.scripts) {
             return Ok(vec![Ok(answer)]);
         }
         let batch = &batch[..T::together(batch)];
         let Needs { writes, lua } = batch.iter().map(T::needs).fold(Needs::default(), Needs::with);
-        if !writes && let Some(answers) = T::read(self, batch, lua, terms)? {
+        if !writes && let Some(answers) = T::read(self, batch, lua, options)? {
             return Ok(answers);
         }
         if let Some((slots, pause)) = self.store.tap.brake()
@@ -300,16 +304,16 @@ impl Group {
         {
             time::sleep(pause);
         }
-        self.write(batch, lua, terms)
+        self.write(batch, lua, options)
     }
 
     /// Gives the log the leader's time, in `entries` entries. Each removes some expired keys.
     ///
     /// # Errors
-    /// Never [`KvError::OutcomeUnknown`]: it may be repeated.
-    fn log_time(&self, entries: usize, deadline: Instant) -> Result<(), KvError> {
-        match self.write(&vec![Chore::Time; entries], false, Chore::terms(deadline)) {
-            Err(KvError::OutcomeUnknown { .. }) => Err(KvError::refused(Refusal::DeadlineExceeded)),
+    /// Never [`Error::OutcomeUnknown`]: it may be repeated.
+    fn log_time(&self, entries: usize, deadline: Instant) -> Result<(), Error> {
+        match self.write(&vec![Chore::Time; entries], false, RequestOptions::until(deadline)) {
+            Err(Error::OutcomeUnknown { .. }) => Err(Error::refused(Refusal::DeadlineExceeded)),
             result => result.map(drop),
         }
     }
@@ -319,22 +323,22 @@ impl Group {
         &self,
         batch: &[T],
         needs_lua: bool,
-        terms: Terms,
-    ) -> Result<Vec<Answer<T>>, KvError> {
+        options: RequestOptions,
+    ) -> Result<Vec<Answer<T>>, Error> {
         loop {
-            let (job, ticket) = Job::new(batch.to_vec(), needs_lua, terms);
-            match self.jobs.send_until(job, terms.deadline) {
+            let (job, ticket) = Job::new(batch.to_vec(), needs_lua, options);
+            match self.jobs.send_until(job, options.deadline) {
                 Ok(()) => {}
                 Err(channel::SendTimeoutError::Timeout(_)) => {
-                    return Err(KvError::refused(Refusal::Overloaded));
+                    return Err(Error::refused(Refusal::Overloaded));
                 }
-                Err(channel::SendTimeoutError::Closed(_)) => return Err(KvError::refused(Refusal::Stopping)),
+                Err(channel::SendTimeoutError::Closed(_)) => return Err(Error::refused(Refusal::Stopping)),
             }
-            match ticket.wait(terms.deadline) {
+            match ticket.wait(options.deadline) {
                 Ok((answers, None)) => return Ok(answers),
                 // No entry shows that this node still led when it executed the batch.
                 Ok((answers, Some(term))) => {
-                    self.confirm(terms.deadline, terms.read_mode)?;
+                    self.confirm(options.deadline, options.read_mode)?;
                     if self.leading_term()? == term {
                         return Ok(answers);
                     }
@@ -342,33 +346,33 @@ impl Group {
                 Err(Failure::Again) => {}
                 Err(Failure::Final(error)) => return Err(error),
             }
-            if time::now() >= terms.deadline {
-                return Err(KvError::refused(Refusal::Overloaded));
+            if time::now() >= options.deadline {
+                return Err(Error::refused(Refusal::Overloaded));
             }
         }
     }
 }
 
 /// Converts the error of a proposal into that of the client.
-fn from_propose(error: &ProposeError) -> KvError {
+fn from_propose(error: &ProposeError) -> Error {
     match *error {
-        ProposeError::NotLeader { leader } => KvError::NotAppended { reason: Refusal::NotLeader, leader },
-        ProposeError::Overloaded => KvError::refused(Refusal::Overloaded),
+        ProposeError::NotLeader { leader } => Error::NotExecuted { reason: Refusal::NotLeader, leader },
+        ProposeError::Overloaded => Error::refused(Refusal::Overloaded),
         ProposeError::Transferring { to } => {
-            KvError::NotAppended { reason: Refusal::Transferring, leader: Some(to) }
+            Error::NotExecuted { reason: Refusal::Transferring, leader: Some(to) }
         }
-        ProposeError::TooLarge { .. } => KvError::Invalid { message: error.to_string() },
-        ProposeError::Stopped => KvError::refused(Refusal::Stopping),
-        ProposeError::OutcomeUnknown { .. } => KvError::OutcomeUnknown { reason: error.to_string() },
+        ProposeError::TooLarge { .. } => Error::Rejected { message: error.to_string() },
+        ProposeError::Stopped => Error::refused(Refusal::Stopping),
+        ProposeError::OutcomeUnknown { .. } => Error::OutcomeUnknown { reason: error.to_string() },
     }
 }
 
 /// What a failed barrier means for the client. Reading has no effect: trying again is always safe.
-fn from_read(error: ReadError) -> KvError {
+fn from_read(error: ReadError) -> Error {
     match error {
-        ReadError::NotLeader { leader } => KvError::NotAppended { reason: Refusal::NotLeader, leader },
-        ReadError::Stopped => KvError::refused(Refusal::Stopping),
-        ReadError::Overloaded => KvError::refused(Refusal::Overloaded),
-        ReadError::TimedOut => KvError::refused(Refusal::DeadlineExceeded),
+        ReadError::NotLeader { leader } => Error::NotExecuted { reason: Refusal::NotLeader, leader },
+        ReadError::Stopped => Error::refused(Refusal::Stopping),
+        ReadError::Overloaded => Error::refused(Refusal::Overloaded),
+        ReadError::TimedOut => Error::refused(Refusal::DeadlineExceeded),
     }
 }

@@ -6,20 +6,20 @@ use bytes::Bytes;
 use kv_protocol::command::program::encode_answers;
 use kv_protocol::command::reply::Types;
 use kv_protocol::command::stop::{OUT_OF_MEMORY, Stop};
-use kv_protocol::command::{Call, Command, KvError, Origin, Outcome, Program, ReadMode, Refusal, Reply};
+use kv_protocol::command::{Call, Command, Error, Origin, Outcome, Program, ReadMode, Refusal, Reply};
 use kv_store::keyspace::Draft;
 use kv_store::redis::{self, Needs, Route};
 use kv_store::tunable::Tunable;
 use raft_core::core::NodeId;
 
 use super::presence::{self, Presence};
-use super::{Group, Scripts, Terms};
+use super::{Group, RequestOptions, Scripts};
 
 /// Most bytes of replies in one receipt.
 const RECEIPT_BYTES: Tunable = Tunable::new(32 << 10, &[32 << 10, 32 << 10, 64]);
 
 /// The answer to one operation.
-pub(crate) type Answer<T> = Result<<T as Operation>::Output, KvError>;
+pub(crate) type Answer<T> = Result<<T as Operation>::Output, Error>;
 
 /// What is executed as one, and becomes at most one entry.
 pub(crate) trait Operation: Clone + Send + Sync + 'static {
@@ -47,7 +47,7 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
         if let Stop::Elsewhere(elsewhere) = stop {
             return Err(elsewhere.error());
         }
-        Err(KvError::Invalid { message: stop.error("command").trim_start_matches("ERR ").to_owned() })
+        Err(Error::from_reply(&stop.error("command")))
     }
 
     /// Its Redis commands, if it consists of such.
@@ -70,14 +70,19 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     ///
     /// # Errors
     /// None was executed.
-    fn read(_: &Group, _: &[Self], _needs_lua: bool, _: Terms) -> Result<Option<Vec<Answer<Self>>>, KvError> {
+    fn read(
+        _: &Group,
+        _: &[Self],
+        _needs_lua: bool,
+        _: RequestOptions,
+    ) -> Result<Option<Vec<Answer<Self>>>, Error> {
         Ok(None)
     }
 
     /// Executes the first operations of a batch without writes and scripts on the applied state,
     /// when the leader's clock shows `now`. `None` if they meet a key that has expired only by
     /// that.
-    fn read_applied(_: &Group, _: &[Self], _now: u64, _: Terms) -> Option<Vec<Answer<Self>>> {
+    fn read_applied(_: &Group, _: &[Self], _now: u64, _: RequestOptions) -> Option<Vec<Answer<Self>>> {
         None
     }
 
@@ -183,7 +188,9 @@ impl Operation for Program {
                 "ERR FUNCTION LOAD timeout: it took longer than request_timeout_ms".to_owned()
             }
             Program::Single(_) if self.needs().lua => stop.error("script"),
-            _ if stop == Stop::Memory => return Err(KvError::Invalid { message: OUT_OF_MEMORY.to_owned() }),
+            _ if stop == Stop::Memory => {
+                return Err(Error::OutOfMemory { message: OUT_OF_MEMORY.to_owned() });
+            }
             Program::Single(_) => stop.error("command"),
             Program::Choice(_) => stop.error("transaction"),
             Program::Transaction { .. } => stop.transaction_error(),
@@ -196,18 +203,18 @@ impl Operation for Program {
         group: &Group,
         batch: &[Program],
         needs_lua: bool,
-        terms: Terms,
-    ) -> Result<Option<Vec<Answer<Program>>>, KvError> {
-        group.read_programs(batch, needs_lua, terms)
+        options: RequestOptions,
+    ) -> Result<Option<Vec<Answer<Program>>>, Error> {
+        group.read_programs(batch, needs_lua, options)
     }
 
     fn read_applied(
         group: &Group,
         batch: &[Program],
         now: u64,
-        terms: Terms,
+        options: RequestOptions,
     ) -> Option<Vec<Answer<Program>>> {
-        group.read_once(batch, &mut group.read_context(false, terms), now, terms)
+        group.read_once(batch, &mut group.read_context(false, options), now, options)
     }
 
     fn receipt(earlier: &[Answer<Program>], last: &Answer<Program>) -> Bytes {
@@ -220,7 +227,7 @@ impl Operation for Program {
                 room = left;
                 answer.clone()
             }
-            None => Err(KvError::OutcomeUnknown { reason: "its long reply was lost with the leader".into() }),
+            None => Err(Error::OutcomeUnknown { reason: "its long reply was lost with the leader".into() }),
         };
         // The write first: it must not be repeated.
         let mut answers: Vec<_> = earlier.iter().chain([last]).rev().map(kept).collect();
@@ -268,17 +275,6 @@ pub(super) enum Chore {
     Tick { round_trip: Duration, lost: Vec<NodeId> },
 }
 
-impl Chore {
-    pub(super) fn terms(deadline: Instant) -> Terms {
-        Terms {
-            deadline,
-            reply_bytes: usize::MAX,
-            read_mode: ReadMode::Configured,
-            origin: Origin::default(),
-        }
-    }
-}
-
 impl Operation for Chore {
     type Output = ();
 
@@ -297,7 +293,7 @@ impl Operation for Chore {
     fn execute(&self, draft: &mut Draft<'_>, context: &mut Context<'_>) -> Answer<Chore> {
         match self {
             Chore::Time if context.version < Program::SINCE => {
-                return Err(KvError::refused(Refusal::Skipped));
+                return Err(Error::refused(Refusal::Skipped));
             }
             Chore::Time => draft.log_time(),
             Chore::Evict => {}

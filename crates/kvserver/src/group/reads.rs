@@ -11,7 +11,7 @@ use bytes::Bytes;
 use fiber_runtime::{offload, time};
 use kv_protocol::command::backend::answer_bytes;
 use kv_protocol::command::stop::{OVER_BUDGET, Stop};
-use kv_protocol::command::{KvError, Program, Read, ReadOutcome, Refusal, Request, Response};
+use kv_protocol::command::{Error, Program, Read, ReadOutcome, Refusal, Request, Response};
 use kv_store::budget::{Budget, Part, SMALL_BYTES, Scratch};
 use kv_store::contain::contain;
 use kv_store::keyspace::{Draft, View};
@@ -20,7 +20,7 @@ use kv_store::redis::WRONG_TYPE;
 use super::job::Job;
 use super::operation::{Answer, Chore, Context, Operation};
 use super::requests::NOT_ROUTED;
-use super::{Group, Terms};
+use super::{Group, RequestOptions};
 
 impl Group {
     /// See [`Operation::read`].
@@ -28,13 +28,13 @@ impl Group {
         &self,
         batch: &[Program],
         has_lua: bool,
-        terms: Terms,
-    ) -> Result<Option<Vec<Answer<Program>>>, KvError> {
-        let (deadline, mut context) = (terms.deadline, self.read_context(has_lua, terms));
-        self.confirm(deadline, terms.read_mode)?;
+        options: RequestOptions,
+    ) -> Result<Option<Vec<Answer<Program>>>, Error> {
+        let (deadline, mut context) = (options.deadline, self.read_context(has_lua, options));
+        self.confirm(deadline, options.read_mode)?;
         let now = self.now(deadline)?;
-        let mut read = || self.read_once(batch, &mut context, now, terms);
-        let mut attempt = || -> Result<_, KvError> {
+        let mut read = || self.read_once(batch, &mut context, now, options);
+        let mut attempt = || -> Result<_, Error> {
             if !has_lua {
                 return Ok(read());
             }
@@ -42,7 +42,7 @@ impl Group {
                 .scripts
                 .readers
                 .acquire_until(deadline)
-                .ok_or(KvError::refused(Refusal::DeadlineExceeded))?;
+                .ok_or(Error::refused(Refusal::DeadlineExceeded))?;
             Ok(offload(&mut read))
         };
         let mut answers = attempt()?;
@@ -53,18 +53,18 @@ impl Group {
         if !context.texts.is_empty() {
             // The client does not wait for a long script of another one. If the queue is full, it
             // gets NOSCRIPT later and sends the text again.
-            let _ = self.jobs.try_send(Job::new(vec![Chore::Keep(context.texts)], false, terms).0);
+            let _ = self.jobs.try_send(Job::new(vec![Chore::Keep(context.texts)], false, options).0);
         }
         // The executor may know a text that is not applied yet.
         Ok(answers.filter(|_| !context.has_missed))
     }
 
-    pub(super) fn read_context(&self, has_lua: bool, terms: Terms) -> Context<'_> {
+    pub(super) fn read_context(&self, has_lua: bool, options: RequestOptions) -> Context<'_> {
         Context {
             scripts: &self.scripts,
             presence: None,
             arrived: time::now(),
-            deadline: terms.deadline,
+            deadline: options.deadline,
             version: if has_lua { self.version() } else { 0 },
             has_lua,
             texts: Vec::new(),
@@ -78,21 +78,21 @@ impl Group {
         batch: &[Program],
         context: &mut Context<'_>,
         now: u64,
-        terms: Terms,
+        options: RequestOptions,
     ) -> Option<Vec<Answer<Program>>> {
         let (pin, summary) = self.store.view().pin_with_summary();
         let mut draft = Draft::for_reads(&pin, &summary.databases, now, self.config.bounds)
             .with_usage(self.usage.get())
             .with_budget(&self.store.budget);
         draft.obey(|| self.permits.present());
-        let answers = execute(&mut draft, context, batch, &self.store.budget, terms.reply_bytes);
+        let answers = execute(&mut draft, context, batch, &self.store.budget, options.reply_bytes);
         (!draft.needs_time()).then_some(answers)
     }
 
     /// Answers the first reads of clerks from the applied state.
-    pub(super) fn read_requests(&self, reads: &[&Read], terms: Terms) -> Vec<Answer<Request>> {
+    pub(super) fn read_requests(&self, reads: &[&Read], options: RequestOptions) -> Vec<Answer<Request>> {
         let view = self.store.view();
-        let reply_bytes = self.store.budget.batch_bytes(terms.reply_bytes);
+        let reply_bytes = self.store.budget.batch_bytes(options.reply_bytes);
         view.prefetch(reads.iter().copied());
         let (mut answers, mut bytes) = (Vec::with_capacity(reads.len()), 0);
         for read in reads {
@@ -113,7 +113,7 @@ impl Group {
             ) = (read, &outcome)
                 && view.value(0, key).is_some_and(|value| value.string_len().is_none())
             {
-                answers.push(Err(KvError::Invalid { message: WRONG_TYPE.to_owned() }));
+                answers.push(Err(Error::Rejected { message: WRONG_TYPE.to_owned() }));
                 continue;
             }
             let answer = Ok(Response::Read(outcome));
@@ -124,11 +124,11 @@ impl Group {
             }
         }
         // Last, because the cluster may have become a shard meanwhile.
-        if self.store.routes().is_some() { vec![Err(NOT_ROUTED.error())] } else { answers }
+        if self.store.routes().is_some() { vec![Err(NOT_ROUTED)] } else { answers }
     }
 
     /// Charges the values of `keys` before they are read: a request may repeat a key.
-    fn admit_values(&self, view: &View, keys: &[Bytes], scratch: &mut Scratch) -> Result<(), KvError> {
+    fn admit_values(&self, view: &View, keys: &[Bytes], scratch: &mut Scratch) -> Result<(), Error> {
         let size: usize = keys.iter().map(|key| view.length(key)).sum();
         let limit = self.config.bounds.reply_bytes;
         let message = if size > limit {
@@ -140,19 +140,19 @@ impl Group {
         } else {
             return Ok(());
         };
-        Err(KvError::Invalid { message })
+        Err(Error::Rejected { message })
     }
 
     /// Waits until the applied state is current, and has no expired key that `reads` would meet.
-    pub(crate) fn prepare_reads(&self, reads: &[&Read], terms: Terms) -> Result<(), KvError> {
-        self.confirm(terms.deadline, terms.read_mode)?;
+    pub(crate) fn prepare_reads(&self, reads: &[&Read], options: RequestOptions) -> Result<(), Error> {
+        self.confirm(options.deadline, options.read_mode)?;
         let view = self.store.view();
         if !view.has_deadlines() {
             return Ok(());
         }
-        let now = self.now(terms.deadline)?;
+        let now = self.now(options.deadline)?;
         if reads.iter().any(|read| view.has_ending(read, now)) {
-            self.log_time(1, terms.deadline)
+            self.log_time(1, options.deadline)
         } else {
             Ok(())
         }

@@ -6,7 +6,7 @@ use kv_protocol::command::effect::{Effect, Remembered};
 use kv_protocol::command::program::encode_replies;
 use kv_protocol::command::since::EFFECTS_SINCE;
 use kv_protocol::command::{
-    Call, Command, CommandError, Condition, KvError, Outcome, Program, Read, ReadOutcome, Reply, Request,
+    Call, Command, CommandError, Condition, Error, Outcome, Program, Read, ReadOutcome, Reply, Request,
     Response, Session, Write,
 };
 use kv_protocol::slots::{Elsewhere, FIRST_SHARD};
@@ -15,7 +15,7 @@ use kv_store::keyspace::sessions::{self, Admission};
 use kv_store::redis::{self, CROSS_SLOT, Needs, Route};
 
 use super::operation::{Answer, Context, Operation};
-use super::{Group, Terms};
+use super::{Group, RequestOptions};
 
 /// "Not my slot", as the table of sessions has it. [`Outcome`] is public and cannot grow, and no
 /// write that could be decoded has this one.
@@ -23,7 +23,7 @@ const NOT_MY_SLOT: Outcome = Outcome::Failed(CommandError::Malformed);
 
 /// The answer of a shard to a read. A node that knows of the shards sends commands of Redis
 /// instead, and another one waits until it does.
-pub(super) const NOT_ROUTED: Elsewhere = Elsewhere { slot: 0, owner: None };
+pub(super) const NOT_ROUTED: Error = Error::Migrating { slot: 0 };
 
 /// The errors of the commands below.
 const ERRORS: [CommandError; 4] = [
@@ -54,10 +54,10 @@ impl Operation for Request {
 
     fn execute(&self, draft: &mut Draft<'_>, context: &mut Context<'_>) -> Answer<Request> {
         let Command { session, write: change } = match self {
-            Request::Read(_) if draft.ownership().is_some() => return Err(NOT_ROUTED.error()),
+            Request::Read(_) if draft.ownership().is_some() => return Err(NOT_ROUTED),
             Request::Read(question) => {
                 let answer = read(question, |call| run(draft, call));
-                return answer.map(Response::Read).map_err(|error| invalid(&error));
+                return answer.map(Response::Read).map_err(|error| Error::from_reply(&error));
             }
             Request::Write(command) => command,
         };
@@ -74,7 +74,7 @@ impl Operation for Request {
             {
                 // If the slot has come back, the clerk begins again with its next number.
                 let owner = draft.elsewhere(slot).and_then(|it| it.owner).unwrap_or(own.shard);
-                return Err(Elsewhere { slot, owner: Some(owner) }.error());
+                return Err(Error::Moved { slot, shard: owner });
             }
             return Ok(Response::Written(outcome));
         }
@@ -87,7 +87,7 @@ impl Operation for Request {
             Err(error) => {
                 let known =
                     ERRORS.into_iter().find(|known| error.strip_prefix("ERR ") == Some(&known.to_string()));
-                Outcome::Failed(known.ok_or_else(|| invalid(&error))?)
+                Outcome::Failed(known.ok_or_else(|| Error::from_reply(&error))?)
             }
         };
         if let Some(session) = *session {
@@ -106,21 +106,21 @@ impl Operation for Request {
         group: &Group,
         batch: &[Request],
         _: bool,
-        terms: Terms,
-    ) -> Result<Option<Vec<Answer<Request>>>, KvError> {
+        options: RequestOptions,
+    ) -> Result<Option<Vec<Answer<Request>>>, Error> {
         let reads = reads(batch);
-        group.prepare_reads(&reads, terms)?;
-        Ok(Some(group.read_requests(&reads, terms)))
+        group.prepare_reads(&reads, options)?;
+        Ok(Some(group.read_requests(&reads, options)))
     }
 
     fn read_applied(
         group: &Group,
         batch: &[Request],
         now: u64,
-        terms: Terms,
+        options: RequestOptions,
     ) -> Option<Vec<Answer<Request>>> {
         let (reads, view) = (reads(batch), group.store.view());
-        (!reads.iter().any(|read| view.has_ending(read, now))).then(|| group.read_requests(&reads, terms))
+        (!reads.iter().any(|read| view.has_ending(read, now))).then(|| group.read_requests(&reads, options))
     }
 
     /// A page of keys in ascending order is read from the applied state only.
@@ -153,26 +153,21 @@ impl Operation for Request {
 
 /// Refuses a write that is not for this shard. If another one has its slot, the session remembers
 /// that: a late copy of the request must not be executed when the slot has come back.
-fn check_slot(draft: &mut Draft<'_>, request: &Request, session: Option<Session>) -> Result<(), KvError> {
+fn check_slot(draft: &mut Draft<'_>, request: &Request, session: Option<Session>) -> Result<(), Error> {
     let Some(shard) = draft.ownership().map(|own| own.shard) else { return Ok(()) };
     let elsewhere = match request.route() {
         Route::Slot(slot) => draft.elsewhere(slot),
         Route::Shared if shard != FIRST_SHARD => {
-            return Err(invalid("only shard 0 changes what shards share"));
+            return Err(Error::from_reply("only shard 0 changes what shards share"));
         }
         Route::Any | Route::Shared => None,
-        Route::Cut | Route::All | Route::Refused => return Err(invalid(CROSS_SLOT)),
+        Route::Cut | Route::All | Route::Refused => return Err(Error::CrossSlot),
     };
     let Some(elsewhere) = elsewhere else { return Ok(()) };
     if let Some(session) = session.filter(|_| elsewhere.owner.is_some()) {
         draft.apply(Effect::Remember(Box::new(Remembered { session, outcome: NOT_MY_SLOT, value_of: None })));
     }
     Err(elsewhere.error())
-}
-
-/// The error of a command, for a clerk.
-pub(crate) fn invalid(error: &str) -> KvError {
-    KvError::Invalid { message: error.trim_start_matches("ERR ").to_owned() }
 }
 
 fn reads(batch: &[Request]) -> Vec<&Read> {

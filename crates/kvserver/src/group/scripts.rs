@@ -10,7 +10,7 @@ use fiber_runtime::sync::{Semaphore, Spin};
 use fiber_runtime::{no_yield, time};
 use kv_protocol::command::since::RESERVED_SINCE;
 use kv_protocol::command::stop::Stop;
-use kv_protocol::command::{KvError, Program, Refusal, Reply};
+use kv_protocol::command::{Error, Program, Refusal, Reply};
 use kv_store::acl::{Cache, Denied, User};
 use kv_store::keyspace::{Draft, RESERVED_DATABASE, USERS};
 use kv_store::redis::monitor::Monitors;
@@ -71,7 +71,7 @@ impl Scripts {
         draft: &mut Draft<'_>,
         program: &Program,
         context: &mut Context<'_>,
-    ) -> Result<Reply, KvError> {
+    ) -> Result<Reply, Error> {
         let (began, killed) = (time::now(), Arc::<AtomicBool>::default());
         // The last tenth of the time is for the reply.
         let until = began + context.deadline.saturating_duration_since(began) * 9 / 10;
@@ -107,7 +107,7 @@ impl Scripts {
         {
             draft.take_stop();
             draft.undo();
-            return Err(KvError::refused(Refusal::DeadlineExceeded));
+            return Err(Error::refused(Refusal::DeadlineExceeded));
         }
         notes.stop.into_iter().for_each(|stop| draft.stop(stop));
         Ok(reply)

@@ -10,11 +10,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use fiber_runtime::sim::Sim;
 use fiber_runtime::{spawn, time};
-use kv_protocol::command::{APPLICATION_VERSION, Call, Command, KvError, Program, ReadMode, Reply, Write};
+use kv_protocol::command::{APPLICATION_VERSION, Call, Command, Error, Program, ReadMode, Reply, Write};
 use raft_core::core::NodeId;
 
+use super::options::Forwarding;
 use super::testing::{Network, Record, below, check, millis, numbers};
-use super::{Group, Terms};
+use super::{Group, RequestOptions};
 
 thread_local! {
     /// A fault on purpose: replies do not wait for the commit.
@@ -67,15 +68,16 @@ fn send(node: &Group, history: &Mutex<Vec<Record>>, plans: Vec<(Vec<usize>, bool
         seen: None,
         is_refused: true,
     }));
-    let terms = Terms {
+    let options = RequestOptions {
+        forwarding: Forwarding::Off,
         origin: Default::default(),
         deadline: began + Duration::from_secs(600),
         reply_bytes: usize::MAX,
         read_mode: ReadMode::Quorum,
     };
-    let answers = node.execute(&batch, terms).unwrap_or_else(|error| vec![Err(error); batch.len()]);
+    let answers = node.execute(&batch, options).unwrap_or_else(|error| vec![Err(error); batch.len()]);
     for ((record, answer), program) in history.lock().unwrap()[first..].iter_mut().zip(answers).zip(&batch) {
-        record.is_refused = matches!(answer, Err(KvError::NotAppended { .. }));
+        record.is_refused = matches!(answer, Err(Error::NotExecuted { .. }));
         match answer {
             Ok(Reply::Array(replies)) => {
                 if has_types && matches!(program, Program::Transaction { .. }) {
@@ -86,7 +88,7 @@ fn send(node: &Group, history: &Mutex<Vec<Record>>, plans: Vec<(Vec<usize>, bool
                 }
                 record.seen = Some((time::now(), replies[..record.keys.len()].iter().map(numbers).collect()))
             }
-            Err(KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. }) => {}
+            Err(Error::NotExecuted { .. } | Error::OutcomeUnknown { .. }) => {}
             other => panic!("{other:?}"),
         }
     }

@@ -6,7 +6,7 @@
 
 use std::sync::atomic::Ordering;
 
-use kv_protocol::command::KvError;
+use kv_protocol::command::Error;
 use kv_protocol::command::since::lowest_version;
 use raft_core::core::Membership;
 use raft_core::replica::Replica;
@@ -51,7 +51,7 @@ impl Group {
     }
 
     /// The error for a command of `version`. It names the older members.
-    pub(crate) fn refusal_for_version(&self, version: u16) -> KvError {
+    pub(crate) fn refusal_for_version(&self, version: u16) -> Error {
         let members = self.replica.get().map(Replica::members).unwrap_or_default();
         let older = members.members().iter().filter(|member| member.application < version);
         let older: Vec<String> = older.map(|member| format!("node {}", member.id)).collect();
@@ -59,6 +59,6 @@ impl Group {
             "this command needs a newer release on all nodes, and {} runs an older one",
             older.join(", ")
         );
-        KvError::Invalid { message }
+        Error::Rejected { message }
     }
 }

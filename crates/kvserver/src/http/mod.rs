@@ -23,5 +23,4 @@ mod response;
 
 mod routes;
 
-pub(crate) use routes::Dashboard;
 pub use server::{Config, Server, ServerHandle};

@@ -3,37 +3,27 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kv_protocol::command::{Backend, NodeStatus};
+use kv_protocol::command::NodeStatus;
 use serde_json::Value;
 
 use super::request::Method;
 use super::response::Response;
+use crate::api::NodeApi;
 use crate::metrics::{fibers, process};
 
 /// The data from which the pages are made.
 pub(super) struct Pages {
-    pub(super) backend: Arc<dyn Backend>,
-    /// There if the backend is a node.
-    pub(super) dashboard: Option<Arc<dyn Dashboard>>,
-}
-
-/// The JSON that the script of the dashboard reads. It contains no key and no value.
-pub(crate) trait Dashboard: Send + Sync {
-    /// The members with their health and their resources, and recent events. Asks the members.
-    fn overview(&self) -> Value;
-
-    /// Requests, errors and latencies of all members in the last hour.
-    fn history(&self) -> Value;
+    pub(super) node: Arc<dyn NodeApi>,
 }
 
 type Page = fn(&Pages) -> Response;
 
 const PAGES: &[(&str, Page)] = &[
     ("/", |_| Response::file("text/html; charset=utf-8", include_str!("dashboard/index.html"))),
-    ("/overview", |pages| pages.of_dashboard(Dashboard::overview)),
-    ("/history", |pages| pages.of_dashboard(Dashboard::history)),
-    ("/cluster", |pages| Response::json(&pages.backend.cluster())),
-    ("/shards", |pages| Response::json(&pages.backend.shards())),
+    ("/overview", |pages| of_dashboard(pages.node.dashboard_overview())),
+    ("/history", |pages| of_dashboard(pages.node.dashboard_history())),
+    ("/cluster", |pages| Response::json(&pages.node.cluster())),
+    ("/shards", |pages| Response::json(&pages.node.shards())),
     ("/metrics", Pages::metrics),
     ("/livez", |_| Response::text(200, "ok")),
     ("/readyz", Pages::ready),
@@ -79,13 +69,6 @@ impl Pages {
         }
     }
 
-    fn of_dashboard(&self, json: fn(&(dyn Dashboard + 'static)) -> Value) -> Response {
-        match &self.dashboard {
-            Some(dashboard) => Response::json(&json(&**dashboard)),
-            None => Response::text(404, "this server is no node of a cluster"),
-        }
-    }
-
     fn status(&self) -> Response {
         #[derive(serde::Serialize)]
         struct Page {
@@ -95,24 +78,31 @@ impl Pages {
             failing_jobs: BTreeMap<&'static str, String>,
         }
         Response::json(&Page {
-            status: self.backend.status(),
-            warnings: self.backend.warnings(),
-            failing_jobs: self.backend.failing_jobs(),
+            status: self.node.status(),
+            warnings: self.node.warnings(),
+            failing_jobs: self.node.failing_jobs(),
         })
     }
 
     fn metrics(&self) -> Response {
         let mut body = String::with_capacity(16 * 1024);
-        self.backend.metrics(&mut body);
+        self.node.metrics(&mut body);
         fibers::encode(&mut body);
         process::encode(&mut body);
         Response { status: 200, content_type: "text/plain; version=0.0.4; charset=utf-8", body, allow: None }
     }
 
     fn ready(&self) -> Response {
-        match self.backend.ready() {
+        match self.node.ready() {
             Ok(()) => Response::text(200, "ok"),
             Err(reason) => Response::text(503, format!("not ready: {reason}")),
         }
+    }
+}
+
+fn of_dashboard(json: Option<Value>) -> Response {
+    match json {
+        Some(json) => Response::json(&json),
+        None => Response::text(404, "this server is no node of a cluster"),
     }
 }

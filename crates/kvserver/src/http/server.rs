@@ -8,10 +8,10 @@ use std::time::Duration;
 use fiber_rpc::tls::ServerTls;
 use fiber_runtime::net::TcpListener;
 use fiber_runtime::time;
-use kv_protocol::command::Backend;
 
 use super::connection;
-use super::routes::{Dashboard, Pages};
+use super::routes::Pages;
+use crate::api::NodeApi;
 use crate::front::{Front, Full, Terms};
 use crate::metrics::Registry;
 
@@ -55,15 +55,11 @@ pub struct Server {
 }
 
 impl Server {
-    /// Listens on `address`. Called in a fiber. Connections are counted in `metrics`; what
-    /// `/metrics` shows is the backend's word, registry included, and the process's.
-    ///
-    /// # Errors
-    /// The error of the bind.
-    pub fn bind(
+    /// Listens on `address`. Called in a fiber.
+    pub(crate) fn open(
         address: SocketAddr,
         config: Config,
-        backend: Arc<dyn Backend>,
+        node: Arc<dyn NodeApi>,
         metrics: &Registry,
     ) -> io::Result<Server> {
         let listener = TcpListener::bind(address)?;
@@ -78,7 +74,7 @@ impl Server {
             keepalive: None,
         };
         let front = Front::new(terms, metrics);
-        Ok(Server { listener, config, pages: Pages { backend, dashboard: None }, front })
+        Ok(Server { listener, config, pages: Pages { node }, front })
     }
 
     /// Where it listens.
@@ -92,12 +88,6 @@ impl Server {
     /// Serves clients that speak TLS, and no others.
     pub fn tls(self, tls: ServerTls) -> Server {
         self.front.encrypt(tls);
-        self
-    }
-
-    /// Serves the data of the dashboard.
-    pub(crate) fn dashboard(mut self, dashboard: Arc<dyn Dashboard>) -> Server {
-        self.pages.dashboard = Some(dashboard);
         self
     }
 

@@ -8,15 +8,14 @@
 use std::time::Instant;
 
 use fiber_runtime::time;
-use kv_protocol::command::{APPLICATION_VERSION, KvError, ReadMode, Refusal, Request};
+use kv_protocol::command::{APPLICATION_VERSION, Error, ReadMode, Refusal, Request};
 use kv_protocol::slots::FIRST_SHARD;
 use raft_core::core::{NodeId, Term};
 use raft_core::replica::leader::{Failed, Route, until_executed};
 
 use super::Node;
 use super::routes::{Routed, Trouble};
-use crate::group::Answer;
-use crate::service::{ExecuteOptions, Forwarding};
+use crate::group::{Answer, Forwarding, RequestOptions};
 
 /// Where a request is sent.
 #[derive(Clone, Copy, Debug)]
@@ -33,24 +32,9 @@ impl Hop {
 }
 
 impl Node {
-    /// Executes a batch in order; see [`Backend::execute`](kv_protocol::command::Backend::execute).
-    pub(crate) fn execute_batch(
-        &self,
-        batch: &[Request],
-        deadline: Instant,
-        forwarding: Forwarding,
-    ) -> Vec<Answer<Request>> {
-        let options = ExecuteOptions::new(deadline, self.reply_bytes(), ReadMode::Configured, forwarding);
-        let mut answers = Vec::with_capacity(batch.len());
-        while answers.len() < batch.len() {
-            answers.extend(self.route_requests(&batch[answers.len()..], FIRST_SHARD, options));
-        }
-        answers
-    }
-
     /// Executes the first requests or programs of a batch; see
-    /// [`Backend::execute_some`](kv_protocol::command::Backend::execute_some).
-    pub(crate) fn execute_first<T: Routed>(&self, batch: &[T], options: ExecuteOptions) -> Vec<Answer<T>> {
+    /// [`NodeApi::execute`](crate::api::NodeApi::execute).
+    pub(crate) fn execute_first<T: Routed>(&self, batch: &[T], options: RequestOptions) -> Vec<Answer<T>> {
         let part = match self.fitting(batch) {
             Ok([]) => return Vec::new(),
             Ok(part) => part,
@@ -61,7 +45,7 @@ impl Node {
         let attempt = |hop: Option<Hop>| match (self.understood(part), hop) {
             (Err(refusal), _) => Ok(vec![Err(refusal)]),
             _ if self.has_client_left(options.origin.client, began) => {
-                Ok(vec![Err(KvError::refused(Refusal::NoLeader))])
+                Ok(vec![Err(Error::refused(Refusal::NoLeader))])
             }
             (Ok(part), None) => self.execute_here(part, options),
             (Ok(part), Some(hop)) => self.forward(hop, part, options),
@@ -72,10 +56,9 @@ impl Node {
                 .at_leader(options.deadline, options.forwarding, |_| attempt(None), |hop| attempt(Some(hop)))
                 .unwrap_or_else(|trouble| vec![Err(trouble.error()); part.len()]);
         }
-        if matches!(answers.last(), Some(Err(KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. }))) {
+        if matches!(answers.last(), Some(Err(Error::NotExecuted { .. } | Error::OutcomeUnknown { .. }))) {
             let limits = self.config.settings.limits();
-            let skipped =
-                |operation: &T| operation.check(&limits).and(Err(KvError::refused(Refusal::Skipped)));
+            let skipped = |operation: &T| operation.check(&limits).and(Err(Error::refused(Refusal::Skipped)));
             answers.extend(batch[answers.len()..].iter().map(skipped));
         }
         answers
@@ -85,7 +68,7 @@ impl Node {
     ///
     /// # Errors
     /// The first one is not within the limits.
-    pub(super) fn fitting<'a, T: Routed>(&self, batch: &'a [T]) -> Result<&'a [T], KvError> {
+    pub(super) fn fitting<'a, T: Routed>(&self, batch: &'a [T]) -> Result<&'a [T], Error> {
         let (Some(first), limits) = (batch.first(), self.config.settings.limits()) else { return Ok(batch) };
         first.check(&limits)?;
         let (most, mut bytes) = (self.config.settings.max_frame_bytes / 2, first.payload_bytes());
@@ -100,7 +83,7 @@ impl Node {
     ///
     /// # Errors
     /// If that is the first one of all: the refusal, which names the older members.
-    pub(super) fn understood<'a, T: Routed>(&self, batch: &'a [T]) -> Result<&'a [T], KvError> {
+    pub(super) fn understood<'a, T: Routed>(&self, batch: &'a [T]) -> Result<&'a [T], Error> {
         if self.group.understands(APPLICATION_VERSION) {
             return Ok(batch);
         }
@@ -119,10 +102,10 @@ impl Node {
     fn execute_here<T: Routed>(
         &self,
         batch: &[T],
-        options: ExecuteOptions,
+        options: RequestOptions,
     ) -> Result<Vec<Answer<T>>, Trouble> {
-        let answers = Trouble::split(self.group.execute(batch, options.terms()))?;
-        Ok(answers.unwrap_or_else(|error| failed(batch, &error, KvError::refused(Refusal::Skipped))))
+        let answers = Trouble::split(self.group.execute(batch, options))?;
+        Ok(answers.unwrap_or_else(|error| failed(batch, &error, Error::refused(Refusal::Skipped))))
     }
 
     /// Executes something at the leader: here if this node leads, else there. Tries again for a
@@ -191,8 +174,8 @@ impl Node {
 
 /// The answers to a batch that has failed as a whole. A read is never in doubt: it gets `for_reads`
 /// in place of an unknown outcome.
-pub(super) fn failed<T: Routed>(batch: &[T], error: &KvError, for_reads: KvError) -> Vec<Answer<T>> {
-    let is_unknown = matches!(error, KvError::OutcomeUnknown { .. });
+pub(super) fn failed<T: Routed>(batch: &[T], error: &Error, for_reads: Error) -> Vec<Answer<T>> {
+    let is_unknown = matches!(error, Error::OutcomeUnknown { .. });
     let error = |operation: &T| if is_unknown && !operation.needs().writes { &for_reads } else { error };
     batch.iter().map(|operation| Err(error(operation).clone())).collect()
 }

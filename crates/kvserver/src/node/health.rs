@@ -100,7 +100,7 @@ impl Observed {
 impl Node {
     /// Whether the log of this node is [current](super::lag).
     pub(super) fn has_current_log(&self) -> bool {
-        !self.observations.0.lock(|observed| observed.own_lag).exceeds(self.max_lag(), time::now())
+        !self.observations.0.lock(|observed| observed.own_lag).exceeds(self.group.max_lag(), time::now())
     }
 
     /// Compares the logs with that of the leader. `report` is its answer to a question at `asked`.
@@ -139,7 +139,7 @@ impl Node {
             }
             (observed.peers.clone(), observed.last_contact, observed.lags.clone())
         });
-        lags.retain(|_, lag| lag.exceeds(self.max_lag(), now));
+        lags.retain(|_, lag| lag.exceeds(self.group.max_lag(), now));
         let is_cut_off = leader.is_none() && now >= last_contact + limit;
         let newest = peers.values().map(|peer| peer.match_index).max().unwrap_or(0);
         let member = |&MemberEntry { id, votes, .. }: &MemberEntry| {

@@ -1,6 +1,6 @@
 //! `Lag`: how far a log is behind that of the leader, in time.
 //!
-//! A log is *current* if it has all entries that the leader had [`Node::max_lag`] ago. A node may
+//! A log is *current* if it has all entries that the leader had `Group::max_lag` ago. A node may
 //! reach the leader without that: it is removed, its link to the leader is broken, or its disk is
 //! full or hangs. [`health`](super::health) measures the lag of this node, and at the leader that
 //! of each voter.
@@ -8,9 +8,6 @@
 use std::time::{Duration, Instant};
 
 use super::Node;
-
-/// The lag that is allowed beside the time for a failover.
-const ALLOWED: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Lag {
@@ -37,12 +34,6 @@ impl Lag {
 
     pub(super) fn exceeds(&self, limit: Duration, now: Instant) -> bool {
         now > self.current_at + limit
-    }
-}
-
-impl Node {
-    pub(super) fn max_lag(&self) -> Duration {
-        ALLOWED + self.group.leader_patience()
     }
 }
 

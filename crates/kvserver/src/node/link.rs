@@ -1,30 +1,173 @@
 //! The node behind its listener for Redis clients.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use kv_protocol::command::since::TYPES_SINCE;
-use kv_protocol::command::{KvError, Origin, Program, ReadMode, Refusal};
-use kv_protocol::slots::{Lineup, Routes, ShardId, Slots};
+use bytes::Bytes;
+use kv_protocol::command::since::{TYPES_SINCE, USERS_SINCE};
+use kv_protocol::command::stop::OUT_OF_MEMORY;
+use kv_protocol::command::{
+    DatabaseCounts, Error, Health, KeyPage, NodeStatus, Origin, Program, ReadMode, Refusal, Request,
+};
+use kv_protocol::slots::{FIRST_SHARD, Lineup, Routes, ShardId, Slots};
 use kv_protocol::wire::programs::ProgramAnswer;
 use kv_protocol::wire::proto::{RelayRequest, RelayResponse};
 use kv_protocol::wire::shards::Description;
 use kv_store::budget::Budget;
+use kv_store::keyspace::RESERVED_DATABASE;
 use kv_store::keyspace::notices::{Notice, Notices};
+use raft_core::replica::Replica;
 
 use super::Node;
 use super::shards::Member;
-use crate::group::Sockets;
+use crate::api::{LocalReads, NodeApi};
+use crate::config::Settings;
+use crate::group::{Answer, Forwarding, Group, RequestOptions, Sockets};
 use crate::hazards::Hazards;
-use crate::resp::{Link, LocalReads, Sender};
-use crate::service::{ExecuteOptions, Forwarding};
-use crate::shards::{Host as _, Shards, terms_until};
+use crate::shards::{Host as _, Port, Shards};
 use crate::stream::Stream;
 
-impl Link for Node {
-    fn node(&self) -> u64 {
-        self.id.0
+impl NodeApi for Node {
+    fn run(&self, programs: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>> {
+        self.route_programs(programs, options, port)
+    }
+
+    fn execute(&self, batch: &[Request], options: RequestOptions) -> Vec<Answer<Request>> {
+        self.route_requests(batch, FIRST_SHARD, options)
+    }
+
+    fn scan(&self, from: u64, limit: u32, options: RequestOptions) -> Result<KeyPage, Error> {
+        self.scan_keys(from, limit, options)
+    }
+
+    fn read_local(
+        &self,
+        programs: &[Program],
+        local: &mut LocalReads,
+        options: RequestOptions,
+    ) -> Option<Vec<Answer<Program>>> {
+        self.read_locally(programs, local, options)
+    }
+
+    fn takes_programs(&self) -> bool {
+        self.group.understands(Program::SINCE)
+    }
+
+    fn users(&self) -> Option<Bytes> {
+        self.group.store.view().users()
+    }
+
+    fn knows_users(&self) -> bool {
+        self.group.replica.get().is_some_and(Replica::caught_up)
+    }
+
+    fn keeps_users(&self) -> Result<(), Error> {
+        let is_known = self.group.version() >= USERS_SINCE;
+        if is_known { Ok(()) } else { Err(self.group.refusal_for_version(USERS_SINCE)) }
+    }
+
+    fn status(&self) -> NodeStatus {
+        self.status_now()
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        self.peer_port_warning().into_iter().map(str::to_owned).collect()
+    }
+
+    fn failing_jobs(&self) -> BTreeMap<&'static str, String> {
+        self.group
+            .failures
+            .lasting()
+            .into_iter()
+            .map(|failure| (failure.job.name(), failure.reason))
+            .collect()
+    }
+
+    fn health(&self) -> Health {
+        self.health_now()
+    }
+
+    fn forwards(&self) -> bool {
+        self.config.settings.forward
+    }
+
+    fn cluster(&self) -> Vec<NodeStatus> {
+        self.overview()
+    }
+
+    fn databases(&self) -> Vec<DatabaseCounts> {
+        let mut databases = self.group.store.summary().databases.to_vec();
+        let last = &mut databases[usize::from(RESERVED_DATABASE)];
+        last.keys = last.keys.saturating_sub(self.group.store.view().hidden_keys());
+        last.ending = last.ending.saturating_sub(self.group.store.view().kept_replies());
+        for (counts, foreign) in databases.iter_mut().zip(self.foreign_keys()) {
+            counts.keys = counts.keys.saturating_sub(foreign);
+        }
+        databases
+    }
+
+    fn shards(&self) -> Option<serde_json::Value> {
+        self.group.store.routes().map(|_| serde_json::json!(self.report_shards(false)))
+    }
+
+    fn remembered_scripts(&self) -> usize {
+        self.group.store.view().scripts() as usize
+    }
+
+    fn ended_keys(&self) -> u64 {
+        self.group.store.summary().ended_keys
+    }
+
+    fn max_memory(&self) -> Option<u64> {
+        Some(self.group.memory_limit())
+    }
+
+    fn refusal_to_queue(&self) -> Option<&'static str> {
+        // With shards, the transaction may be for another one.
+        let is_full = self.group.is_beyond_memory() && self.group.leads();
+        (is_full && self.group.store.routes().is_none()).then_some(OUT_OF_MEMORY)
+    }
+
+    fn set_max_memory(&self, bytes: u64) {
+        self.group.set_own_memory_limit(bytes);
+    }
+
+    fn setting(&self, name: &str) -> Option<i64> {
+        self.group.store.view().setting(name)
+    }
+
+    fn keep_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, Error> {
+        self.store_settings(settings, deadline)
+    }
+
+    fn metrics(&self, out: &mut String) {
+        self.write_metrics(out);
+    }
+
+    fn ready(&self) -> Result<(), String> {
+        self.readiness()
+    }
+
+    fn raft_group(&self) -> Option<&Arc<Group>> {
+        Some(&self.group)
+    }
+
+    fn settings(&self) -> Option<&Settings> {
+        Some(&self.config.settings)
+    }
+
+    fn hazards(&self) -> Option<&Hazards> {
+        Some(&self.hazards)
+    }
+
+    fn dashboard_overview(&self) -> Option<serde_json::Value> {
+        Some(self.overview_json())
+    }
+
+    fn dashboard_history(&self) -> Option<serde_json::Value> {
+        Some(self.history_json())
     }
 
     fn leader(&self) -> Option<u64> {
@@ -32,44 +175,16 @@ impl Link for Node {
     }
 
     fn reaches_leader(&self) -> bool {
-        Link::leader(self).is_some() || self.detour().is_some()
+        self.leader().is_some() || self.detour().is_some()
     }
 
     fn has_current_log(&self) -> bool {
         Node::has_current_log(self)
     }
 
-    fn max_lag(&self) -> Duration {
-        Node::max_lag(self)
-    }
-
-    fn ticket_base(&self) -> u64 {
-        self.group.store.receipts.base()
-    }
-
-    fn sockets(&self) -> Arc<Sockets> {
-        Arc::clone(&self.group.sockets)
-    }
-
-    fn cluster_name(&self) -> &str {
-        &self.config.settings.cluster
-    }
-
-    fn server_name(&self) -> &str {
-        &self.config.settings.later().hello_server
-    }
-
-    fn notices(&self) -> &Notices {
-        &self.group.store.notices
-    }
-
     fn announce(&self, index: u64) {
         // Without a leader there is no read under a lease.
         let _ = self.await_leader(index);
-    }
-
-    fn has_types(&self) -> bool {
-        self.group.understands(TYPES_SINCE)
     }
 
     fn shown_index(&self) -> u64 {
@@ -89,22 +204,6 @@ impl Link for Node {
         Node::outside(self)
     }
 
-    fn evicted_keys(&self) -> u64 {
-        self.group.evicted.load(Ordering::Relaxed)
-    }
-
-    fn current_budget(&self) -> &Arc<Budget> {
-        self.group.current_budget()
-    }
-
-    fn round_trip(&self) -> Duration {
-        self.group.round_trip()
-    }
-
-    fn slow_script(&self, least: Duration) -> Option<bool> {
-        self.group.slow_script(least)
-    }
-
     fn add_client(&self, client: u64, stream: Stream) {
         self.clients.add(client, stream);
     }
@@ -115,32 +214,6 @@ impl Link for Node {
 
     fn has_client_left(&self, client: u64, since: Instant) -> bool {
         Node::has_client_left(self, client, since)
-    }
-
-    fn run_as(
-        &self,
-        Sender { client, port, is_named }: Sender,
-        programs: &[Program],
-        deadline: Instant,
-        reply_bytes: usize,
-        mode: ReadMode,
-    ) -> Vec<ProgramAnswer> {
-        let author = if is_named { self.group.store.receipts.author(client) } else { 0 };
-        let origin = Origin { author, client, ..Origin::default() };
-        let options = ExecuteOptions::new(deadline, reply_bytes, mode, self.forwarding());
-        self.route_programs(programs, ExecuteOptions { origin, ..options }, port)
-    }
-
-    fn routes(&self) -> Option<Arc<Routes>> {
-        self.group.store.routes()
-    }
-
-    fn hazards(&self) -> &Hazards {
-        &self.hazards
-    }
-
-    fn cluster_port_offset(&self) -> u16 {
-        self.config.settings.later().cluster_port_offset
     }
 
     fn describe(&self, shard: ShardId) -> Option<Arc<Description>> {
@@ -156,13 +229,13 @@ impl Link for Node {
     }
 
     fn run_in(&self, shard: Option<ShardId>, program: Program, deadline: Instant) -> ProgramAnswer {
-        let (member, batch, terms) =
-            (Member(self, Forwarding::ThroughOthers), [program], terms_until(deadline));
+        let (member, batch, options) =
+            (Member(self, Forwarding::ThroughOthers), [program], RequestOptions::until(deadline));
         match shard {
-            None => member.run_here(&batch, terms).remove(0),
+            None => member.run_here(&batch, options).remove(0),
             // Until the node has the map, it would take any shard for its own.
-            Some(_) if self.group.store.routes().is_none() => Err(KvError::refused(Refusal::Starting)),
-            Some(shard) => Shards(&member).run_in(shard, &batch, terms).remove(0),
+            Some(_) if self.group.store.routes().is_none() => Err(Error::refused(Refusal::Starting)),
+            Some(shard) => Shards(&member).run_in(shard, &batch, options).remove(0),
         }
     }
 
@@ -171,18 +244,7 @@ impl Link for Node {
         shard: ShardId,
         request: &RelayRequest,
         deadline: Instant,
-    ) -> Result<(Vec<(u64, Notice)>, RelayResponse), KvError> {
+    ) -> Result<(Vec<(u64, Notice)>, RelayResponse), Error> {
         self.remote_notices(shard, request, deadline)
-    }
-
-    fn read_local(
-        &self,
-        programs: &[Program],
-        local: &mut LocalReads,
-        deadline: Instant,
-        reply_bytes: usize,
-    ) -> Option<Vec<ProgramAnswer>> {
-        let options = ExecuteOptions::new(deadline, reply_bytes, ReadMode::Configured, self.forwarding());
-        self.read_locally(programs, local, options.terms())
     }
 }

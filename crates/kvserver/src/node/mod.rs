@@ -103,6 +103,13 @@ mod watches;
 #[cfg(test)]
 mod tests;
 
+pub use certificates::check_certificates;
+pub use process::{NodeError, Options, check, run, run_reloading, run_with, warnings};
+pub use recovery::Recovery;
+pub use signals::stop_signals;
+
+pub use crate::members::{Occasion, RecoverError, Survivor, Undone, VOTE_FLAG};
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
@@ -119,9 +126,7 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kv_protocol::command::since::USERS_SINCE;
 use kv_protocol::command::stop::OUT_OF_MEMORY;
-use kv_protocol::command::{
-    Backend, DatabaseCounts, Health, KeyPage, KvError, NodeStatus, Program, ReadMode, Request,
-};
+use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, Program, ReadMode, Request};
 use kv_protocol::slots::FIRST_SHARD;
 use kv_protocol::wire::programs::ProgramAnswer;
 use kv_protocol::wire::requests::Answer;
@@ -131,20 +136,13 @@ use kv_store::redis::monitor::Monitors;
 use raft_core::core::NodeId;
 use raft_core::replica::{RaftService, Replica, RpcTransport};
 
-pub use certificates::check_certificates;
-pub use process::{NodeError, Options, check, run, run_reloading, run_with, warnings};
-pub use recovery::Recovery;
-pub use signals::stop_signals;
-
-pub use crate::members::{Occasion, RecoverError, Survivor, Undone, VOTE_FLAG};
-
+use crate::api::NodeApi;
 use crate::config::{Config, NodeTls};
 use crate::group::{Group, Scripts};
 use crate::hazards::Hazards;
 use crate::members::Roster;
 use crate::metrics::{Counter, Registry};
 use crate::peers::ticks::{Reading, TickClock};
-use crate::service::{ExecuteOptions, Forwarding};
 use crate::shards::{KnownScripts, Port};
 use crate::traces::Traces;
 use surroundings::Surroundings;
@@ -296,6 +294,10 @@ impl Node {
         }
     }
 
+    pub(crate) fn api(&self) -> &dyn NodeApi {
+        self
+    }
+
     /// The figures of the calls between the nodes.
     pub(crate) fn diagnostics(&self) -> &Diagnostics {
         &self.diagnostics
@@ -336,151 +338,5 @@ impl Node {
     /// Bytes that the answers to one call may take.
     pub(crate) fn reply_bytes(&self) -> usize {
         self.config.settings.max_frame_bytes - REPLY_OVERHEAD
-    }
-
-    /// How far requests of this node's own clients may go.
-    fn forwarding(&self) -> Forwarding {
-        if self.forwards() { Forwarding::ThroughOthers } else { Forwarding::Off }
-    }
-}
-
-impl Backend for Node {
-    fn execute(&self, batch: Vec<Request>, deadline: Instant) -> Vec<Answer> {
-        self.execute_batch(&batch, deadline, self.forwarding())
-    }
-
-    fn execute_some(
-        &self,
-        batch: &[Request],
-        deadline: Instant,
-        reply_bytes: usize,
-        read_mode: ReadMode,
-    ) -> Vec<Answer> {
-        let forwarding = self.forwarding();
-        self.route_requests(
-            batch,
-            FIRST_SHARD,
-            ExecuteOptions::new(deadline, reply_bytes, read_mode, forwarding),
-        )
-    }
-
-    fn scan(
-        &self,
-        from: u64,
-        limit: u32,
-        deadline: Instant,
-        read_mode: ReadMode,
-    ) -> Result<KeyPage, KvError> {
-        self.scan_keys(from, limit, ExecuteOptions::new(deadline, 1, read_mode, self.forwarding()))
-    }
-
-    fn takes_programs(&self) -> bool {
-        self.group.understands(Program::SINCE)
-    }
-
-    fn run(
-        &self,
-        programs: &[Program],
-        deadline: Instant,
-        reply_bytes: usize,
-        read_mode: ReadMode,
-    ) -> Vec<ProgramAnswer> {
-        let options = ExecuteOptions::new(deadline, reply_bytes, read_mode, self.forwarding());
-        self.route_programs(programs, options, Port::Plain)
-    }
-
-    fn users(&self) -> Option<Bytes> {
-        self.group.store.view().users()
-    }
-
-    fn knows_users(&self) -> bool {
-        self.group.replica.get().is_some_and(Replica::caught_up)
-    }
-
-    fn keeps_users(&self) -> Result<(), KvError> {
-        let is_known = self.group.version() >= USERS_SINCE;
-        if is_known { Ok(()) } else { Err(self.group.refusal_for_version(USERS_SINCE)) }
-    }
-
-    fn status(&self) -> NodeStatus {
-        self.status_now()
-    }
-
-    fn warnings(&self) -> Vec<String> {
-        self.peer_port_warning().into_iter().map(str::to_owned).collect()
-    }
-
-    fn failing_jobs(&self) -> BTreeMap<&'static str, String> {
-        self.group
-            .failures
-            .lasting()
-            .into_iter()
-            .map(|failure| (failure.job.name(), failure.reason))
-            .collect()
-    }
-
-    fn health(&self) -> Health {
-        self.health_now()
-    }
-
-    fn forwards(&self) -> bool {
-        self.config.settings.forward
-    }
-
-    fn cluster(&self) -> Vec<NodeStatus> {
-        self.overview()
-    }
-
-    fn databases(&self) -> Vec<DatabaseCounts> {
-        let mut databases = self.group.store.summary().databases.to_vec();
-        let last = &mut databases[usize::from(RESERVED_DATABASE)];
-        last.keys = last.keys.saturating_sub(self.group.store.view().hidden_keys());
-        last.ending = last.ending.saturating_sub(self.group.store.view().kept_replies());
-        for (counts, foreign) in databases.iter_mut().zip(self.foreign_keys()) {
-            counts.keys = counts.keys.saturating_sub(foreign);
-        }
-        databases
-    }
-
-    fn shards(&self) -> Option<serde_json::Value> {
-        self.group.store.routes().map(|_| serde_json::json!(self.report_shards(false)))
-    }
-
-    fn remembered_scripts(&self) -> usize {
-        self.group.store.view().scripts() as usize
-    }
-
-    fn ended_keys(&self) -> u64 {
-        self.group.store.summary().ended_keys
-    }
-
-    fn max_memory(&self) -> Option<u64> {
-        Some(self.group.memory_limit())
-    }
-
-    fn refusal_to_queue(&self) -> Option<&'static str> {
-        // With shards, the transaction may be for another one.
-        let is_full = self.group.is_beyond_memory() && self.group.leads();
-        (is_full && self.group.store.routes().is_none()).then_some(OUT_OF_MEMORY)
-    }
-
-    fn set_max_memory(&self, bytes: u64) {
-        self.group.set_own_memory_limit(bytes);
-    }
-
-    fn setting(&self, name: &str) -> Option<i64> {
-        self.group.store.view().setting(name)
-    }
-
-    fn keep_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, KvError> {
-        self.store_settings(settings, deadline)
-    }
-
-    fn metrics(&self, out: &mut String) {
-        self.write_metrics(out);
-    }
-
-    fn ready(&self) -> Result<(), String> {
-        self.readiness()
     }
 }

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
-use kv_protocol::command::{KvError, ReadMode, Refusal};
+use kv_protocol::command::{Error, ReadMode, Refusal};
 use kv_store::keyspace::Pin;
 use raft_core::core::{NodeId, Role};
 
@@ -37,16 +37,16 @@ impl Node {
     }
 
     /// Returns a view that includes every write that was acknowledged before the call.
-    pub(crate) fn state_now(&self, deadline: Instant) -> Result<Pin, KvError> {
+    pub(crate) fn state_now(&self, deadline: Instant) -> Result<Pin, Error> {
         if self.is_stopping() {
-            return Err(KvError::refused(Refusal::Stopping));
+            return Err(Error::refused(Refusal::Stopping));
         }
-        let replica = self.group.replica.get().ok_or(KvError::refused(Refusal::Starting))?;
+        let replica = self.group.replica.get().ok_or(Error::refused(Refusal::Starting))?;
         let status = replica.status();
         if status.role == Role::Leader {
             self.group.confirm(deadline, ReadMode::Configured)?;
         } else {
-            let leader = self.leader_now(status.leader).ok_or(KvError::refused(Refusal::NoLeader))?;
+            let leader = self.leader_now(status.leader).ok_or(Error::refused(Refusal::NoLeader))?;
             self.catch_up_with(leader, deadline)?;
             let pin = self.group.store.view().pin_one();
             // A leader with a lease reads its own state, which must not be older than what was

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use fiber_runtime::sync::Spin;
-use kv_protocol::command::{KvError, Program, ReadMode};
+use kv_protocol::command::{Error, Program, ReadMode};
 use kv_store::acl::{Cache, Directory, record};
 use raft_core::core::Role;
 
-use super::{ExecuteOptions, Forwarding, Node};
+use super::Node;
 use crate::config::{ClusterSecret, Password, Settings, TlsClients};
+use crate::group::{Forwarding, RequestOptions};
 
 /// What a node knows about its listeners from its start on.
 #[derive(Debug)]
@@ -89,7 +90,7 @@ impl Node {
     }
 
     /// The users after all acknowledged changes. A node that does not lead asks the leader.
-    pub(crate) fn current_users(&self, deadline: Instant) -> Result<Arc<Directory>, KvError> {
+    pub(crate) fn current_users(&self, deadline: Instant) -> Result<Arc<Directory>, Error> {
         let leads =
             self.group.replica.get().is_some_and(|it| it.standing().0 == Role::Leader && it.caught_up());
         if leads || !self.group.understands(Program::SINCE) {
@@ -97,7 +98,7 @@ impl Node {
         }
         let (reply_bytes, read_mode, forwarding) =
             (usize::MAX, ReadMode::Configured, Forwarding::ThroughOthers);
-        let options = ExecuteOptions::new(deadline, reply_bytes, read_mode, forwarding);
+        let options = RequestOptions::new(deadline, reply_bytes, read_mode, forwarding);
         let record = record::read(|program| self.execute_first(&[program], options).remove(0))?;
         record::parse(record.as_ref(), &self.openings().password.lock(|password| password.clone()))
             .map(Arc::new)

@@ -22,9 +22,8 @@ use raft_core::replica::{ReadPoint, Replica};
 
 use super::Node;
 use super::routes::Routed;
-use crate::group::{Answer, Operation, Terms};
-use crate::resp::LocalReads;
-use crate::service::{ExecuteOptions, Forwarding};
+use crate::api::LocalReads;
+use crate::group::{Answer, Forwarding, Operation, RequestOptions};
 
 /// After a read point has come too late, reads go to the leader for so long.
 const REST: Duration = Duration::from_secs(1);
@@ -39,7 +38,7 @@ impl Node {
     pub(super) fn read_as_follower<T: Routed>(
         &self,
         batch: &[T],
-        options: ExecuteOptions,
+        options: RequestOptions,
     ) -> Option<Vec<Answer<T>>> {
         let replica = self.readable()?;
         let may_read = options.forwarding != Forwarding::Off
@@ -64,7 +63,7 @@ impl Node {
             }
             return None;
         };
-        self.read_at(point, &batch[..T::together(batch)], options.terms())
+        self.read_at(point, &batch[..T::together(batch)], options)
             .inspect(|_| self.follower_reads.increment())
     }
 
@@ -74,7 +73,7 @@ impl Node {
         &self,
         batch: &[Program],
         local: &mut LocalReads,
-        terms: Terms,
+        options: RequestOptions,
     ) -> Option<Vec<Answer<Program>>> {
         let limits = self.config.settings.limits();
         let routes = self.group.store.routes();
@@ -90,8 +89,8 @@ impl Node {
         let replica = self.readable().filter(|_| reads > 0)?;
         let seen = *local.seen.get_or_insert_with(|| self.newest_shown());
         let point =
-            replica.read_point_within(local.staleness, seen, self.read_deadline(terms.deadline)).ok()?;
-        let mut answers = self.read_at(point, &batch[..reads], terms)?;
+            replica.read_point_within(local.staleness, seen, self.read_deadline(options.deadline)).ok()?;
+        let mut answers = self.read_at(point, &batch[..reads], options)?;
         answers.pop_if(|last| Elsewhere::of(last).is_some());
         Some(answers).filter(|answers| !answers.is_empty()).inspect(|_| self.local_reads.increment())
     }
@@ -113,8 +112,13 @@ impl Node {
         now + self.group.leader_patience().min(deadline.saturating_duration_since(now) / 2)
     }
 
-    fn read_at<T: Operation>(&self, point: ReadPoint, batch: &[T], terms: Terms) -> Option<Vec<Answer<T>>> {
+    fn read_at<T: Operation>(
+        &self,
+        point: ReadPoint,
+        batch: &[T],
+        options: RequestOptions,
+    ) -> Option<Vec<Answer<T>>> {
         // A new leader has no clock yet.
-        (point.stamp > 0).then(|| T::read_applied(&self.group, batch, point.stamp, terms))?
+        (point.stamp > 0).then(|| T::read_applied(&self.group, batch, point.stamp, options))?
     }
 }

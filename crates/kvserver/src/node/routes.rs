@@ -12,7 +12,7 @@ use kv_protocol::command::backend::MAX_BATCH_REQUESTS;
 use kv_protocol::command::program::{MAX_PROGRAMS, decode_answers};
 use kv_protocol::command::since::{EFFECTS_SINCE, lowest_version};
 use kv_protocol::command::{
-    Choice, CommandError, KvError, Limits, NodeStatus, Origin, Program, Refusal, Request, Write,
+    Choice, CommandError, Error, Limits, NodeStatus, Origin, Program, Refusal, Request, Write,
 };
 use kv_protocol::wire::Tagged;
 use kv_protocol::wire::programs::{Failure, ORIGIN};
@@ -26,10 +26,9 @@ use raft_core::core::{NodeId, Term};
 
 use super::Node;
 use super::execute::{Hop, failed};
-use crate::group::{Answer, Operation};
+use crate::group::{Answer, Operation, RequestOptions};
 use crate::hazards::Hazards;
 use crate::peers::forward::{Writing, forward};
-use crate::service::ExecuteOptions;
 
 /// Why a batch was not appended anywhere.
 #[derive(Clone, Copy, Debug)]
@@ -40,10 +39,10 @@ pub(super) struct Trouble {
 
 impl Trouble {
     /// Takes the errors out of a result after which another node may be asked.
-    pub(super) fn split<T>(result: Result<T, KvError>) -> Result<Result<T, KvError>, Trouble> {
+    pub(super) fn split<T>(result: Result<T, Error>) -> Result<Result<T, Error>, Trouble> {
         use Refusal::{LeaderUnreachable, NoLeader, NotLeader, Transferring};
         match result {
-            Err(KvError::NotAppended {
+            Err(Error::NotExecuted {
                 reason: reason @ (NotLeader | NoLeader | Transferring | LeaderUnreachable),
                 leader,
             }) => Err(Trouble { reason, leader }),
@@ -51,8 +50,8 @@ impl Trouble {
         }
     }
 
-    pub(super) fn error(self) -> KvError {
-        KvError::NotAppended { reason: self.reason, leader: self.leader }
+    pub(super) fn error(self) -> Error {
+        Error::NotExecuted { reason: self.reason, leader: self.leader }
     }
 }
 
@@ -68,7 +67,7 @@ pub(crate) trait Routed: Operation {
 
     /// # Errors
     /// It is wrong in every state.
-    fn check(&self, limits: &Limits) -> Result<(), KvError>;
+    fn check(&self, limits: &Limits) -> Result<(), Error>;
 
     /// The first version of the application that understands it.
     fn since(&self) -> u16;
@@ -95,7 +94,7 @@ pub(crate) trait Routed: Operation {
 impl Routed for Request {
     const MAX_BATCH: usize = MAX_BATCH_REQUESTS;
 
-    fn check(&self, limits: &Limits) -> Result<(), KvError> {
+    fn check(&self, limits: &Limits) -> Result<(), Error> {
         match self {
             Request::Read(read) => read.check(limits).map_err(invalid),
             Request::Write(command) => {
@@ -135,7 +134,7 @@ impl Routed for Request {
             Err(requests::Failure::Call(CallError::Remote(status)))
                 if status.code() == Code::InvalidArgument =>
             {
-                Ok((vec![Err(KvError::Invalid { message: status.to_string() }); batch.len()], 0))
+                Ok((vec![Err(Error::Rejected { message: status.to_string() }); batch.len()], 0))
             }
             Err(requests::Failure::Call(error)) => Err(error.into()),
         }
@@ -147,7 +146,7 @@ impl Routed for Program {
 
     const RECEIPT: Option<ReadReceipt<Program>> = Some(|receipt| decode_answers(receipt).ok());
 
-    fn check(&self, limits: &Limits) -> Result<(), KvError> {
+    fn check(&self, limits: &Limits) -> Result<(), Error> {
         if let Program::Choice(choice) = self {
             check_choice(choice)?;
         }
@@ -182,13 +181,13 @@ fn is_between_nodes(words: &[Bytes]) -> bool {
     redis::is_between_shards(words) || words.first().is_some_and(|name| name == PRESENCE || name == GIVE_BACK)
 }
 
-fn invalid(error: CommandError) -> KvError {
-    KvError::Invalid { message: error.to_string() }
+fn invalid(error: CommandError) -> Error {
+    Error::Rejected { message: error.to_string() }
 }
 
-fn check_choice(choice: &Choice) -> Result<(), KvError> {
+fn check_choice(choice: &Choice) -> Result<(), Error> {
     let message = || "scripts and functions cannot be part of such a transaction".to_owned();
-    if redis::needs(choice.calls()).lua { Err(KvError::Invalid { message: message() }) } else { Ok(()) }
+    if redis::needs(choice.calls()).lua { Err(Error::Rejected { message: message() }) } else { Ok(()) }
 }
 
 /// How long a node may take to say whether its disk has room.
@@ -222,7 +221,7 @@ impl Node {
         &self,
         Hop { to: leader, must_lead }: Hop,
         batch: &[T],
-        ExecuteOptions { deadline, reply_bytes, read_mode, origin, .. }: ExecuteOptions,
+        RequestOptions { deadline, reply_bytes, read_mode, origin, .. }: RequestOptions,
     ) -> Result<Vec<Answer<T>>, Trouble> {
         let refuse = |reason| Err(Trouble { reason, leader: Some(leader) });
         let Some(address) = self.target(leader) else { return refuse(Refusal::LeaderUnreachable) };
@@ -263,13 +262,13 @@ impl Node {
             Err(Failure::NotStarted(reason)) => return refuse(reason),
             Err(Failure::Unknown(reason)) if needs.writes => {
                 let unreachable =
-                    KvError::NotAppended { reason: Refusal::LeaderUnreachable, leader: Some(leader) };
-                failed(batch, &KvError::OutcomeUnknown { reason }, unreachable)
+                    Error::NotExecuted { reason: Refusal::LeaderUnreachable, leader: Some(leader) };
+                failed(batch, &Error::OutcomeUnknown { reason }, unreachable)
             }
             Err(_) => return refuse(Refusal::LeaderUnreachable),
         };
         drop(in_flight);
-        let is_unknown = answers.iter().any(|answer| matches!(answer, Err(KvError::OutcomeUnknown { .. })));
+        let is_unknown = answers.iter().any(|answer| matches!(answer, Err(Error::OutcomeUnknown { .. })));
         let settled =
             ticket.as_ref().filter(|_| is_unknown).and_then(|_| self.settle(logged, origin.term, deadline));
         Ok(settled.unwrap_or(answers))
@@ -350,12 +349,12 @@ impl Node {
 }
 
 /// The refusal, if the whole batch was refused because the node it was sent to does not lead.
-pub(super) fn common_refusal<T>(answers: &[Result<T, KvError>]) -> Option<Trouble> {
+pub(super) fn common_refusal<T>(answers: &[Result<T, Error>]) -> Option<Trouble> {
     let mut common = None;
     for answer in answers {
         match answer {
-            Err(KvError::NotAppended { reason: Refusal::Skipped, .. }) => {}
-            Err(KvError::NotAppended {
+            Err(Error::NotExecuted { reason: Refusal::Skipped, .. }) => {}
+            Err(Error::NotExecuted {
                 reason:
                     reason @ (Refusal::NotLeader
                     | Refusal::NoLeader

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use fiber_rpc::intercept::Intercepted;
 use fiber_rpc::{CallError, Code};
 use fiber_runtime::time;
-use kv_protocol::command::{KeyPage, KvError, NodeStatus, Read, ReadMode, Refusal, Request};
+use kv_protocol::command::{Error, KeyPage, NodeStatus, Read, ReadMode, Refusal, Request};
 use kv_protocol::slots::Elsewhere;
 use kv_protocol::wire::proto::{self, KvClient, KvScanClient, PageRequest, StatusRequest};
 use raft_core::core::NodeId;
@@ -23,22 +23,17 @@ use raft_core::core::NodeId;
 use super::Node;
 use super::execute::Hop;
 use super::routes::Trouble;
-use crate::service::{ExecuteOptions, Forwarding};
+use crate::group::{Forwarding, RequestOptions};
 
 /// Pause between two looks at a state.
 const PAUSE: Duration = Duration::from_millis(2);
 
 impl Node {
-    /// See [`Backend::scan`](kv_protocol::command::Backend::scan).
-    pub(super) fn scan_keys(
-        &self,
-        from: u64,
-        limit: u32,
-        options: ExecuteOptions,
-    ) -> Result<KeyPage, KvError> {
+    /// See [`NodeApi::scan`](crate::api::NodeApi::scan).
+    pub(super) fn scan_keys(&self, from: u64, limit: u32, options: RequestOptions) -> Result<KeyPage, Error> {
         self.refuse_in_shard()?;
         let here = |_| {
-            let ready = self.group.prepare_reads(&[&Read::Count], options.terms());
+            let ready = self.group.prepare_reads(&[&Read::Count], options);
             Trouble::split(ready.and_then(|()| {
                 let page = self.group.store.view().scan(from, limit);
                 self.refuse_in_shard().map(|()| page)
@@ -53,14 +48,14 @@ impl Node {
     }
 
     /// A shard has only some of the keys. `SCAN` as a program has those of all shards.
-    fn refuse_in_shard(&self) -> Result<(), KvError> {
+    fn refuse_in_shard(&self) -> Result<(), Error> {
         let message = || "the cluster is sharded: use the command SCAN".to_owned();
-        self.group.store.routes().map_or(Ok(()), |_| Err(KvError::Invalid { message: message() }))
+        self.group.store.routes().map_or(Ok(()), |_| Err(Error::Rejected { message: message() }))
     }
 
     /// Asks the leader for a page, or a member that reaches it.
-    fn scan_at(&self, leader: NodeId, request: PageRequest, deadline: Instant) -> Result<KeyPage, KvError> {
-        let refuse = |reason| Err(KvError::NotAppended { reason, leader: Some(leader) });
+    fn scan_at(&self, leader: NodeId, request: PageRequest, deadline: Instant) -> Result<KeyPage, Error> {
+        let refuse = |reason| Err(Error::NotExecuted { reason, leader: Some(leader) });
         let Some(address) = self.target(leader) else {
             return refuse(Refusal::LeaderUnreachable);
         };
@@ -83,11 +78,10 @@ impl Node {
 
     /// Waits until this node has applied everything that was acknowledged before the call, as its
     /// leader of 0.1.0 tells.
-    pub(super) fn catch_up_with(&self, leader: NodeId, deadline: Instant) -> Result<(), KvError> {
-        let unreachable =
-            || KvError::NotAppended { reason: Refusal::LeaderUnreachable, leader: Some(leader) };
+    pub(super) fn catch_up_with(&self, leader: NodeId, deadline: Instant) -> Result<(), Error> {
+        let unreachable = || Error::NotExecuted { reason: Refusal::LeaderUnreachable, leader: Some(leader) };
         let began = time::now();
-        let options = ExecuteOptions::new(deadline, 1, ReadMode::Configured, Forwarding::Off);
+        let options = RequestOptions::new(deadline, 1, ReadMode::Configured, Forwarding::Off);
         let answers = self.forward(Hop::to_leader(leader), &[Request::Read(Read::Count)], options);
         let answer = answers.map_err(Trouble::error)?.remove(0);
         // A shard refuses the read, but only after the barrier.
@@ -102,7 +96,7 @@ impl Node {
         }
         while self.group.store.summary().applied_index < status.applied_index {
             if time::now() >= deadline {
-                return Err(KvError::refused(Refusal::DeadlineExceeded));
+                return Err(Error::refused(Refusal::DeadlineExceeded));
             }
             time::sleep(PAUSE);
         }
@@ -110,23 +104,18 @@ impl Node {
     }
 
     /// Waits until another node has applied everything up to `index`.
-    pub(super) fn await_applied_at(
-        &self,
-        node: NodeId,
-        index: u64,
-        deadline: Instant,
-    ) -> Result<(), KvError> {
+    pub(super) fn await_applied_at(&self, node: NodeId, index: u64, deadline: Instant) -> Result<(), Error> {
         while self.status_at(node, deadline)?.applied_index < index {
             if time::now() >= deadline {
-                return Err(KvError::refused(Refusal::DeadlineExceeded));
+                return Err(Error::refused(Refusal::DeadlineExceeded));
             }
             time::sleep(PAUSE);
         }
         Ok(())
     }
 
-    fn status_at(&self, node: NodeId, deadline: Instant) -> Result<NodeStatus, KvError> {
-        let unreachable = || KvError::NotAppended { reason: Refusal::LeaderUnreachable, leader: Some(node) };
+    fn status_at(&self, node: NodeId, deadline: Instant) -> Result<NodeStatus, Error> {
+        let unreachable = || Error::NotExecuted { reason: Refusal::LeaderUnreachable, leader: Some(node) };
         let address = self.target(node).ok_or_else(unreachable)?;
         let client = KvClient::new(Intercepted::new(self.pool.channel_to(&address), self.calls.clone()));
         let status = client.status(&StatusRequest {}, deadline).map_err(|_| unreachable())?;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use fiber_rpc::Status;
 use fiber_runtime::time;
 use kv_protocol::command::backend::Capacity;
-use kv_protocol::command::{KeyPage, KvError, Program, Refusal, Request};
+use kv_protocol::command::{Error, KeyPage, Program, Refusal, Request};
 use kv_protocol::slots::{Elsewhere, Ownership, ShardId};
 use kv_protocol::wire::Extent;
 use kv_protocol::wire::proto::{self, ChangeMemberRequest, MemberEntry, TransferRequest};
@@ -21,10 +21,10 @@ use super::names::peer;
 use super::routes::Routed;
 use super::shards::identity;
 use crate::config::ClusterSecret;
-use crate::group::{Answer, Group};
+use crate::group::{Answer, Forwarding, Group, RequestOptions};
 use crate::metrics::{Counter, Histogram, Registry};
 use crate::peers::ticks::TickClock;
-use crate::service::{ExecuteOptions, Forwarding, Host, KvService};
+use crate::service::{Host, KvService};
 use crate::shards::Port;
 use crate::traces::Traces;
 
@@ -100,10 +100,8 @@ impl Node {
         let answers = execute();
         duration.observe_many(time::now().saturating_duration_since(start), answers.len() as u64);
         // After these two, a clerk goes to the owner, or deletes slot by slot.
-        let is_detour = |error: &KvError| {
-            Elsewhere::of_error(error).is_some()
-                || matches!(error, KvError::Invalid { message } if message == CROSS_SLOT)
-        };
+        let is_detour =
+            |error: &Error| matches!(error, Error::Moved { .. } | Error::Migrating { .. } | Error::CrossSlot);
         let failures = answers.iter().filter_map(|it| it.as_ref().err()).filter(|error| !is_detour(error));
         errors.add(failures.count() as u64);
         batch.iter().take(answers.len()).for_each(|operation| operation.note_hazard(&self.hazards));
@@ -111,7 +109,7 @@ impl Node {
     }
 
     /// Executes the first operations of another node, unless it means another shard.
-    fn execute_for_node<T: Routed>(&self, batch: &[T], options: ExecuteOptions) -> Vec<Answer<T>> {
+    fn execute_for_node<T: Routed>(&self, batch: &[T], options: RequestOptions) -> Vec<Answer<T>> {
         // The caller looks for another incarnation. A suspended shard 0 still changes its map.
         let is_available = |own: &Ownership| {
             own.is_active() || (own.is_suspended() && batch.iter().all(|it| it.route() == Route::Any))
@@ -120,7 +118,7 @@ impl Node {
             |own: &Ownership| identity(own.cluster, own.shard) == options.origin.shard && is_available(own);
         if options.origin.shard != 0 && !self.group.store.routes().is_some_and(|routes| is_meant(&routes.own))
         {
-            return vec![Err(KvError::refused(Refusal::NotLeader))];
+            return vec![Err(Error::refused(Refusal::NotLeader))];
         }
         self.execute_first(batch, options)
     }
@@ -172,40 +170,36 @@ impl Host for Node {
         &self,
         batch: &[Request],
         sessions: ShardId,
-        options: ExecuteOptions,
+        options: RequestOptions,
     ) -> Vec<Answer<Request>> {
         self.counted(batch, options.forwarding, || Node::route_requests(self, batch, sessions, options))
     }
 
-    fn execute_requests(&self, batch: &[Request], options: ExecuteOptions) -> Vec<Answer<Request>> {
+    fn execute_requests(&self, batch: &[Request], options: RequestOptions) -> Vec<Answer<Request>> {
         self.execute_for_node(batch, options)
     }
 
-    fn execute_programs(&self, batch: &[Program], options: ExecuteOptions) -> Vec<Answer<Program>> {
+    fn execute_programs(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
         if options.origin.shard != 0 || self.group.store.routes().is_none() {
             return self.execute_for_node(batch, options);
         }
         // The other node takes this shard for the whole cluster. It waits until it knows better.
         let is_for_one = |program: &&Program| matches!(Route::of(program, true), Route::Any | Route::Slot(_));
         match batch.iter().take_while(is_for_one).count() {
-            0 => vec![Err(Elsewhere { slot: 0, owner: None }.error())],
+            0 => vec![Err(Error::Migrating { slot: 0 })],
             count => self.execute_for_node(&batch[..count], options),
         }
     }
 
-    fn route_programs(&self, batch: &[Program], options: ExecuteOptions) -> Vec<Answer<Program>> {
+    fn route_programs(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
         self.counted(batch, options.forwarding, || Node::route_programs(self, batch, options, Port::Plain))
     }
 
-    fn shown_index(&self) -> u64 {
-        self.newest_shown()
-    }
-
-    fn page(&self, from: u64, limit: u32, options: ExecuteOptions) -> Result<KeyPage, KvError> {
+    fn page(&self, from: u64, limit: u32, options: RequestOptions) -> Result<KeyPage, Error> {
         self.scan_keys(from, limit, options)
     }
 
-    fn current_state(&self, deadline: Instant) -> Result<Pin, KvError> {
+    fn current_state(&self, deadline: Instant) -> Result<Pin, Error> {
         self.state_now(deadline)
     }
 
@@ -213,7 +207,7 @@ impl Host for Node {
         self.dump_all(extent, patience)
     }
 
-    fn await_visible(&self, index: u64) -> Result<(), KvError> {
+    fn await_visible(&self, index: u64) -> Result<(), Error> {
         self.await_leader(index)
     }
 
@@ -225,7 +219,7 @@ impl Host for Node {
         self.known_users()
     }
 
-    fn newest_users(&self, deadline: Instant) -> Result<Arc<Directory>, KvError> {
+    fn newest_users(&self, deadline: Instant) -> Result<Arc<Directory>, Error> {
         self.current_users(deadline)
     }
 

@@ -4,19 +4,16 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use kv_protocol::command::since::RESERVED_SINCE;
-use kv_protocol::command::{Backend as _, Call, KvError, Program, ReadMode};
+use kv_protocol::command::{Call, Error, Program, ReadMode};
 use kv_store::keyspace::{RESERVED_DATABASE, reserved};
 
 use super::Node;
+use crate::api::NodeApi;
 use crate::group::{MEMORY_SETTING, POLICY_SETTING};
 
 impl Node {
-    /// See [`Backend::keep_settings`](kv_protocol::command::Backend::keep_settings).
-    pub(super) fn store_settings(
-        &self,
-        settings: &[(&str, i64)],
-        deadline: Instant,
-    ) -> Result<bool, KvError> {
+    /// See [`NodeApi::keep_settings`](crate::api::NodeApi::keep_settings).
+    pub(super) fn store_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, Error> {
         if self.group.version() < RESERVED_SINCE {
             return Ok(false);
         }
@@ -33,13 +30,13 @@ impl Node {
         };
         let transaction =
             Program::Transaction { watched: Vec::new(), calls: settings.iter().map(call).collect() };
-        self.run(&[transaction], deadline, usize::MAX, ReadMode::Configured).remove(0)?;
+        self.api().run_one(transaction, deadline)?;
         if settings.iter().any(|(name, _)| [MEMORY_SETTING, POLICY_SETTING].contains(name)) {
             // The leader follows them from its next write on. This one changes nothing. If it
             // fails, the executor notices them when it is idle.
             let words = vec![Bytes::from("DEL"), reserved::key(reserved::SETTING, b"")];
             let nothing = Program::Single(Call { database: RESERVED_DATABASE, words });
-            self.run(&[nothing], deadline, usize::MAX, ReadMode::Configured);
+            let _ = self.api().run_one(nothing, deadline);
         }
         self.await_own_state(deadline);
         Ok(true)

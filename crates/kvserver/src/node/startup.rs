@@ -11,7 +11,6 @@ use fiber_rpc::{ChannelConfig, Pool, PoolConfig, Server, ServerLimits};
 use fiber_runtime::sync::WaitGroup;
 use fiber_runtime::{FiberBuilder, JoinHandle};
 use kv_client::Credentials;
-use kv_protocol::command::Backend;
 use kv_protocol::slots::Permit;
 use kv_protocol::wire::proto::{KvClockServer, KvOwnersServer, KvRelayServer, KvShardsServer};
 use kv_store::tunable::Tunable;
@@ -39,6 +38,7 @@ use super::vanished::leave_vanished_leaders;
 use super::volume::Volume;
 use super::watches::tell_watches;
 use super::{Node, certificates, directory};
+use crate::api::NodeApi;
 use crate::config::{ClusterSecret, Config, NodeTls, Password, Settings, SyncMode, TlsClients};
 use crate::members::Agent;
 use crate::service::KvService;
@@ -260,10 +260,10 @@ fn open_http(
         request_timeout: settings.request_timeout_ms,
         ..http::Config::default()
     };
-    let backend: Arc<dyn Backend> = Arc::clone(node) as Arc<dyn Backend>;
-    let server = http::Server::bind(address, config, backend, &node.metrics)
+
+    let server = http::Server::open(address, config, Arc::<Node>::clone(node), &node.metrics)
         .map_err(|source| NodeError::Listen { door: "http", address, source })?;
-    let server = server.dashboard(Arc::<Node>::clone(node));
+
     let server = match tls {
         None => server,
         Some(tls) => server.tls(tls.clients.clone()),
@@ -296,10 +296,10 @@ fn open_resp(
         max_memory: settings.max_memory,
         ..resp::Config::default()
     };
-    let backend: Arc<dyn Backend> = Arc::clone(node) as Arc<dyn Backend>;
-    let server = resp::Server::bind(address, config, backend, &node.metrics)
+
+    let server = resp::Server::open(address, config, Arc::<Node>::clone(node), &node.metrics)
         .map_err(|source| NodeError::Listen { door: "resp", address, source })?;
-    let server = server.link(Arc::<Node>::clone(node));
+
     let password = load_password(settings)?;
     // A certificate that every client must show is as good as a password.
     let is_protected = settings.protected_mode && !shows_certificates(settings);

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kv_protocol::command::{KvError, Refusal};
+use kv_protocol::command::{Error, Refusal};
 use raft_core::core::Role;
 
 use super::Node;
@@ -21,15 +21,15 @@ const PATIENCE: Duration = Duration::from_secs(2);
 impl Node {
     /// Waits until the leader has applied entry `index` as well, if it may read its own state under
     /// a lease. Otherwise a client that was told of the change could read an older value there.
-    pub(crate) fn await_leader(&self, index: u64) -> Result<(), KvError> {
+    pub(crate) fn await_leader(&self, index: u64) -> Result<(), Error> {
         let is_known = || self.applied_at_leader.load(Ordering::Relaxed) >= index;
         if self.config.settings.read_mode == LeaseUse::Never || is_known() {
             return Ok(());
         }
-        let replica = self.group.replica.get().ok_or(KvError::refused(Refusal::Starting))?;
+        let replica = self.group.replica.get().ok_or(Error::refused(Refusal::Starting))?;
         let (role, _, leader) = replica.standing();
         if role != Role::Leader {
-            let leader = self.leader_now(leader).ok_or(KvError::refused(Refusal::NoLeader))?;
+            let leader = self.leader_now(leader).ok_or(Error::refused(Refusal::NoLeader))?;
             self.await_applied_at(leader, index, self.group.call_deadline(PATIENCE))?;
             // Later leaders have applied it before they have a lease.
             self.applied_at_leader.fetch_max(index, Ordering::Relaxed);

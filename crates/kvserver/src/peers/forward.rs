@@ -8,7 +8,7 @@ use fiber_rpc::{CallError, Caller, ClientStream, Request};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kv_protocol::command::stop::OVER_BUDGET;
-use kv_protocol::command::{KvError, Origin, Program, Refusal};
+use kv_protocol::command::{Error, Origin, Program, Refusal};
 use kv_protocol::wire::programs::{self, Failure, ORIGIN, ProgramAnswer, START_BY, TYPED};
 use kv_protocol::wire::requests::Options;
 use kv_store::budget::{Budget, Part, SMALL_BYTES, Scratch};
@@ -88,13 +88,13 @@ pub(crate) fn forward<C: Caller + Clone>(
             return Ok((answers, index));
         }
     }
-    Ok((vec![Err(KvError::refused(Refusal::DeadlineExceeded))], 0))
+    Ok((vec![Err(Error::refused(Refusal::DeadlineExceeded))], 0))
 }
 
 /// Whether nothing was executed, because the deadline had passed.
 fn is_late(answers: &[ProgramAnswer]) -> bool {
-    matches!(answers.first(), Some(Err(KvError::NotAppended { reason: Refusal::DeadlineExceeded, .. })))
-        && answers.iter().all(|answer| matches!(answer, Err(KvError::NotAppended { .. })))
+    matches!(answers.first(), Some(Err(Error::NotExecuted { reason: Refusal::DeadlineExceeded, .. })))
+        && answers.iter().all(|answer| matches!(answer, Err(Error::NotExecuted { .. })))
 }
 
 fn call<C: Caller + Clone>(
@@ -114,7 +114,7 @@ fn call<C: Caller + Clone>(
             && !parts.wait_until(time::now() + LOG_PERIOD)
         {
             // A log lacks long replies, which may still come.
-            let is_unknown = |it: &ProgramAnswer| matches!(it, Err(KvError::OutcomeUnknown { .. }));
+            let is_unknown = |it: &ProgramAnswer| matches!(it, Err(Error::OutcomeUnknown { .. }));
             if let Some(answers) = (writing.logged)().filter(|all| !all.iter().any(is_unknown)) {
                 tracing::debug!("a forwarded write is answered from the log");
                 return Ok(Answered { answers, ..Answered::default() });
@@ -138,7 +138,7 @@ fn call<C: Caller + Clone>(
                 // The large reply may be that of a later program.
                 return call(caller, &programs[..1], options, budget, None);
             }
-            let refusal = KvError::Invalid { message: format!("the command {OVER_BUDGET}") };
+            let refusal = Error::Rejected { message: format!("the command {OVER_BUDGET}") };
             return Ok(Answered { answers: vec![Err(refusal)], ..Answered::default() });
         }
     }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fiber_runtime::sync::{Mutex, Spin};
 use fiber_runtime::time;
-use kv_protocol::command::{KvError, Program, ReadMode, Reply};
+use kv_protocol::command::{Error, Program, ReadMode, Reply};
 use kv_store::acl::{Cache, DEFAULT, Denied, Directory, User, record};
 use kv_store::redis::{self, AsWords};
 
@@ -128,7 +128,7 @@ impl Login {
     pub(super) fn new(door: &Door) -> Login {
         let users = door.users();
         let user = Arc::clone(users.default_user());
-        let is_known = user.is_open() && door.backend.knows_users();
+        let is_known = user.is_open() && door.node.knows_users();
         Login { name: Bytes::from_static(DEFAULT), user, users, is_known, is_provisional: false }
     }
 
@@ -140,20 +140,20 @@ impl Login {
             Some(Login { name, user, users, is_known: true, is_provisional: false })
         };
         let known = door.users();
-        if door.backend.knows_users()
+        if door.node.knows_users()
             && let Some(login) = found(Arc::clone(&known))
         {
             return Some(login);
         }
         // The user may be new, and this node may be behind. Wrong passwords cost the leader one
         // question at a time.
-        let _turn = door.backend.knows_users().then(|| door.access.asking.lock());
+        let _turn = door.node.knows_users().then(|| door.access.asking.lock());
         let deadline = pipeline.deadline(door).map(|deadline| deadline.min(door.login_deadline()));
         if let Ok(newest) = deadline.and_then(|deadline| door.newest_users(deadline)) {
             pipeline.renew();
             return found(newest);
         }
-        let login = found(known).filter(|_| !door.backend.knows_users());
+        let login = found(known).filter(|_| !door.node.knows_users());
         if login.is_none() {
             pipeline.fail();
         }
@@ -236,7 +236,7 @@ impl Door {
         if self.access.welcomes(ip, &self.users()) {
             return Ok(());
         }
-        if self.backend.knows_users() {
+        if self.node.knows_users() {
             return Err(DENIED);
         }
         // `default` may have got a password that this node does not know yet.
@@ -250,7 +250,7 @@ impl Door {
     /// Whether this node has known all users at some time since its start. When it is cut off
     /// later, it goes on with these for what it answers itself.
     pub(super) fn knew_users(&self) -> bool {
-        if !self.access.knew_users.load(Ordering::Relaxed) && self.backend.knows_users() {
+        if !self.access.knew_users.load(Ordering::Relaxed) && self.node.knows_users() {
             self.access.knew_users.store(true, Ordering::Relaxed);
         }
         self.access.knew_users.load(Ordering::Relaxed)
@@ -259,16 +259,16 @@ impl Door {
     /// The users as this node knows them.
     pub(super) fn users(&self) -> Arc<Directory> {
         let conf = self.conf_password();
-        let applied = self.access.users.directory(self.backend.users(), &conf);
+        let applied = self.access.users.directory(self.node.users(), &conf);
         // A node that has not caught up asks the leader for each batch.
-        if self.backend.knows_users() { self.access.ahead.or(applied, &conf) } else { applied }
+        if self.node.knows_users() { self.access.ahead.or(applied, &conf) } else { applied }
     }
 
     /// A number that rises when [`Door::users`] changes, and takes no lock. `None` if there is
     /// none.
     pub(super) fn user_changes(&self) -> Option<u64> {
         Some(
-            self.link.as_ref()?.notices().user_changes.load(Ordering::SeqCst)
+            self.node.raft_group()?.store.notices.user_changes.load(Ordering::SeqCst)
                 + self.access.changes.load(Ordering::SeqCst),
         )
     }
@@ -278,13 +278,13 @@ impl Door {
     }
 
     /// The users as the leader knows them.
-    pub(super) fn newest_users(&self, deadline: Instant) -> Result<Arc<Directory>, KvError> {
-        if !self.backend.takes_programs() {
+    pub(super) fn newest_users(&self, deadline: Instant) -> Result<Arc<Directory>, Error> {
+        if !self.node.takes_programs() {
             // There are no users yet.
             return Ok(self.users());
         }
-        let record = record::read(|program| self.run_for_users(program, deadline))?;
-        let known = self.backend.users();
+        let record = record::read(|program| self.node.run_one(program, deadline))?;
+        let known = self.node.users();
         if record == known {
             let users = self.access.users.directory(known, &self.conf_password());
             if users.is_readable() {
@@ -302,9 +302,9 @@ impl Door {
         &self,
         deadline: Instant,
         edit: impl Fn(&Directory) -> Result<(Option<Directory>, T), String>,
-    ) -> Result<(Arc<Directory>, T), KvError> {
-        self.backend.keeps_users()?;
-        let run = |program| self.run_for_users(program, deadline);
+    ) -> Result<(Arc<Directory>, T), Error> {
+        self.node.keeps_users()?;
+        let run = |program| self.node.run_one(program, deadline);
         let (users, result) = record::change(run, &self.conf_password(), edit)?;
         self.access.ahead.note(&users);
         self.access.note_change();
@@ -312,12 +312,7 @@ impl Door {
     }
 
     fn login_deadline(&self) -> Instant {
-        time::now() + LEADER_TIMEOUT + self.link.as_ref().map_or(Duration::ZERO, |link| link.round_trip() * 6)
-    }
-
-    fn run_for_users(&self, program: Program, deadline: Instant) -> Result<Reply, KvError> {
-        let answer = self.backend.run(&[program], deadline, usize::MAX, ReadMode::Configured).pop();
-        answer.expect("each program has an answer")
+        time::now() + LEADER_TIMEOUT + self.node.round_trip() * 6
     }
 
     /// Ends the connections whose user is gone, or has lost the right to what they monitor, wait

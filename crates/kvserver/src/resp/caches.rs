@@ -111,15 +111,15 @@ impl Table {
 impl Door {
     /// Turns the tracking of a connection on or off.
     pub(super) fn track(&self, connection: u64, tracking: Option<&Arc<Tracking>>) {
-        let Some(link) = &self.link else { return };
-        link.notices().want();
+        let Some(group) = self.node.raft_group() else { return };
+        group.store.notices.want();
         let forgotten = self.caches.0.lock(|table| {
             table.clients.remove(&connection);
             table.broadcasts.remove(&connection);
             let own = tracking.map(|tracking| (connection, Arc::clone(tracking)));
             table.broadcasts.extend(own.clone().filter(|(_, tracking)| tracking.prefixes.is_some()));
             table.clients.extend(own);
-            link.notices().caches.store(table.clients.len(), Ordering::SeqCst);
+            group.store.notices.caches.store(table.clients.len(), Ordering::SeqCst);
             table.clients.is_empty().then(|| table.take_keys())
         });
         drop(forgotten);
@@ -129,9 +129,9 @@ impl Door {
     /// Waits until the changes that this node has applied are reported, so that later replies do
     /// not overtake their invalidations.
     pub(super) fn await_invalidations(&self, deadline: Instant) {
-        if let Some(link) = &self.link {
+        if let Some(group) = self.node.raft_group() {
             // They are sent all the same, only later.
-            let _ = self.await_delivery(&self.leases.own, link.notices().published(), deadline);
+            let _ = self.await_delivery(&self.leases.own, group.store.notices.published(), deadline);
         }
     }
 

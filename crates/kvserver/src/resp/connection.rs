@@ -85,7 +85,7 @@ pub(super) fn serve(door: &Arc<Door>, stream: &Stream, connection: &Connection<C
         is_monitoring: false,
         memory: memory::Memory::new(door.budget.client()),
     };
-    door.link.iter().for_each(|link| link.add_client(connection.id, stream.share()));
+    door.node.add_client(connection.id, stream.share());
     if let Err(refusal) = door.admit(connection.peer.ip()) {
         client.output.error(refusal);
         client.session.quit = true;
@@ -132,7 +132,7 @@ impl Drop for Serving<'_> {
             self.report_eviction();
         }
         self.session.end_pushes(self.door, self.connection);
-        self.door.link.iter().for_each(|link| link.remove_client(self.connection.id));
+        self.door.node.remove_client(self.connection.id);
     }
 }
 

@@ -27,11 +27,11 @@ const NOT_CURRENT: &str = "the log of this node is not current";
 impl Door {
     /// Returns when the server stops.
     pub(super) fn deliver_notices(&self) {
-        let Some(link) = &self.link else { return };
+        let Some(group) = self.node.raft_group() else { return };
         // Blocked clients need their replies until they have ended.
         while !self.leases.stop.has_begun() {
-            link.notices().deliver(|notices| {
-                notices.last().into_iter().for_each(|(index, _)| link.announce(*index));
+            group.store.notices.deliver(|notices| {
+                notices.last().into_iter().for_each(|(index, _)| self.node.announce(*index));
                 self.deliver(&self.leases.own, notices);
             });
         }
@@ -41,7 +41,7 @@ impl Door {
     /// The log is not current. The text is for a client that wants to subscribe or to cache.
     pub(super) fn await_current_log(&self) -> Result<(), String> {
         let deadline = time::now() + LAG_WAIT.0;
-        while self.link.as_ref().is_some_and(|link| !link.has_current_log()) {
+        while !self.node.has_current_log() {
             if time::now() >= deadline || self.front.is_stopping() {
                 return Err(format!("TRYAGAIN {NOT_CURRENT}"));
             }
@@ -73,9 +73,8 @@ impl Door {
                 Notice::Message(message) => self.subscriptions.deliver((lease.shard, index), &message),
                 Notice::Served { ticket, reply } => self.blocked.deliver(ticket, index, reply),
                 Notice::Expired { .. } => {
-                    let events = *events.get_or_insert_with(|| {
-                        Events(self.backend.setting(EVENTS_SETTING).unwrap_or(0) as u16)
-                    });
+                    let events = *events
+                        .get_or_insert_with(|| Events(self.node.setting(EVENTS_SETTING).unwrap_or(0) as u16));
                     let messages = notice.expiry_messages(events).into_iter();
                     messages.for_each(|message| self.subscriptions.deliver((lease.shard, index), &message));
                 }

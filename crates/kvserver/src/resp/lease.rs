@@ -11,15 +11,16 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fiber_runtime::sync::{Mutex, Notify, Semaphore, Spin};
 use fiber_runtime::{FiberBuilder, time};
-use kv_protocol::command::{Call, KvError, Program, Refusal, Reply};
+use kv_protocol::command::{Call, Error, Program, Refusal, Reply};
 use kv_protocol::slots::ShardId;
 use kv_store::redis::blocking::presence;
 use raft_core::core::NodeId;
 
-use super::Link;
 use super::relay::Relayed;
 use super::server::Door;
+use crate::api::not_replicated;
 use crate::background::Job;
+use crate::group::Group;
 use crate::shards::at_once;
 use crate::stop::Stop;
 
@@ -171,29 +172,28 @@ pub(super) fn number(number: u64) -> Bytes {
     number.cast_signed().to_string().into()
 }
 
-fn late() -> KvError {
-    KvError::refused(Refusal::DeadlineExceeded)
+fn late() -> Error {
+    Error::refused(Refusal::DeadlineExceeded)
 }
 
 impl Door {
-    pub(super) fn link(&self) -> Result<&dyn Link, KvError> {
-        let message = "this server has no blocking commands, no pub/sub and no client-side caching";
-        self.link.as_deref().ok_or_else(|| KvError::Invalid { message: message.to_owned() })
+    pub(super) fn group(&self) -> Result<&Arc<Group>, Error> {
+        self.node.raft_group().ok_or_else(not_replicated)
     }
 
     /// # Errors
     /// With `forward=off`: another node leads, and a new request belongs there.
-    pub(super) fn check_forwarding(&self) -> Result<(), KvError> {
-        let link = self.link()?;
-        if self.backend.forwards() {
+    pub(super) fn check_forwarding(&self) -> Result<(), Error> {
+        let group = self.group()?;
+        if self.node.forwards() {
             return Ok(());
         }
-        match link.leader() {
-            Some(leader) if leader == link.node() => Ok(()),
+        match self.node.leader() {
+            Some(leader) if leader == group.config.id.0 => Ok(()),
             Some(leader) => {
-                Err(KvError::NotAppended { reason: Refusal::NotLeader, leader: Some(NodeId(leader)) })
+                Err(Error::NotExecuted { reason: Refusal::NotLeader, leader: Some(NodeId(leader)) })
             }
-            None => Err(KvError::refused(Refusal::NoLeader)),
+            None => Err(Error::refused(Refusal::NoLeader)),
         }
     }
 
@@ -256,8 +256,8 @@ impl Door {
     }
 
     /// Has the leader of a lease's shard execute one command.
-    fn ask(&self, lease: &Lease, call: Call, deadline: Instant) -> Result<Reply, KvError> {
-        self.link()?.run_in(lease.shard, Program::Single(call), deadline)
+    fn ask(&self, lease: &Lease, call: Call, deadline: Instant) -> Result<Reply, Error> {
+        self.node.run_in(lease.shard, Program::Single(call), deadline)
     }
 
     /// The same for a request about a ticket. If it may still be executed, the grant ends, so that
@@ -268,15 +268,15 @@ impl Door {
         grant: Grant,
         call: Call,
         deadline: Instant,
-    ) -> Result<Reply, KvError> {
+    ) -> Result<Reply, Error> {
         let mut doubt = Doubt(self, lease, Some(grant));
         let answer = self.ask(lease, call, deadline);
         let holds = match &answer {
-            Err(KvError::NotAppended { reason: Refusal::Overloaded | Refusal::DeadlineExceeded, .. }) => {
+            Err(Error::NotExecuted { reason: Refusal::Overloaded | Refusal::DeadlineExceeded, .. }) => {
                 grant.keeps_replies
             }
-            Ok(Reply::Null) | Err(KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. }) => false,
-            Ok(_) | Err(KvError::Invalid { .. }) => true,
+            Ok(Reply::Null) | Err(Error::NotExecuted { .. } | Error::OutcomeUnknown { .. }) => false,
+            Ok(_) | Err(_) => true,
         };
         if holds {
             doubt.2 = None;
@@ -285,20 +285,20 @@ impl Door {
     }
 
     /// The same for a request about the lease, which is always safe to retry.
-    fn tell(&self, lease: &Lease, call: Call, deadline: Instant) -> Result<Reply, KvError> {
+    fn tell(&self, lease: &Lease, call: Call, deadline: Instant) -> Result<Reply, Error> {
         self.ask(lease, call, deadline).map_err(|error| match error {
-            KvError::OutcomeUnknown { .. } => KvError::refused(Refusal::LeaderUnreachable),
+            Error::OutcomeUnknown { .. } => Error::refused(Refusal::LeaderUnreachable),
             error => error,
         })
     }
 
     /// Returns the grant of a lease, and gets one if there is none.
-    pub(super) fn open(&self, lease: &Lease, deadline: Instant) -> Result<Grant, KvError> {
+    pub(super) fn open(&self, lease: &Lease, deadline: Instant) -> Result<Grant, Error> {
         if let Some(grant) = lease.grant() {
             return Ok(grant);
         }
-        let link = self.link()?;
-        link.notices().want();
+        let group = self.group()?;
+        group.store.notices.want();
         let _turn = lease.turn.acquire_until(deadline).ok_or_else(late)?;
         let former = match lease.state() {
             State::Open(grant) => return Ok(grant),
@@ -306,9 +306,12 @@ impl Door {
             State::Closed => 0,
         };
         // No member of another shard has that id.
-        let node = if lease.shard.is_some() { u64::MAX } else { link.node() };
-        let reply =
-            self.tell(lease, presence("open", [node, former, link.ticket_base()].map(number)), deadline)?;
+        let node = if lease.shard.is_some() { u64::MAX } else { group.config.id.0 };
+        let reply = self.tell(
+            lease,
+            presence("open", [node, former, group.store.receipts.base()].map(number)),
+            deadline,
+        )?;
         let [id, index, ref rest @ ..] = numbers(&reply)[..] else { return Err(unexpected(&reply)) };
         let grant = Grant { id, index, keeps_replies: !rest.is_empty() };
         if lease.shard.is_some() {
@@ -320,8 +323,8 @@ impl Door {
     }
 
     /// Waits until the clients of this node were told of all entries of a shard up to `index`.
-    pub(super) fn await_delivery(&self, lease: &Lease, index: u64, deadline: Instant) -> Result<(), KvError> {
-        let notices = self.link()?.notices();
+    pub(super) fn await_delivery(&self, lease: &Lease, index: u64, deadline: Instant) -> Result<(), Error> {
+        let notices = &self.group()?.store.notices;
         let is_delivered = || match lease.shard {
             None => Ok(notices.has_delivered(index)),
             Some(_) if lease.delivered.lock().is_none_or(|delivered| delivered >= index) => Ok(true),
@@ -373,7 +376,7 @@ impl Door {
 
     /// Renews a lease. Returns an index after which the log has only writes that were not
     /// acknowledged before the call.
-    pub(super) fn renew(&self, lease: &Lease, deadline: Instant) -> Result<u64, KvError> {
+    pub(super) fn renew(&self, lease: &Lease, deadline: Instant) -> Result<u64, Error> {
         loop {
             let grant = self.open(lease, deadline)?;
             match self.tell(lease, presence("renew", [grant.id, 0].map(number)), deadline)? {
@@ -385,7 +388,7 @@ impl Door {
     }
 
     /// Tells a leader the numbers of subscribers that have changed.
-    pub(super) fn report_subscribers(&self, lease: &Lease, deadline: Instant) -> Result<(), KvError> {
+    pub(super) fn report_subscribers(&self, lease: &Lease, deadline: Instant) -> Result<(), Error> {
         loop {
             let grant = self.open(lease, deadline)?;
             let _turn = lease.turn.acquire_until(deadline).ok_or_else(late)?;
@@ -407,12 +410,12 @@ impl Door {
 
     /// Renews a lease, confirms replies, and wakes the clients whose notices are overdue.
     /// They have those up to the entry `known`. Returns the next such index.
-    fn poll(&self, lease: &Lease, known: u64, deadline: Instant) -> Result<u64, KvError> {
+    fn poll(&self, lease: &Lease, known: u64, deadline: Instant) -> Result<u64, Error> {
         let grant = self.open(lease, deadline)?;
         if !grant.keeps_replies {
             return self.renew(lease, deadline);
         }
-        let delivered = lease.delivered.lock().unwrap_or(self.link()?.notices().published());
+        let delivered = lease.delivered.lock().unwrap_or(self.group()?.store.notices.published());
         let tickets = lease.received.lock(|all| all[..all.len().min(CONFIRMATIONS)].to_vec());
         let arguments = [grant.id, known.max(delivered)].into_iter().chain(tickets.iter().copied());
         let reply = self.tell(lease, presence("poll", arguments.map(number)), deadline)?;
@@ -468,7 +471,7 @@ impl Door {
     }
 
     /// Reports the outcome of a background job that runs for each lease.
-    pub(super) fn note_job(&self, job: Job, lease: &Lease, error: Option<&KvError>) {
+    pub(super) fn note_job(&self, job: Job, lease: &Lease, error: Option<&Error>) {
         let reason = error.map(|error| {
             lease.shard.map_or_else(|| error.to_string(), |shard| format!("shard {shard}: {error}"))
         });
@@ -485,6 +488,6 @@ fn numbers(reply: &Reply) -> Vec<u64> {
         .collect()
 }
 
-pub(super) fn unexpected(reply: &Reply) -> KvError {
-    KvError::Invalid { message: format!("the leader has answered {reply:?}") }
+pub(super) fn unexpected(reply: &Reply) -> Error {
+    Error::Rejected { message: format!("the leader has answered {reply:?}") }
 }

@@ -4,7 +4,7 @@
 //! the node as one batch, and sends all replies at once:
 //!
 //! ```text
-//!   socket ──► decode ──► redis::find ──► Backend::execute (one batch) ──► encode ──► socket
+//!   socket ──► decode ──► redis::find ──► NodeApi::run     (one batch) ──► encode ──► socket
 //!                              └─ local commands are answered in their place ─┘
 //! ```
 //!
@@ -42,8 +42,6 @@ mod slow;
 
 mod feed;
 
-mod link;
-
 mod lease;
 
 mod relay;
@@ -72,6 +70,6 @@ pub mod encode;
 
 pub use decode::{Limits, ProtocolError};
 pub use encode::Version;
-pub(crate) use link::{Link, LocalReads, Sender};
+
 pub use server::{Config, Server, ServerHandle};
 pub(crate) use statistics::{CommandTotals, SlowCommand};

@@ -13,7 +13,7 @@
 use std::time::Instant;
 
 use fiber_runtime::time;
-use kv_protocol::command::{KvError, Refusal};
+use kv_protocol::command::{Error, Refusal};
 
 use super::server::Door;
 
@@ -26,7 +26,7 @@ pub(super) enum Pipeline {
     },
     /// Each request that needs the cluster gets `error` at once.
     Failed {
-        error: KvError,
+        error: Error,
         since: Instant,
     },
 }
@@ -36,7 +36,7 @@ impl Pipeline {
     ///
     /// # Errors
     /// That request is refused.
-    pub(super) fn deadline(&mut self, door: &Door) -> Result<Instant, KvError> {
+    pub(super) fn deadline(&mut self, door: &Door) -> Result<Instant, Error> {
         match self {
             Pipeline::Ready => {
                 let deadline = time::now() + door.request_timeout();
@@ -44,7 +44,7 @@ impl Pipeline {
                 Ok(deadline)
             }
             Pipeline::Waiting { deadline } if time::now() < *deadline => Ok(*deadline),
-            Pipeline::Waiting { .. } => Err(KvError::refused(Refusal::DeadlineExceeded)),
+            Pipeline::Waiting { .. } => Err(Error::refused(Refusal::DeadlineExceeded)),
             Pipeline::Failed { error, .. } => Err(error.clone()),
         }
     }
@@ -53,22 +53,22 @@ impl Pipeline {
     pub(super) fn run<T>(
         &mut self,
         door: &Door,
-        request: impl FnOnce(Instant) -> Result<T, KvError>,
-    ) -> Result<T, KvError> {
+        request: impl FnOnce(Instant) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let answer = self.deadline(door).and_then(request);
         self.note(answer.as_ref().err());
         answer
     }
 
     /// Notes the answer to a request: its error, if it has one.
-    pub(super) fn note(&mut self, error: Option<&KvError>) {
+    pub(super) fn note(&mut self, error: Option<&Error>) {
         match error {
-            None | Some(KvError::Invalid { .. }) => self.renew(),
             // The others are redirected, too.
-            Some(error @ KvError::NotAppended { reason: Refusal::NotLeader, .. }) => {
+            Some(error @ Error::NotExecuted { reason: Refusal::NotLeader, .. }) => {
                 self.fail_with(error.clone())
             }
-            Some(_) => self.fail(),
+            Some(error) if error.is_transient() => self.fail(),
+            _ => self.renew(),
         }
     }
 
@@ -81,10 +81,10 @@ impl Pipeline {
 
     /// Refuses the rest.
     pub(super) fn fail(&mut self) {
-        self.fail_with(KvError::refused(Refusal::Skipped));
+        self.fail_with(Error::refused(Refusal::Skipped));
     }
 
-    fn fail_with(&mut self, error: KvError) {
+    fn fail_with(&mut self, error: Error) {
         if self.failure().is_none() {
             tracing::debug!("the rest of a pipeline is refused");
             *self = Pipeline::Failed { error, since: time::now() };
@@ -92,7 +92,7 @@ impl Pipeline {
     }
 
     /// The error for the rest, if that is refused.
-    pub(super) fn failure(&self) -> Option<&KvError> {
+    pub(super) fn failure(&self) -> Option<&Error> {
         if let Pipeline::Failed { error, .. } = self { Some(error) } else { None }
     }
 }

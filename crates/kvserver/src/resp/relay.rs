@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
-use kv_protocol::command::KvError;
+use kv_protocol::command::Error;
 use kv_protocol::wire::proto::{RelayRequest, RelayResponse};
 use kv_store::keyspace::notices::Notice;
 
@@ -65,7 +65,7 @@ impl Door {
     }
 
     /// Delivers the next notices of another shard, and returns the last entry that is delivered.
-    pub(super) fn fetch(&self, lease: &Lease, wait: Duration, deadline: Instant) -> Result<u64, KvError> {
+    pub(super) fn fetch(&self, lease: &Lease, wait: Duration, deadline: Instant) -> Result<u64, Error> {
         let Some((shard, after)) = lease.shard.zip(*lease.delivered.lock()) else { return Ok(0) };
         let Relayed { cluster, known, .. } = lease.relayed.lock(|relayed| *relayed);
         let request = RelayRequest {
@@ -76,7 +76,7 @@ impl Door {
             interest: self.subscriptions.interest_since(known),
             cluster,
         };
-        let (mut notices, response) = self.link()?.relayed(shard, &request, deadline)?;
+        let (mut notices, response) = self.node.relayed(shard, &request, deadline)?;
         let until = response.until;
         let mut delivered = lease.delivered.lock();
         let version = self.subscriptions.interest_version();
@@ -116,7 +116,7 @@ impl Door {
     /// While the shard is not reached, caches are emptied again and again. Subscribers are sent
     /// away once, and may return: a shard that is down must not end pub/sub in all others.
     pub(super) fn follow_relay(&self, lease: &Lease) {
-        let Some(link) = &self.link else { return };
+        let Some(group) = self.node.raft_group() else { return };
         let mut failing_since = None;
         let mut has_sent_away = false;
         while self.keeps(lease) {
@@ -134,7 +134,7 @@ impl Door {
                 continue;
             }
             let since = *failing_since.get_or_insert(start);
-            if time::now() > since + 2 * link.max_lag() {
+            if time::now() > since + 2 * group.max_lag() {
                 tracing::debug!("the notices of another shard are overdue");
                 self.invalidate_all();
                 if !has_sent_away {

@@ -1,13 +1,13 @@
 //! Answers of the node to replies of the protocol.
 
-use kv_protocol::command::{KvError, Refusal, Reply};
+use kv_protocol::command::{Error, Refusal, Reply};
 use kv_store::redis::Spec;
 use kv_store::redis::monitor::Line;
 
 use super::encode::{Output, Version};
 
 /// The answer of the node to a program.
-pub(super) type Answer = Result<Reply, KvError>;
+pub(super) type Answer = Result<Reply, Error>;
 
 /// What the reply to `EXEC` needs beside the answer.
 pub(super) struct Transaction {
@@ -35,7 +35,7 @@ impl Part {
 
 /// Whether a request was not executed.
 pub(super) fn is_refusal(answer: &Answer) -> bool {
-    matches!(answer, Err(KvError::NotAppended { .. } | KvError::Invalid { .. }))
+    !matches!(answer, Ok(_) | Err(Error::OutcomeUnknown { .. }))
 }
 
 /// How many values were found, and how many were asked for.
@@ -78,7 +78,7 @@ pub(super) fn encode_transaction(
             return true;
         }
         // As Redis reports that nothing was executed.
-        Err(KvError::Invalid { message }) if message.starts_with("OOM ") => {
+        Err(Error::OutOfMemory { message }) => {
             out.error(&format!("EXECABORT Transaction discarded because of: {message}"));
         }
         _ => encode(out, version, answer),
@@ -91,9 +91,9 @@ pub(super) fn encode_transaction(
 /// The code decides what clients do next. They repeat a command that was answered with
 /// `CLUSTERDOWN`, `TRYAGAIN` or `LOADING`, so these stand for commands that were not appended and
 /// for nothing else. A command whose fate is unknown gets a code that no client acts upon.
-pub(super) fn error_text(error: &KvError) -> String {
+pub(super) fn error_text(error: &Error) -> String {
     match error {
-        KvError::NotAppended { reason, .. } => {
+        Error::NotExecuted { reason, .. } => {
             let code = match reason {
                 Refusal::Starting => "LOADING",
                 Refusal::NoLeader | Refusal::NotLeader | Refusal::LeaderUnreachable | Refusal::Stopping => {
@@ -106,10 +106,12 @@ pub(super) fn error_text(error: &KvError) -> String {
             };
             format!("{code} {reason}")
         }
-        KvError::OutcomeUnknown { reason } => format!("UNKNOWN outcome unknown: {reason}"),
+        Error::OutcomeUnknown { reason } => format!("UNKNOWN outcome unknown: {reason}"),
         // The limit on memory has a code of its own, as in Redis.
-        KvError::Invalid { message } if message.starts_with("OOM ") => message.clone(),
-        KvError::Invalid { message } => format!("ERR {message}"),
+        Error::OutOfMemory { message } => message.clone(),
+        Error::Moved { .. } | Error::Migrating { .. } | Error::CrossSlot | Error::Rejected { .. } => {
+            format!("ERR {error}")
+        }
     }
 }
 
@@ -121,7 +123,7 @@ mod tests {
 
     #[test]
     fn a_transaction_is_discarded_at_the_limit_of_memory() {
-        let answer: Result<Reply, KvError> = Err(KvError::Invalid { message: "OOM no memory".to_owned() });
+        let answer: Result<Reply, Error> = Err(Error::OutOfMemory { message: "OOM no memory".to_owned() });
         let mut out = Output::new();
         assert!(!encode_transaction(&mut out, Version::Two, &answer, Vec::new()));
         assert_eq!(out.take_errors(), [Box::from("EXECABORT")]);
@@ -149,14 +151,14 @@ mod tests {
     #[test]
     fn only_commands_that_were_not_appended_get_a_code_that_clients_retry() {
         let retried = ["MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONLY"];
-        let unknown = KvError::OutcomeUnknown { reason: "leader changed".into() };
+        let unknown = Error::OutcomeUnknown { reason: "leader changed".into() };
         assert_eq!(error_text(&unknown), "UNKNOWN outcome unknown: leader changed");
-        let invalid = KvError::Invalid { message: "no".into() };
+        let invalid = Error::Rejected { message: "no".into() };
         for error in [unknown, invalid] {
             assert!(!retried.iter().any(|code| error_text(&error).starts_with(code)), "{error:?}");
         }
-        assert_eq!(error_text(&KvError::refused(Refusal::NoLeader)), "CLUSTERDOWN no leader");
-        assert_eq!(error_text(&KvError::refused(Refusal::Overloaded)), "TRYAGAIN overloaded");
-        assert_eq!(error_text(&KvError::refused(Refusal::Starting)), "LOADING node is starting");
+        assert_eq!(error_text(&Error::refused(Refusal::NoLeader)), "CLUSTERDOWN no leader");
+        assert_eq!(error_text(&Error::refused(Refusal::Overloaded)), "TRYAGAIN overloaded");
+        assert_eq!(error_text(&Error::refused(Refusal::Starting)), "LOADING node is starting");
     }
 }

@@ -11,12 +11,13 @@ use fiber_rpc::tls::ServerTls;
 use fiber_runtime::net::TcpListener;
 use fiber_runtime::sync::Spin;
 use fiber_runtime::{FiberBuilder, time};
-use kv_protocol::command::{Backend, KvError};
+use kv_protocol::command::Error;
 use kv_protocol::slots::{Elsewhere, Routes};
 use kv_store::budget::Budget;
-use kv_store::redis::{self, monitor::Monitors, session::Listener};
+use kv_store::redis;
+use kv_store::redis::monitor::Monitors;
+use kv_store::redis::session::Listener;
 
-use super::Link;
 use super::access::Access;
 use super::blocked::{Blocked, End};
 use super::caches::Caches;
@@ -32,6 +33,7 @@ use super::slow::SlowLog;
 use super::statistics::ForScripts;
 use super::subscriptions::Subscriptions;
 use super::totals::{Errors, Totals};
+use crate::api::NodeApi;
 use crate::background::Job;
 use crate::config::Password;
 use crate::front::{Front, Full, Terms};
@@ -104,7 +106,7 @@ impl Config {
 /// What all connections of the door share.
 pub(super) struct Door {
     pub(super) config: Config,
-    pub(super) backend: Arc<dyn Backend>,
+    pub(super) node: Arc<dyn NodeApi>,
     /// That of the node, if the backend is one.
     pub(super) budget: Arc<Budget>,
     pub(super) front: Arc<Front<Client>>,
@@ -121,8 +123,6 @@ pub(super) struct Door {
     pub(super) errors: Errors,
     /// There if commands are traced.
     pub(super) traces: Option<Traces>,
-    /// There if the backend is a node.
-    pub(super) link: Option<Arc<dyn Link>>,
     pub(super) first_client_id: u64,
     /// A client has asked for the master.
     pub(super) is_sentinel: AtomicBool,
@@ -157,7 +157,7 @@ impl Door {
 
     /// `None` in a cluster without shards.
     pub(super) fn routes(&self) -> Option<Arc<Routes>> {
-        self.link.as_ref()?.routes()
+        self.node.routes()
     }
 
     /// What `INFO` and `HELLO` call the mode of the listener with a port.
@@ -176,15 +176,15 @@ impl Door {
         /// Pause between two looks at the map, and between two attempts to listen.
         const PERIOD: Duration = Duration::from_millis(50);
         const RETRY: Duration = Duration::from_secs(5);
-        let Some(link) = &self.link else { return };
-        while link.routes().is_none() && !self.front.is_stopping() {
-            link.notices().shards.wait_until(time::now() + RETRY);
+        let Some(group) = self.node.raft_group() else { return };
+        while group.store.routes().is_none() && !self.front.is_stopping() {
+            group.store.notices.shards.wait_until(time::now() + RETRY);
         }
-        let offset = link.cluster_port_offset();
+        let offset = self.node.settings().map_or(0, |it| it.later().cluster_port_offset);
         let mut listens_at = Some(time::now()).filter(|_| offset > 0);
         while !self.front.is_stopping() {
             self.follow_map();
-            link.notices().relay.forget_readers();
+            group.store.notices.relay.forget_readers();
             if listens_at.take_if(|at| time::now() >= *at).is_some() {
                 let port =
                     self.address.port().checked_add(offset).ok_or(io::Error::other("it is above 65535"));
@@ -211,12 +211,12 @@ impl Door {
 
     /// The most bytes that keys and values may take; 0 is no limit.
     pub(super) fn max_memory(&self) -> u64 {
-        self.backend.max_memory().unwrap_or(self.config.max_memory as u64)
+        self.node.max_memory().unwrap_or(self.config.max_memory as u64)
     }
 
     /// The time for a batch. On a far link, TCP needs many round trips for the first large value.
     pub(super) fn request_timeout(&self) -> Duration {
-        self.config.request_timeout + self.link.as_ref().map_or(Duration::ZERO, |link| link.round_trip() * 24)
+        self.config.request_timeout + self.node.round_trip() * 24
     }
 
     /// Commands per second of late.
@@ -343,13 +343,13 @@ impl Metrics {
         self.requests.iter().map(|counter| counter.get()).sum()
     }
 
-    pub(super) fn note_error(&self, error: &KvError) {
+    pub(super) fn note_error(&self, error: &Error) {
         match error {
-            KvError::NotAppended { .. } => self.not_appended.increment(),
-            KvError::OutcomeUnknown { .. } => self.outcome_unknown.increment(),
+            Error::NotExecuted { .. } => self.not_appended.increment(),
+            Error::OutcomeUnknown { .. } => self.outcome_unknown.increment(),
             // A redirect is no failure.
-            _ if Elsewhere::of_error(error).is_some_and(|it| it.owner.is_some()) => {}
-            KvError::Invalid { .. } => self.invalid.increment(),
+            Error::Moved { .. } => {}
+            _ => self.invalid.increment(),
         }
     }
 }
@@ -362,13 +362,10 @@ pub struct Server {
 
 impl Server {
     /// Listens on `address`. Called in a fiber.
-    ///
-    /// # Errors
-    /// That of the bind.
-    pub fn bind(
+    pub(crate) fn open(
         address: SocketAddr,
         config: Config,
-        backend: Arc<dyn Backend>,
+        node: Arc<dyn NodeApi>,
         metrics: &Registry,
     ) -> io::Result<Server> {
         let listener = TcpListener::bind(address)?;
@@ -383,9 +380,9 @@ impl Server {
         let front = Front::new(terms, metrics);
         let rate = Spin::new(Rate { at: time::now(), commands: 0, per_second: 0 });
         let metrics = Metrics::new(metrics);
-        let door = Door {
+        let mut door = Door {
             config,
-            backend,
+            node,
             budget: Arc::default(),
             front,
             metrics,
@@ -396,7 +393,7 @@ impl Server {
             reset_at: Spin::default(),
             errors: Errors::default(),
             traces: None,
-            link: None,
+
             first_client_id: 1,
             is_sentinel: AtomicBool::new(false),
             run_id: fiber_runtime::random(),
@@ -411,6 +408,12 @@ impl Server {
             feeds: Spin::default(),
             pause: Pause::default(),
         };
+        if let Some(group) = door.node.raft_group() {
+            door.first_client_id = super::client_ids::first(group.config.id.0);
+            door.front.number_from(door.first_client_id);
+            door.blocked.sockets = Arc::clone(&group.sockets);
+            door.budget = Arc::clone(group.current_budget());
+        }
         Ok(Server { listener, door: Arc::new(door) })
     }
 
@@ -429,17 +432,6 @@ impl Server {
     /// Traces commands. Called before [`Server::handle`].
     pub(crate) fn traces(mut self, traces: Option<Traces>) -> Server {
         Arc::get_mut(&mut self.door).expect("nothing shares the server yet").traces = traces;
-        self
-    }
-
-    /// Serves blocking commands, pub/sub and client-side caching. Called before [`Server::handle`].
-    pub(crate) fn link(mut self, link: Arc<dyn Link>) -> Server {
-        let door = Arc::get_mut(&mut self.door).expect("nothing shares the server yet");
-        door.first_client_id = super::client_ids::first(link.node());
-        door.front.number_from(door.first_client_id);
-        door.blocked.sockets = link.sockets();
-        door.budget = Arc::clone(link.current_budget());
-        door.link = Some(link);
         self
     }
 
@@ -518,7 +510,7 @@ impl ServerHandle {
         let deadline = time::now() + grace;
         door.front.stop(deadline);
         door.stop_leases(deadline.min(time::now() + door.remote_timeout()));
-        for notices in door.link.iter().map(|link| link.notices()) {
+        if let Some(notices) = door.node.raft_group().map(|group| &group.store.notices) {
             notices.wake();
             notices.shards.notify_one();
         }

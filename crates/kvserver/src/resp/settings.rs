@@ -70,7 +70,7 @@ impl Door {
     /// Takes over what `CONFIG SET` has changed at any node.
     pub(super) fn follow_settings(&self) {
         for (place, Row { names, .. }) in ROWS.iter().enumerate() {
-            self.backend.setting(names[0]).into_iter().for_each(|value| self.change_setting(place, value));
+            self.node.setting(names[0]).into_iter().for_each(|value| self.change_setting(place, value));
         }
     }
 

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::time;
-use kv_protocol::command::{Call, KvError, Program, ReadMode, Refusal, Reply};
+use kv_protocol::command::{Call, Error, Program, ReadMode, Refusal, Reply};
 use kv_protocol::slots::{Elsewhere, ShardId};
 use kv_store::redis::blocking::{self, AWAIT, GIVE_BACK, decode_reply, encode_reply};
 use kv_store::redis::{Needs, give_back};
@@ -140,7 +140,7 @@ impl Ticket {
         }
         let mut give_up = None;
         let mut pause = FROZEN_PAUSE;
-        let mut refusal = KvError::refused(Refusal::NoLeader);
+        let mut refusal = Error::refused(Refusal::NoLeader);
         loop {
             if let Some(reply) = self.read_notice() {
                 return Ok(Ok(reply));
@@ -172,7 +172,7 @@ impl Ticket {
                     if let Err(error) = self.prepare_retry(&error) {
                         return Ok(Err(error));
                     }
-                    if let KvError::NotAppended { .. } = error {
+                    if let Error::NotExecuted { .. } = error {
                         refusal = error;
                     }
                     idle();
@@ -196,13 +196,13 @@ impl Ticket {
         self.port = Port::Plain;
         self.turn_to(self.lease.shard);
         loop {
-            let stopped = Err(KvError::refused(Refusal::Stopping));
+            let stopped = Err(Error::refused(Refusal::Stopping));
             let answer = match self.run(None, &mut || {}).unwrap_or(stopped) {
                 Ok(Reply::Error(error)) if error.starts_with("ERR unknown command") => self.push_back(reply),
                 answer => answer,
             };
             if self.door.leases.stop.has_begun()
-                || matches!(answer, Ok(_) | Err(KvError::OutcomeUnknown { .. }))
+                || matches!(answer, Ok(_) | Err(Error::OutcomeUnknown { .. }))
             {
                 return answer;
             }
@@ -215,9 +215,9 @@ impl Ticket {
         let Some(words) = give_back::push_command(&self.call.words, reply) else {
             return Ok(Reply::Error("ERR the leader runs an older release".into()));
         };
-        let push = [Program::Single(Call { database: self.call.database, words })];
+        let push = Program::Single(Call { database: self.call.database, words });
         let deadline = time::now() + self.door.request_timeout();
-        self.door.backend.run(&push, deadline, usize::MAX, ReadMode::Configured).remove(0)
+        self.door.node.run_one(push, deadline)
     }
 
     fn end(&self, until: Option<Instant>) -> Option<End> {
@@ -292,7 +292,7 @@ impl Ticket {
         deadline: Instant,
         wake_at: Option<Instant>,
         idle: &mut dyn FnMut(),
-    ) -> Result<Option<Reply>, KvError> {
+    ) -> Result<Option<Reply>, Error> {
         let Some(grant) = self.lease.grant() else {
             // That may take long, so the caller looks at the client again.
             return self.door.open(&self.lease, deadline).map(|_| None);
@@ -317,7 +317,7 @@ impl Ticket {
     }
 
     /// Has the leader execute the command, and keep it if it finds nothing.
-    fn ask(&mut self, grant: Grant, deadline: Instant) -> Result<Option<Reply>, KvError> {
+    fn ask(&mut self, grant: Grant, deadline: Instant) -> Result<Option<Reply>, Error> {
         self.mailbox.mail.lock(|mail| mail.has_gap = false);
         self.state = State::InDoubt(grant);
         let (name, argument) = match &self.purpose {
@@ -331,11 +331,11 @@ impl Ticket {
         let mut parts = match answer {
             Ok(Reply::Array(parts)) => parts,
             Ok(Reply::Null) => return Ok(None),
-            Err(KvError::OutcomeUnknown { .. }) => {
+            Err(Error::OutcomeUnknown { .. }) => {
                 self.is_accepted = true;
                 return Ok(None);
             }
-            Err(error @ KvError::NotAppended { .. }) => return Err(error),
+            Err(error @ Error::NotExecuted { .. }) => return Err(error),
             refused => {
                 // Otherwise the entry may have been refused after the ticket was registered.
                 if name == GIVE_BACK || Elsewhere::of(&refused).is_some() {
@@ -363,7 +363,7 @@ impl Ticket {
         }
     }
 
-    fn cancel(&mut self, grant: Grant, deadline: Instant) -> Result<Option<Reply>, KvError> {
+    fn cancel(&mut self, grant: Grant, deadline: Instant) -> Result<Option<Reply>, Error> {
         self.state = State::InDoubt(grant);
         self.must_ask = false;
         let call = blocking::presence("cancel", [grant.id, self.number].map(number));
@@ -375,14 +375,14 @@ impl Ticket {
             Ok(Reply::Integer(was_blocked)) if was_blocked == 1 || grant.keeps_replies => {
                 self.state = State::Free
             }
-            Err(error @ KvError::NotAppended { .. }) => return Err(error),
+            Err(error @ Error::NotExecuted { .. }) => return Err(error),
             _ => self.door.end_lease(&self.lease, Some(grant)),
         }
         Ok(None)
     }
 
     /// Finds out what a leader that keeps no replies has done under an earlier lease.
-    fn search_log(&mut self, grant: Grant, deadline: Instant) -> Result<(), KvError> {
+    fn search_log(&mut self, grant: Grant, deadline: Instant) -> Result<(), Error> {
         self.door.await_delivery(&self.lease, grant.index, deadline)?;
         let (has_notice, has_gap) = self.mailbox.mail.lock(|mail| (mail.notice.is_some(), mail.has_gap));
         if has_notice {
@@ -397,14 +397,14 @@ impl Ticket {
     ///
     /// # Errors
     /// The client gets this instead.
-    fn prepare_retry(&mut self, error: &KvError) -> Result<(), KvError> {
-        match (Elsewhere::of_error(error), error) {
-            (Some(Elsewhere { owner: None, .. }), _) => {}
-            (Some(Elsewhere { owner, slot }), _) if self.port == Port::Plain => {
-                self.slot = Some(slot);
-                self.turn_to(owner);
+    fn prepare_retry(&mut self, error: &Error) -> Result<(), Error> {
+        match error {
+            Error::Migrating { .. } => {}
+            Error::Moved { slot, shard } if self.port == Port::Plain => {
+                self.slot = Some(*slot);
+                self.turn_to(Some(*shard));
             }
-            (None, KvError::NotAppended { reason, .. }) => {
+            Error::NotExecuted { reason, .. } => {
                 let Some((routes, shard)) = self.door.routes().zip(self.lease.shard) else { return Ok(()) };
                 if shard <= routes.map.last_id && !routes.map.shards.contains_key(&shard) {
                     if self.state != State::Free && self.writes() {
@@ -444,6 +444,6 @@ impl Drop for Ticket {
     }
 }
 
-fn unknown(reason: &str) -> KvError {
-    KvError::OutcomeUnknown { reason: reason.to_owned() }
+fn unknown(reason: &str) -> Error {
+    Error::OutcomeUnknown { reason: reason.to_owned() }
 }

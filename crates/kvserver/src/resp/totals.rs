@@ -35,7 +35,7 @@ impl Totals {
             protocol_errors: metrics.protocol_errors.get(),
             hits: metrics.hits.get(),
             misses: metrics.misses.get(),
-            ended_keys: door.backend.ended_keys(),
+            ended_keys: door.node.ended_keys(),
             lazily_freed: kv_store::value::lazily_freed().1,
         }
     }

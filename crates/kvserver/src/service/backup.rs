@@ -3,14 +3,13 @@
 use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::{time, yield_now};
-use kv_protocol::wire::Extent;
+use kv_protocol::wire::proto::{DumpPart, DumpRequest};
 use kv_protocol::wire::shards::{PARTIAL, SHARD};
-use kv_protocol::wire::tag;
+use kv_protocol::wire::{Extent, tag};
 use kv_store::keyspace::Dump;
 
-use super::gate;
-use super::proto::{self, DumpPart, DumpRequest};
 use super::server::{DEFAULT_DEADLINE, KvService};
+use super::{gate, proto};
 
 fn unavailable(reason: impl ToString) -> Status {
     Status::new(Code::Unavailable, reason.to_string())

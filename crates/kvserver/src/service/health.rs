@@ -2,9 +2,9 @@
 
 use fiber_rpc::{CallContext, Code, Dispatch, Status};
 use kv_protocol::command::{Health, MemberHealth};
+use kv_protocol::wire::proto::{HealthEntry, HealthReport, HealthRequest, KvHealth};
 
 use super::KvService;
-use super::proto::{HealthEntry, HealthReport, HealthRequest, KvHealth};
 
 impl KvHealth for KvService {
     fn report(&self, _: &CallContext, _: HealthRequest) -> Result<HealthReport, Status> {

@@ -5,21 +5,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_rpc::Status;
-use kv_protocol::command::{Backend, KeyPage, KvError, Origin, Program, ReadMode, Request};
+use kv_protocol::command::{Error, KeyPage, Origin, Program, ReadMode, Request};
 use kv_protocol::slots::ShardId;
 use kv_protocol::wire::Extent;
+use kv_protocol::wire::proto::{ChangeMemberRequest, MemberEntry, TransferRequest};
 use kv_store::acl::Directory;
 use kv_store::keyspace::Pin;
 use kv_store::keyspace::dump::Parts;
 
-use super::proto::{ChangeMemberRequest, MemberEntry, TransferRequest};
+use crate::api::NodeApi;
 use crate::config::ClusterSecret;
-use crate::group::{Answer, Group, Terms};
+use crate::group::{Answer, Group, RequestOptions};
 use crate::peers::ticks::TickClock;
 use crate::traces::Traces;
 
-/// A node, as far as [`Backend`] does not describe it.
-pub(crate) trait Host: Backend + fmt::Debug {
+/// A node, as far as [`NodeApi`] does not describe it.
+pub(crate) trait Host: NodeApi + fmt::Debug {
     fn group(&self) -> &Group;
 
     fn tick_clock(&self) -> &TickClock;
@@ -45,32 +46,29 @@ pub(crate) trait Host: Backend + fmt::Debug {
         &self,
         batch: &[Request],
         sessions: ShardId,
-        options: ExecuteOptions,
+        options: RequestOptions,
     ) -> Vec<Answer<Request>>;
 
     /// Executes the first requests of another node's batch in this shard.
-    fn execute_requests(&self, batch: &[Request], options: ExecuteOptions) -> Vec<Answer<Request>>;
+    fn execute_requests(&self, batch: &[Request], options: RequestOptions) -> Vec<Answer<Request>>;
 
     /// Executes the first programs of a clerk's batch, in whichever shards have their keys.
-    fn route_programs(&self, batch: &[Program], options: ExecuteOptions) -> Vec<Answer<Program>>;
+    fn route_programs(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>>;
 
     /// Executes the first programs of another node's batch in this shard.
-    fn execute_programs(&self, batch: &[Program], options: ExecuteOptions) -> Vec<Answer<Program>>;
+    fn execute_programs(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>>;
 
-    /// An index that no answer of this node has gone beyond so far.
-    fn shown_index(&self) -> u64;
-
-    /// See [`Backend::scan`].
-    fn page(&self, from: u64, limit: u32, options: ExecuteOptions) -> Result<KeyPage, KvError>;
+    /// See [`NodeApi::scan`].
+    fn page(&self, from: u64, limit: u32, options: RequestOptions) -> Result<KeyPage, Error>;
 
     /// Returns a view that includes every write that was acknowledged before the call.
-    fn current_state(&self, deadline: Instant) -> Result<Pin, KvError>;
+    fn current_state(&self, deadline: Instant) -> Result<Pin, Error>;
 
     /// Returns a backup of all shards with the same writes, or why it cannot begin.
     fn dump(&self, extent: Extent, patience: Duration) -> Result<Parts, String>;
 
     /// Waits until no read can see the state before entry `index`.
-    fn await_visible(&self, index: u64) -> Result<(), KvError>;
+    fn await_visible(&self, index: u64) -> Result<(), Error>;
 
     fn secret(&self) -> &ClusterSecret;
 
@@ -78,7 +76,7 @@ pub(crate) trait Host: Backend + fmt::Debug {
     fn applied_users(&self) -> Arc<Directory>;
 
     /// The users after all acknowledged changes.
-    fn newest_users(&self, deadline: Instant) -> Result<Arc<Directory>, KvError>;
+    fn newest_users(&self, deadline: Instant) -> Result<Arc<Directory>, Error>;
 
     fn list_members(&self) -> Vec<MemberEntry>;
 
@@ -87,47 +85,4 @@ pub(crate) trait Host: Backend + fmt::Debug {
 
     /// The same for a transfer of the leadership.
     fn transfer(&self, request: &TransferRequest, deadline: Instant) -> Result<(), Status>;
-}
-
-/// Whether a request that this node cannot execute may be sent on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Forwarding {
-    /// Nowhere: this node must lead, or refuse.
-    Off,
-    /// To the leader. For requests of clerks, which ask another node themselves, and of other
-    /// nodes, so that no request goes round in circles.
-    ToLeader,
-    /// Also to a member that reaches the leader, if this node does not.
-    ThroughOthers,
-}
-
-/// How a batch is executed.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ExecuteOptions {
-    pub(crate) deadline: Instant,
-    /// About how many bytes of answers are wanted. The requests behind them are not started.
-    pub(crate) reply_bytes: usize,
-    pub(crate) read_mode: ReadMode,
-    pub(crate) forwarding: Forwarding,
-    pub(crate) origin: Origin,
-}
-
-impl ExecuteOptions {
-    pub(crate) fn new(
-        deadline: Instant,
-        reply_bytes: usize,
-        read_mode: ReadMode,
-        forwarding: Forwarding,
-    ) -> ExecuteOptions {
-        ExecuteOptions { deadline, reply_bytes, read_mode, forwarding, origin: Origin::default() }
-    }
-
-    pub(crate) fn terms(self) -> Terms {
-        Terms {
-            deadline: self.deadline,
-            reply_bytes: self.reply_bytes,
-            read_mode: self.read_mode,
-            origin: self.origin,
-        }
-    }
 }

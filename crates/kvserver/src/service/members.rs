@@ -2,10 +2,10 @@
 
 use fiber_rpc::{CallContext, Status};
 use fiber_runtime::time;
-
-use super::proto::{
+use kv_protocol::wire::proto::{
     ChangeMemberRequest, KvMembers, ListMembersRequest, MemberList, TransferRequest, TransferResponse,
 };
+
 use super::server::DEFAULT_DEADLINE;
 use super::{KvService, gate};
 

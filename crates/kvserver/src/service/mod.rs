@@ -13,6 +13,6 @@ pub(crate) mod login;
 
 pub use kv_protocol::wire::proto;
 
-pub(crate) use host::{ExecuteOptions, Forwarding, Host};
+pub(crate) use host::Host;
 pub use server::KvService;
 pub(crate) use server::options;

@@ -4,15 +4,16 @@ use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Status};
 use kv_protocol::command::program::{decode_programs, encode_answers};
 use kv_protocol::command::reply::Types;
-use kv_protocol::command::{KvError, Origin, Refusal};
+use kv_protocol::command::{Error, Origin, Refusal};
 use kv_protocol::wire::programs::{START_BY, TYPED};
+use kv_protocol::wire::proto::{ExecuteRequest, ExecuteResponse};
 use kv_protocol::wire::tag;
 use kv_store::budget::Part;
 use kv_store::redis;
 
-use super::proto::{self, ExecuteRequest, ExecuteResponse};
 use super::server::{KvService, options, origin};
-use super::{ExecuteOptions, gate};
+use super::{gate, proto};
+use crate::group::RequestOptions;
 
 /// Bytes of replies in one message.
 const PART_BYTES: usize = 512 << 10;
@@ -37,14 +38,14 @@ impl proto::KvProgram for KvService {
         let clock = self.node.tick_clock();
         let start_by: Option<u64> = tag(cx, START_BY);
         let deadline = start_by.and_then(|ticks| clock.future(ticks));
-        let options = ExecuteOptions {
+        let options = RequestOptions {
             origin: Origin { deadline, ..origin.unwrap_or_default() },
             ..options(&*self.node, cx, &request)
         };
         let answers = self.traced(&request, programs.iter().map(redis::name_of_program), || match origin {
             Some(_) if start_by.is_some() && deadline.is_none() => {
                 tracing::debug!("a forwarded write may be late, and is refused");
-                vec![Err(KvError::refused(Refusal::DeadlineExceeded))]
+                vec![Err(Error::refused(Refusal::DeadlineExceeded))]
             }
             Some(_) => self.node.execute_programs(&programs, options),
             None => self.node.route_programs(&programs, options),

@@ -11,17 +11,18 @@ use fiber_rpc::{CallContext, Code, Dispatch, Status};
 use fiber_runtime::time;
 use kv_protocol::command::backend::{answer_bytes, encode_answers_in_parts};
 use kv_protocol::command::{
-    Command, KvError, Origin, ReadMode, Request, Response, Write, decode_requests, encode_answers,
+    Command, Error, Origin, ReadMode, Request, Response, Write, decode_requests, encode_answers,
 };
 use kv_protocol::slots::FIRST_SHARD;
 use kv_protocol::wire::programs::ORIGIN;
+use kv_protocol::wire::proto::{ExecuteRequest, ExecuteResponse};
 use kv_protocol::wire::requests::Answer;
 use kv_protocol::wire::shards::SHARD;
 use kv_protocol::wire::tag;
 use kv_store::budget::Part;
 
-use super::proto::{self, ExecuteRequest, ExecuteResponse};
-use super::{ExecuteOptions, Forwarding, Host, gate};
+use super::{Host, gate, proto};
+use crate::group::{Forwarding, RequestOptions};
 use crate::traces::{Traces, names};
 
 /// Time for a call whose caller gave no deadline.
@@ -67,11 +68,11 @@ impl KvService {
 
     /// Executes the first requests of a batch: those of another node in this shard, and those of a
     /// clerk wherever they belong.
-    fn execute_first(&self, cx: &CallContext, batch: &[Request], options: ExecuteOptions) -> Vec<Answer> {
+    fn execute_first(&self, cx: &CallContext, batch: &[Request], options: RequestOptions) -> Vec<Answer> {
         match origin(cx) {
             Some(Origin { shard, .. }) => {
                 let origin = Origin { shard, ..Origin::default() };
-                self.node.execute_requests(batch, ExecuteOptions { origin, ..options })
+                self.node.execute_requests(batch, RequestOptions { origin, ..options })
             }
             None => self.node.route_requests(batch, tag(cx, SHARD).unwrap_or(FIRST_SHARD), options),
         }
@@ -83,7 +84,7 @@ impl KvService {
         &self,
         cx: &CallContext,
         batch: &[Request],
-        options: ExecuteOptions,
+        options: RequestOptions,
         room: usize,
     ) -> Vec<Answer> {
         let mut answers: Vec<Answer> = Vec::with_capacity(batch.len());
@@ -100,7 +101,7 @@ impl KvService {
                 answers.push(Err(too_long()));
                 continue;
             }
-            let some = self.execute_first(cx, rest, ExecuteOptions { reply_bytes: left, ..options });
+            let some = self.execute_first(cx, rest, RequestOptions { reply_bytes: left, ..options });
             answers.extend(some.into_iter().map(|answer| {
                 let is_read = matches!(answer, Ok(Response::Read(_)));
                 let bytes = answer_bytes(&answer);
@@ -121,12 +122,12 @@ pub(super) fn origin(cx: &CallContext) -> Option<Origin> {
 }
 
 /// How the batch of a call is executed.
-pub(crate) fn options(node: &dyn Host, cx: &CallContext, request: &ExecuteRequest) -> ExecuteOptions {
+pub(crate) fn options(node: &dyn Host, cx: &CallContext, request: &ExecuteRequest) -> RequestOptions {
     let mut deadline = cx.deadline().unwrap_or_else(|| time::now() + DEFAULT_DEADLINE);
     if request.timeout_ms > 0 {
         deadline = deadline.min(time::now() + Duration::from_millis(request.timeout_ms));
     }
-    ExecuteOptions::new(
+    RequestOptions::new(
         deadline,
         usize::try_from(request.reply_bytes).unwrap_or(usize::MAX),
         read_mode(request.read_mode),
@@ -153,8 +154,8 @@ fn decoded(request: &ExecuteRequest) -> Result<Vec<Request>, Status> {
         .map_err(|error| Status::invalid_argument(format!("the batch cannot be decoded: {error}")))
 }
 
-fn too_long() -> KvError {
-    KvError::Invalid { message: "the reply exceeds max_frame_bytes: ask for less at a time".to_owned() }
+fn too_long() -> Error {
+    Error::Rejected { message: "the reply exceeds max_frame_bytes: ask for less at a time".to_owned() }
 }
 
 impl proto::Kv for KvService {
@@ -167,7 +168,7 @@ impl proto::Kv for KvService {
                 return self.answer_all(cx, &batch, options, room);
             }
             let reply_bytes = options.reply_bytes.min(room);
-            let mut answers = self.execute_first(cx, &batch, ExecuteOptions { reply_bytes, ..options });
+            let mut answers = self.execute_first(cx, &batch, RequestOptions { reply_bytes, ..options });
             cut(&mut answers, room);
             answers
         });
@@ -194,7 +195,7 @@ impl proto::KvScan for KvService {
     fn page(&self, cx: &CallContext, request: proto::PageRequest) -> Result<proto::PageResponse, Status> {
         let deadline = cx.deadline().unwrap_or_else(|| time::now() + DEFAULT_DEADLINE);
         let forwarding = forwarding(&*self.node, !request.forward);
-        let options = ExecuteOptions::new(deadline, 1, read_mode(request.read_mode), forwarding);
+        let options = RequestOptions::new(deadline, 1, read_mode(request.read_mode), forwarding);
         match self.node.page(request.position, request.limit, options) {
             Ok(page) => Ok(proto::PageResponse { keys: page.keys, next: page.next.unwrap_or(0) }),
             Err(error) => Err(Status::new(Code::Unavailable, error.to_string())),

@@ -18,14 +18,14 @@ use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::{time, with_timeout, yield_now};
 use kv_protocol::command::change::Scope;
 use kv_protocol::slots::{FIRST_SHARD, SHARD_BIT, ShardId, Slots};
+use kv_protocol::wire::proto::{KeyChange, WatchPart, WatchRequest};
 use kv_protocol::wire::shards::{AFTER_MOVE, SHARD};
 use kv_protocol::wire::{SIGN_OF_LIFE, tag};
 use kv_store::acl::clerks::Rights;
 use kv_store::keyspace::{Compacted, Place};
 
-use super::gate;
-use super::proto::{self, KeyChange, WatchPart, WatchRequest};
 use super::server::{DEFAULT_DEADLINE, KvService};
+use super::{gate, proto};
 
 /// Most watches of a node.
 const MAX_WATCHES: usize = 10_000;

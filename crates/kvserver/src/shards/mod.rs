@@ -33,12 +33,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::time;
-use kv_protocol::command::{Call, KvError, Origin, Program, ReadMode, Reply};
+use kv_protocol::command::{Call, Error, Origin, Program, ReadMode, Reply};
 use kv_protocol::slots::{Move, Routes, ShardId};
 use kv_store::keyspace::RESERVED_DATABASE;
 use serde::{Deserialize, Serialize};
 
-use crate::group::{Answer, Group, Terms};
+use crate::group::{Answer, Group, RequestOptions};
 pub(crate) use driver::record;
 pub(crate) use router::{Backoff, Port};
 pub(crate) use shared::{KnownScripts, copy_between};
@@ -62,16 +62,16 @@ pub(crate) trait Host: Sync {
     fn known_scripts(&self) -> &KnownScripts;
 
     /// Has the node's own shard execute the first programs of a batch, at least one.
-    fn run_here(&self, batch: &[Program], terms: Terms) -> Vec<Answer<Program>>;
+    fn run_here(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>>;
 
     /// The same for another shard.
-    fn run_there(&self, shard: ShardId, batch: &[Program], terms: Terms) -> Vec<Answer<Program>>;
+    fn run_there(&self, shard: ShardId, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>>;
 
     /// Waits until the leader of another shard answers.
     ///
     /// # Errors
     /// None has answered until `deadline`, or the shard has already been silent for that long.
-    fn await_leader(&self, _shard: ShardId, _deadline: Instant) -> Result<(), KvError> {
+    fn await_leader(&self, _shard: ShardId, _deadline: Instant) -> Result<(), Error> {
         Ok(())
     }
 
@@ -107,17 +107,26 @@ impl Shards<'_> {
     }
 
     /// Has a shard execute the first programs of a batch, at least one.
-    pub(crate) fn run_in(self, shard: ShardId, batch: &[Program], terms: Terms) -> Vec<Answer<Program>> {
-        if self.is_own(shard) { self.0.run_here(batch, terms) } else { self.0.run_there(shard, batch, terms) }
+    pub(crate) fn run_in(
+        self,
+        shard: ShardId,
+        batch: &[Program],
+        options: RequestOptions,
+    ) -> Vec<Answer<Program>> {
+        if self.is_own(shard) {
+            self.0.run_here(batch, options)
+        } else {
+            self.0.run_there(shard, batch, options)
+        }
     }
 
     /// The same for one program that can do without that shard: it does not wait for an election.
-    fn try_in(self, shard: ShardId, program: &Program, terms: Terms) -> Answer<Program> {
-        self.await_leader(shard, terms.deadline.min(self.0.group().call_deadline(OPTIONAL_TIME)))?;
-        self.run_in(shard, std::slice::from_ref(program), terms).remove(0)
+    fn try_in(self, shard: ShardId, program: &Program, options: RequestOptions) -> Answer<Program> {
+        self.await_leader(shard, options.deadline.min(self.0.group().call_deadline(OPTIONAL_TIME)))?;
+        self.run_in(shard, std::slice::from_ref(program), options).remove(0)
     }
 
-    fn await_leader(self, shard: ShardId, deadline: Instant) -> Result<(), KvError> {
+    fn await_leader(self, shard: ShardId, deadline: Instant) -> Result<(), Error> {
         if self.is_own(shard) { Ok(()) } else { self.0.await_leader(shard, deadline) }
     }
 
@@ -128,13 +137,13 @@ impl Shards<'_> {
     /// One of them has failed, or there is no answer until `deadline`.
     fn call_all(self, shard: ShardId, mut batch: &[Program], deadline: Instant) -> Result<Reply, String> {
         loop {
-            for answer in self.run_in(shard, batch, terms_until(deadline)) {
+            for answer in self.run_in(shard, batch, RequestOptions::until(deadline)) {
                 match answer {
                     Ok(Reply::Error(error)) => return Err(error.trim_start_matches("ERR ").to_owned()),
                     Ok(reply) if batch.len() == 1 => return Ok(reply),
                     Ok(_) => batch = &batch[1..],
                     Err(error)
-                        if matches!(error, KvError::Invalid { .. })
+                        if !error.is_transient()
                             || time::now() + RETRY_PAUSE >= deadline
                             || self.0.group().stop.has_begun() =>
                     {
@@ -155,11 +164,6 @@ impl Shards<'_> {
     fn deadline(self) -> Instant {
         self.0.group().call_deadline(CALL_TIME)
     }
-}
-
-/// The terms of a node's own programs.
-pub(crate) fn terms_until(deadline: Instant) -> Terms {
-    Terms { deadline, reply_bytes: usize::MAX, read_mode: ReadMode::Configured, origin: Origin::default() }
 }
 
 /// One of the commands of `redis/shards.rs`.

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use fiber_runtime::time;
 use kv_protocol::command::program::MAX_PROGRAMS;
 use kv_protocol::command::stop::OVER_BUDGET;
-use kv_protocol::command::{KvError, Program, Refusal, Reply};
+use kv_protocol::command::{Error, Program, Refusal, Reply};
 use kv_protocol::slots::{Elsewhere, Routes, ShardId};
 use kv_store::budget::{Part, Scratch};
 use kv_store::redis::{CROSS_SLOT, Route};
 
 use super::{Shards, at_once};
-use crate::group::{Answer, Operation, Terms};
+use crate::group::{Answer, Operation, RequestOptions};
 
 /// The first and the longest pause while a slot is frozen.
 const PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(16)];
@@ -34,20 +34,20 @@ pub(crate) enum Port {
 /// Pauses that grow, until a deadline.
 pub(crate) struct Backoff {
     next: Duration,
-    terms: Terms,
+    options: RequestOptions,
     first_pause: Option<Instant>,
 }
 
 impl Backoff {
-    pub(crate) fn new(terms: Terms) -> Backoff {
-        Backoff { next: PAUSES[0], terms, first_pause: None }
+    pub(crate) fn new(options: RequestOptions) -> Backoff {
+        Backoff { next: PAUSES[0], options, first_pause: None }
     }
 
     /// # Errors
     /// No time is left for another attempt.
-    pub(crate) fn pause(&mut self) -> Result<(), KvError> {
-        if time::now() + 2 * self.next >= self.terms.deadline {
-            return Err(KvError::refused(Refusal::DeadlineExceeded));
+    pub(crate) fn pause(&mut self) -> Result<(), Error> {
+        if time::now() + 2 * self.next >= self.options.deadline {
+            return Err(Error::refused(Refusal::DeadlineExceeded));
         }
         time::sleep(self.next);
         self.next = (self.next * 3 / 2).min(PAUSES[1]);
@@ -55,11 +55,11 @@ impl Backoff {
     }
 
     /// As [`Backoff::pause`]. It also fails if the client has left.
-    pub(super) fn pause_for_client(&mut self, shards: Shards<'_>) -> Result<(), KvError> {
+    pub(super) fn pause_for_client(&mut self, shards: Shards<'_>) -> Result<(), Error> {
         let since = *self.first_pause.get_or_insert_with(time::now);
         self.pause()?;
-        if shards.0.has_client_left(self.terms.origin.client, since) {
-            return Err(KvError::refused(Refusal::DeadlineExceeded));
+        if shards.0.has_client_left(self.options.origin.client, since) {
+            return Err(Error::refused(Refusal::DeadlineExceeded));
         }
         Ok(())
     }
@@ -67,11 +67,11 @@ impl Backoff {
 
 impl Shards<'_> {
     /// Executes the first programs of a batch, at least one: see
-    /// [`Backend::run`](kv_protocol::command::Backend::run).
-    pub(crate) fn run(self, batch: &[Program], terms: Terms, port: Port) -> Vec<Answer<Program>> {
-        let mut backoff = Backoff::new(terms);
+    /// [`NodeApi::run`](crate::api::NodeApi::run).
+    pub(crate) fn run(self, batch: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>> {
+        let mut backoff = Backoff::new(options);
         while self.routes().is_none() {
-            let mut answers = self.0.run_here(batch, terms);
+            let mut answers = self.0.run_here(batch, options);
             // The leader is in a shard already, and this node has yet to apply that entry.
             if answers.pop_if(|last| Elsewhere::of(last).is_some()).is_none() || !answers.is_empty() {
                 return answers;
@@ -85,9 +85,9 @@ impl Shards<'_> {
         let slots: Vec<Option<u16>> = match routes.next() {
             None => return Vec::new(),
             Some(Route::Refused) => return vec![Ok(Reply::Error(CROSS_SLOT.into()))],
-            Some(Route::Cut) => return vec![self.cut(&batch[0], terms)],
-            Some(Route::All) => return vec![self.everywhere(&batch[0], terms)],
-            Some(Route::Shared) => return vec![self.change_shared(&batch[0], terms, port)],
+            Some(Route::Cut) => return vec![self.cut(&batch[0], options)],
+            Some(Route::All) => return vec![self.everywhere(&batch[0], options)],
+            Some(Route::Shared) => return vec![self.change_shared(&batch[0], options, port)],
             // A message that is published after a write must not overtake it.
             Some(Route::Any) => vec![None; 1 + routes.take_while(|route| *route == Route::Any).count()],
             Some(Route::Slot(first)) => {
@@ -96,7 +96,7 @@ impl Shards<'_> {
                 [first].into_iter().chain(others).map(Some).collect()
             }
         };
-        self.scatter(&batch[..slots.len()], slots, terms, port)
+        self.scatter(&batch[..slots.len()], slots, options, port)
     }
 
     /// Executes programs at the owners of their slots. Returns all answers, or those up to a place
@@ -105,12 +105,12 @@ impl Shards<'_> {
         self,
         batch: &[Program],
         slots: Vec<Option<u16>>,
-        terms: Terms,
+        options: RequestOptions,
         port: Port,
     ) -> Vec<Answer<Program>> {
         let answers = vec![None; batch.len()];
         let mut work = Scattered { batch, slots, answers, hints: BTreeMap::new(), bytes: 0, port };
-        let (mut backoff, mut redirections) = (Backoff::new(terms), 0);
+        let (mut backoff, mut redirections) = (Backoff::new(options), 0);
         let mut scratch = Scratch::default();
         while let Some(routes) = self.routes() {
             let groups = work.open_by_shard(&routes);
@@ -119,11 +119,15 @@ impl Shards<'_> {
             }
             let run = |(shard, places): (ShardId, Vec<usize>)| {
                 let (first, last) = (places[0], places[places.len() - 1]);
-                self.bring_scripts(shard, &batch[..=last], &places, terms);
+                self.bring_scripts(shard, &batch[..=last], &places, options);
                 let answers = if last - first + 1 == places.len() {
-                    self.run_in(shard, &batch[first..=last], terms)
+                    self.run_in(shard, &batch[first..=last], options)
                 } else {
-                    self.run_in(shard, &places.iter().map(|it| batch[*it].clone()).collect::<Vec<_>>(), terms)
+                    self.run_in(
+                        shard,
+                        &places.iter().map(|it| batch[*it].clone()).collect::<Vec<_>>(),
+                        options,
+                    )
                 };
                 (shard, places, answers)
             };
@@ -136,21 +140,21 @@ impl Shards<'_> {
                         || (port == Port::Plain && redirections > 2 * routes.map.shards.len());
                 }
             }
-            if work.bytes >= terms.reply_bytes {
+            if work.bytes >= options.reply_bytes {
                 work.shorten();
             }
             let limit = self.0.group().config.bounds.reply_bytes;
             if work.bytes > limit {
                 let message =
                     format!("the replies exceed max_client_backlog_bytes ({limit}): ask for less at a time");
-                work.fail(&KvError::Invalid { message });
+                work.fail(&Error::Rejected { message });
             } else if !scratch.set(&self.0.group().store.budget, Part::Replies, 2 * work.bytes) {
-                work.fail(&KvError::Invalid { message: format!("the command {OVER_BUDGET}") });
+                work.fail(&Error::Rejected { message: format!("the command {OVER_BUDGET}") });
             } else if must_wait && let Err(error) = backoff.pause_for_client(self) {
                 work.fail(&error);
             }
         }
-        let starting = || Err(KvError::refused(Refusal::Starting));
+        let starting = || Err(Error::refused(Refusal::Starting));
         work.answers.into_iter().map(|answer| answer.unwrap_or_else(starting)).collect()
     }
 }
@@ -196,12 +200,12 @@ impl Scattered<'_> {
             if let Some(elsewhere) = Elsewhere::of(&answer) {
                 return self.redirect(routes, shard, place, elsewhere);
             }
-            has_failed |= matches!(answer, Err(KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. }));
+            has_failed |= matches!(answer, Err(Error::NotExecuted { .. } | Error::OutcomeUnknown { .. }));
             self.bytes += Program::answer_bytes(&answer);
             self.answers[place] = Some(answer);
         }
         for place in places.filter(|_| has_failed) {
-            self.answers[place] = Some(Err(KvError::refused(Refusal::Skipped)));
+            self.answers[place] = Some(Err(Error::refused(Refusal::Skipped)));
         }
         None
     }
@@ -231,10 +235,8 @@ impl Scattered<'_> {
         for (answer, other) in self.answers.iter_mut().zip(&self.slots).skip(place) {
             let is_there =
                 |other: &u16| *other == slot || (routes.owner(*other) == Some(owner) && owner != shard);
-            *answer = other
-                .filter(is_there)
-                .map(|slot| Err(Elsewhere { slot, owner: Some(owner) }.error()))
-                .or(answer.take());
+            *answer =
+                other.filter(is_there).map(|slot| Err(Error::Moved { slot, shard: owner })).or(answer.take());
         }
         None
     }
@@ -248,7 +250,7 @@ impl Scattered<'_> {
         self.answers.truncate(last_write.map_or(first_open, |place| place + 1).max(1));
     }
 
-    fn fail(&mut self, error: &KvError) {
+    fn fail(&mut self, error: &Error) {
         self.answers
             .iter_mut()
             .filter(|answer| answer.is_none())

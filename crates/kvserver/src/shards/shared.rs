@@ -6,14 +6,14 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
-use kv_protocol::command::{Call, KvError, Program, Reply};
+use kv_protocol::command::{Call, Error, Program, Reply};
 use kv_protocol::slots::{FIRST_SHARD, ShardId};
 use kv_store::redis;
 use kv_store::script;
 
 use super::spread::in_part;
 use super::{Port, Shards, at_once, command, unexpected, word, words};
-use crate::group::{Answer, Operation, Terms};
+use crate::group::{Answer, Operation, RequestOptions};
 
 /// Beyond so many, all of [`KnownScripts`] are forgotten.
 const MAX_KNOWN: usize = 16 << 10;
@@ -42,19 +42,24 @@ fn argument<'a>(call: &'a Call, names: [&str; 2]) -> Option<&'a Bytes> {
 
 impl Shards<'_> {
     /// Executes a program in shard 0, and answers when all shards have what it has changed.
-    pub(super) fn change_shared(self, program: &Program, terms: Terms, port: Port) -> Answer<Program> {
+    pub(super) fn change_shared(
+        self,
+        program: &Program,
+        options: RequestOptions,
+        port: Port,
+    ) -> Answer<Program> {
         let batch = std::slice::from_ref(program);
         let name = |call: &Call| redis::find(&&call.words[..]).map_or("", |spec| spec.name);
         // A shard that lacks a script gets it when it is needed, from any other one.
         if !program.calls().is_empty() && program.calls().iter().all(|it| name(it) == "script|load") {
-            return match self.try_in(FIRST_SHARD, program, terms) {
-                Err(KvError::NotAppended { .. }) if !self.is_own(FIRST_SHARD) => {
-                    self.0.run_here(batch, terms).remove(0)
+            return match self.try_in(FIRST_SHARD, program, options) {
+                Err(Error::NotExecuted { .. }) if !self.is_own(FIRST_SHARD) => {
+                    self.0.run_here(batch, options).remove(0)
                 }
                 answer => answer,
             };
         }
-        let mut reply = self.run_in(FIRST_SHARD, batch, terms).remove(0)?;
+        let mut reply = self.run_in(FIRST_SHARD, batch, options).remove(0)?;
         let first = program.calls().first().map_or("", name);
         // Cluster clients send it to each shard, and the first one has deleted it for all.
         if port == Port::Cluster
@@ -69,12 +74,12 @@ impl Shards<'_> {
         }
         let flushes = program.calls().iter().find(|call| name(call) == "script|flush");
         let copy = |shard| {
-            self.await_leader(shard, terms.deadline).map_err(|error| format!("shard {shard}: {error}"))?;
+            self.await_leader(shard, options.deadline).map_err(|error| format!("shard {shard}: {error}"))?;
             // Each shard has its own texts of `EVAL`.
             flushes.map_or(Ok(Reply::OK), |call| {
-                self.call(shard, Program::Single(call.clone()), terms.deadline)
+                self.call(shard, Program::Single(call.clone()), options.deadline)
             })?;
-            self.copy_shared(shard, terms.deadline)
+            self.copy_shared(shard, options.deadline)
         };
         let others = self.ids(false).into_iter().filter(|shard| *shard != FIRST_SHARD);
         at_once(others, copy).into_iter().collect::<Result<(), _>>().map_err(in_part)?;
@@ -91,7 +96,13 @@ impl Shards<'_> {
 
     /// Gives a shard the texts for the `EVALSHA` at some places of a batch. A client sends a text
     /// once, whatever the slots of its keys are.
-    pub(super) fn bring_scripts(self, shard: ShardId, batch: &[Program], places: &[usize], terms: Terms) {
+    pub(super) fn bring_scripts(
+        self,
+        shard: ShardId,
+        batch: &[Program],
+        places: &[usize],
+        options: RequestOptions,
+    ) {
         let known = &self.0.known_scripts().0;
         for call in places.iter().flat_map(|place| batch[*place].calls()) {
             let digest =
@@ -99,7 +110,7 @@ impl Shards<'_> {
             let Some(mut digest) = digest else { continue };
             digest.make_ascii_lowercase();
             if !known.lock(|known| known.contains(&(shard, digest)))
-                && self.bring_script(shard, &digest, batch, terms)
+                && self.bring_script(shard, &digest, batch, options)
             {
                 known.lock(|known| {
                     if known.len() >= MAX_KNOWN {
@@ -112,14 +123,14 @@ impl Shards<'_> {
     }
 
     /// Returns whether the shard has the text now. If not, the client gets `NOSCRIPT`.
-    fn bring_script(self, shard: ShardId, digest: &[u8], batch: &[Program], terms: Terms) -> bool {
+    fn bring_script(self, shard: ShardId, digest: &[u8], batch: &[Program], options: RequestOptions) -> bool {
         let name = Bytes::copy_from_slice(digest);
         let question = [command("shardscript", [name.clone()])];
-        match self.run_in(shard, &question, terms).remove(0) {
+        match self.run_in(shard, &question, options).remove(0) {
             Ok(Reply::Null) => {}
             answer => return matches!(answer, Ok(Reply::Bulk(_))),
         }
-        let ask = |other| match self.try_in(other, &question[0], terms) {
+        let ask = |other| match self.try_in(other, &question[0], options) {
             Ok(Reply::Bulk(text)) => Some(text),
             _ => None,
         };
@@ -129,7 +140,7 @@ impl Shards<'_> {
         let text = texts.find(|text| script::digest(text).as_bytes() == digest).cloned();
         let text = text.or_else(|| at_once(others, ask).into_iter().flatten().next());
         text.is_some_and(|text| {
-            self.call(shard, command("shardscript", [name.clone(), text]), terms.deadline).is_ok()
+            self.call(shard, command("shardscript", [name.clone(), text]), options.deadline).is_ok()
         })
     }
 }

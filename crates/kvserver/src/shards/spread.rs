@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kv_protocol::command::position::position;
-use kv_protocol::command::{Call, KvError, Program, Refusal, Reply, cursor, random};
+use kv_protocol::command::{Call, Error, Program, Refusal, Reply, cursor, random};
 use kv_protocol::slots::{Elsewhere, SLOTS, ShardId, Slots, slot};
 use kv_store::redis::spec::LUA;
 use kv_store::redis::{self, Spec};
 
 use super::router::Backoff;
 use super::{Port, Shards, at_once, command};
-use crate::group::{Answer, Terms};
+use crate::group::{Answer, RequestOptions};
 
 fn row(program: &Program) -> (&Call, &'static Spec) {
     let call = &program.calls()[0];
@@ -20,13 +20,13 @@ fn row(program: &Program) -> (&Call, &'static Spec) {
 }
 
 /// The answer to a write of which some parts may have had their effect.
-pub(super) fn in_part(problem: impl std::fmt::Display) -> KvError {
-    KvError::OutcomeUnknown { reason: format!("not all shards have executed the command: {problem}") }
+pub(super) fn in_part(problem: impl std::fmt::Display) -> Error {
+    Error::OutcomeUnknown { reason: format!("not all shards have executed the command: {problem}") }
 }
 
 impl Shards<'_> {
     /// Executes `MGET`, `MSET`, `DEL` or one of their relatives as one command for each slot.
-    pub(super) fn cut(self, program: &Program, terms: Terms) -> Answer<Program> {
+    pub(super) fn cut(self, program: &Program, options: RequestOptions) -> Answer<Program> {
         let (Call { database, words }, spec) = row(program);
         let width = if spec.name == "mset" { 2 } else { 1 };
         if !(words.len() - 1).is_multiple_of(width) {
@@ -45,10 +45,11 @@ impl Shards<'_> {
             .into_values()
             .map(|(words, places)| (Program::Single(Call { database: *database, words }), places))
             .unzip();
-        let answers = self.scatter(&batch, slots, Terms { reply_bytes: usize::MAX, ..terms }, Port::Plain);
+        let answers =
+            self.scatter(&batch, slots, RequestOptions { reply_bytes: usize::MAX, ..options }, Port::Plain);
         let has_failed = |answer: &&Answer<Program>| matches!(answer, Err(_) | Ok(Reply::Error(_)));
         if let Some(failure) = answers.iter().find(has_failed) {
-            let may_have_effect = |it| !has_failed(&it) || matches!(it, Err(KvError::OutcomeUnknown { .. }));
+            let may_have_effect = |it| !has_failed(&it) || matches!(it, Err(Error::OutcomeUnknown { .. }));
             return match failure {
                 _ if !spec.writes() || !answers.iter().any(may_have_effect) => failure.clone(),
                 Ok(Reply::Error(error)) => Err(in_part(error)),
@@ -68,19 +69,19 @@ impl Shards<'_> {
     }
 
     /// Executes a command about all keys, or about all scripts, in every shard.
-    pub(super) fn everywhere(self, program: &Program, terms: Terms) -> Answer<Program> {
+    pub(super) fn everywhere(self, program: &Program, options: RequestOptions) -> Answer<Program> {
         let (call, spec) = row(program);
         let replies = if spec.has(LUA) {
             // A shard that is down runs no script, and `EVALSHA` does not find its texts.
-            let run = |shard| match self.try_in(shard, program, terms) {
-                Err(KvError::NotAppended { .. }) if !self.is_own(shard) => None,
+            let run = |shard| match self.try_in(shard, program, options) {
+                Err(Error::NotExecuted { .. }) if !self.is_own(shard) => None,
                 answer => Some(answer),
             };
             let replies =
                 at_once(self.ids(false), run).into_iter().flatten().collect::<Result<Vec<_>, _>>()?;
-            Some(replies).filter(|all| !all.is_empty()).ok_or(KvError::refused(Refusal::NoLeader))?
+            Some(replies).filter(|all| !all.is_empty()).ok_or(Error::refused(Refusal::NoLeader))?
         } else {
-            self.for_all_slots(call, spec.writes(), terms)?
+            self.for_all_slots(call, spec.writes(), options)?
         };
         let is_error = |reply: &Reply| matches!(reply, Reply::Error(_));
         Ok(match spec.name {
@@ -119,13 +120,13 @@ impl Shards<'_> {
 
     /// Executes a command in all shards until it has met each slot: a read exactly once, a flush at
     /// least once. A slot that moves meanwhile may be met twice or never.
-    fn for_all_slots(self, call: &Call, writes: bool, terms: Terms) -> Result<Vec<Reply>, KvError> {
+    fn for_all_slots(self, call: &Call, writes: bool, options: RequestOptions) -> Result<Vec<Reply>, Error> {
         let calls = vec![command("shardslots", []).calls()[0].clone(), call.clone()];
         let program = [Program::Transaction { watched: Vec::new(), calls }];
-        let (mut backoff, mut met, mut shards) = (Backoff::new(terms), Slots::default(), self.ids(true));
+        let (mut backoff, mut met, mut shards) = (Backoff::new(options), Slots::default(), self.ids(true));
         loop {
             let (mut replies, mut count, mut failure) = (Vec::new(), 0, None);
-            for answer in at_once(shards, |shard| self.run_in(shard, &program, terms).remove(0)) {
+            for answer in at_once(shards, |shard| self.run_in(shard, &program, options).remove(0)) {
                 match answer.map(|reply| <[Reply; 2]>::try_from(items(reply))) {
                     Ok(Ok([Reply::Bulk(slots), reply])) if !matches!(reply, Reply::Error(_)) => {
                         let slots: Slots = String::from_utf8_lossy(&slots).parse().unwrap_or_default();

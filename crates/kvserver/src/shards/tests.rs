@@ -12,12 +12,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use fiber_runtime::sim::Sim;
 use fiber_runtime::{spawn, time};
-use kv_protocol::command::{APPLICATION_VERSION, Call, KvError, Program, Refusal, Reply};
+use kv_protocol::command::{APPLICATION_VERSION, Call, Error, Program, Refusal, Reply};
 use kv_protocol::slots::{self, Map, ShardId, Slots, slot};
 
-use super::{Chore, Host, KnownScripts, Port, Shards, command, terms_until, word};
+use super::{Chore, Host, KnownScripts, Port, Shards, command, word};
 use crate::group::testing::{Network, Record, below, check, millis, numbers};
-use crate::group::{Answer, Group, Terms};
+use crate::group::{Answer, Group, RequestOptions};
 
 thread_local! {
     /// A fault on purpose: a frozen source thaws without the decision of its target.
@@ -126,13 +126,13 @@ impl World {
     }
 
     /// Has the leader of a shard execute programs.
-    fn execute(&self, shard: ShardId, batch: &[Program], terms: Terms) -> Vec<Answer<Program>> {
+    fn execute(&self, shard: ShardId, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
         loop {
             time::sleep(millis(1, 6));
-            let no_leader = Err(KvError::refused(Refusal::NoLeader));
-            match self.leader(shard).map_or(no_leader, |leader| leader.execute(batch, terms)) {
+            let no_leader = Err(Error::refused(Refusal::NoLeader));
+            match self.leader(shard).map_or(no_leader, |leader| leader.execute(batch, options)) {
                 Ok(answers) => return answers,
-                Err(KvError::NotAppended { .. }) if time::now() < terms.deadline => {
+                Err(Error::NotExecuted { .. }) if time::now() < options.deadline => {
                     time::sleep(millis(10, 30))
                 }
                 Err(error) => return vec![Err(error); batch.len()],
@@ -163,11 +163,11 @@ impl Host for Node {
         &self.scripts
     }
 
-    fn run_here(&self, batch: &[Program], terms: Terms) -> Vec<Answer<Program>> {
-        self.run_there(self.shard, batch, terms)
+    fn run_here(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
+        self.run_there(self.shard, batch, options)
     }
 
-    fn run_there(&self, shard: ShardId, batch: &[Program], terms: Terms) -> Vec<Answer<Program>> {
+    fn run_there(&self, shard: ShardId, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
         let world = &self.world;
         let step = step_of(&batch[batch.len() - 1]).filter(|_| !world.is_calm.load(Ordering::SeqCst));
         let fault = if step.is_some() { below(40) } else { usize::MAX };
@@ -177,22 +177,22 @@ impl Host for Node {
             world.strike(victim);
         }
         if self.group.stop.has_begun() {
-            return vec![Err(KvError::refused(Refusal::Stopping))];
+            return vec![Err(Error::refused(Refusal::Stopping))];
         }
         if fault == 2 || fault == 3 {
             let (world, batch) = (Arc::clone(world), batch.to_vec());
             spawn(move || {
                 time::sleep(millis(0, 2000));
-                world.execute(shard, &batch, terms_until(time::now() + millis(100, 200)));
+                world.execute(shard, &batch, RequestOptions::until(time::now() + millis(100, 200)));
             })
             .detach();
         }
-        let answers = if fault == 2 { Vec::new() } else { world.execute(shard, batch, terms) };
+        let answers = if fault == 2 { Vec::new() } else { world.execute(shard, batch, options) };
         if fault == 1 {
             world.strike(victim);
         }
         if fault == 2 || fault == 4 || self.group.stop.has_begun() {
-            return vec![Err(KvError::OutcomeUnknown { reason: "lost".to_owned() }); batch.len()];
+            return vec![Err(Error::OutcomeUnknown { reason: "lost".to_owned() }); batch.len()];
         }
         answers
     }
@@ -217,8 +217,8 @@ fn filler(number: usize) -> (String, String) {
 fn insist(world: &Arc<World>, program: &Program) -> Reply {
     let end = time::now() + Duration::from_secs(60);
     loop {
-        let terms = terms_until(time::now() + Duration::from_secs(2));
-        match Shards(&world.any_node()).run(std::slice::from_ref(program), terms, Port::Plain).remove(0) {
+        let options = RequestOptions::until(time::now() + Duration::from_secs(2));
+        match Shards(&world.any_node()).run(std::slice::from_ref(program), options, Port::Plain).remove(0) {
             Ok(reply) => return reply,
             Err(error) => assert!(time::now() < end, "{error}"),
         }
@@ -245,13 +245,16 @@ fn send(world: &Arc<World>) {
         is_refused: true,
     };
     world.history.lock().unwrap().extend(plans.iter().map(record));
-    let answers =
-        Shards(&world.any_node()).run(&batch, terms_until(began + Duration::from_secs(4)), Port::Plain);
+    let answers = Shards(&world.any_node()).run(
+        &batch,
+        RequestOptions::until(began + Duration::from_secs(4)),
+        Port::Plain,
+    );
     for (record, answer) in world.history.lock().unwrap()[first..].iter_mut().zip(answers) {
-        record.is_refused = matches!(answer, Err(KvError::NotAppended { .. }));
+        record.is_refused = matches!(answer, Err(Error::NotExecuted { .. }));
         match answer {
             Ok(Reply::Array(replies)) => record.seen = Some((time::now(), vec![numbers(&replies[0])])),
-            Err(KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. }) => {}
+            Err(Error::NotExecuted { .. } | Error::OutcomeUnknown { .. }) => {}
             other => panic!("{other:?}"),
         }
     }
@@ -271,7 +274,8 @@ fn start(seed: u64) -> Arc<World> {
     (1..3).for_each(|id| assert_eq!(map.add(String::new(), Vec::new()), Ok(id)));
     let joins = (0..3).map(|shard| (shard, command("shardjoin", [word(7_u16), word(shard)])));
     for (shard, step) in joins.chain([(0, command("shardmap", [slots::encode(&map)]))]) {
-        let answers = world.execute(shard, &[step], terms_until(time::now() + Duration::from_secs(30)));
+        let answers =
+            world.execute(shard, &[step], RequestOptions::until(time::now() + Duration::from_secs(30)));
         assert!(matches!(answers[..], [Ok(Reply::Status(_) | Reply::Integer(1))]), "{answers:?}");
     }
     for (shard, network) in (0..).zip(&world.shards) {

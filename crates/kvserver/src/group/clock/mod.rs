@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::sync::{Mutex, Spin};
 use fiber_runtime::time;
 use kv_protocol::command::since::SET_BACK_SINCE;
-use kv_protocol::command::{KvError, ReadMode, Refusal, program};
+use kv_protocol::command::{Error, ReadMode, Refusal, program};
 use kv_store::per_thread::PerThread;
 use raft_core::core::{Member, Term};
 
@@ -104,11 +104,11 @@ impl Group {
     ///
     /// # Errors
     /// This node does not lead, or no majority has answered until `deadline`.
-    pub(super) fn now(&self, deadline: Instant) -> Result<u64, KvError> {
-        let late = || KvError::refused(Refusal::DeadlineExceeded);
+    pub(super) fn now(&self, deadline: Instant) -> Result<u64, Error> {
+        let late = || Error::refused(Refusal::DeadlineExceeded);
         loop {
             if self.stop.has_begun() {
-                return Err(KvError::refused(Refusal::Stopping));
+                return Err(Error::refused(Refusal::Stopping));
             }
             let term = self.leading_term()?;
             if let Some(time) = self.time_in(term) {
@@ -143,7 +143,7 @@ impl Group {
 
     /// Compares the dates, and sets the clock and the log by the result. Returns whether the node
     /// has a clock now. The caller holds [`Clock::comparing`].
-    fn set_clock(&self, term: Term, deadline: Instant) -> Result<bool, KvError> {
+    fn set_clock(&self, term: Term, deadline: Instant) -> Result<bool, Error> {
         let before = self.clock.setting(term);
         let facts = self.gather_dates(before, deadline)?;
         let Some(setting) = rule::decide(before, &facts) else { return Ok(false) };
@@ -158,7 +158,7 @@ impl Group {
         Ok(true)
     }
 
-    fn gather_dates(&self, setting: Option<Setting>, until: Instant) -> Result<Facts, KvError> {
+    fn gather_dates(&self, setting: Option<Setting>, until: Instant) -> Result<Facts, Error> {
         let members = self.replica().members();
         let votes = |id| members.get(id).is_some_and(Member::votes);
         let is_upgraded = self.version_among(&members) >= SET_BACK_SINCE;

@@ -11,6 +11,7 @@ use crate::group::Group;
 use crate::group::eviction::{Evicted, Policy, Pool};
 use crate::group::job::Job;
 use crate::group::operation::Chore;
+use crate::group::options::RequestOptions;
 
 /// The executor's state of eviction.
 #[derive(Default)]
@@ -49,9 +50,9 @@ impl Executor<'_> {
         };
         if self.room.is_behind || (is_idle && has_new_settings()) {
             self.room.is_behind = false;
-            let terms = Chore::terms(time::now() + group.leader_patience());
+            let options = RequestOptions::until(time::now() + group.leader_patience());
             // If the queue is full, its jobs evict.
-            let _ = group.jobs.try_send(Job::new(vec![Chore::Evict], false, terms).0);
+            let _ = group.jobs.try_send(Job::new(vec![Chore::Evict], false, options).0);
         }
     }
 }

@@ -13,6 +13,7 @@ use raft_core::core::NodeId;
 use crate::group::Group;
 use crate::group::job::Job;
 use crate::group::operation::Chore;
+use crate::group::options::RequestOptions;
 
 /// Pause between two ticks, and between two looks whether there are leases.
 const TICK: Duration = Duration::from_millis(100);
@@ -167,7 +168,7 @@ pub(crate) fn count_ticks(group: &Group) {
         let lost = members.members().iter().map(|it| it.id).filter(|id| group.host.has_lost(*id)).collect();
         let deadline = fiber_runtime::time::now() + TIMEOUT;
         let tick = Chore::Tick { round_trip: group.round_trip(), lost };
-        let (job, ticket) = Job::new(vec![tick], false, Chore::terms(deadline));
+        let (job, ticket) = Job::new(vec![tick], false, RequestOptions::until(deadline));
         if group.jobs.send_until(job, deadline).is_ok() {
             // Nobody sees its answer, so no majority has to confirm the leader.
             let _ = ticket.wait(deadline);

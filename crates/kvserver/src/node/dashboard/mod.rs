@@ -24,7 +24,6 @@ use kv_store::date::unix_time;
 use serde_json::{Value, json};
 
 use super::Node;
-use crate::http::Dashboard;
 use events::Event;
 use history::Timeline;
 
@@ -57,9 +56,9 @@ impl Node {
     }
 }
 
-impl Dashboard for Node {
-    fn overview(&self) -> Value {
-        let (statuses, health) = (Node::overview(self), self.health_now());
+impl Node {
+    pub(super) fn overview_json(&self) -> Value {
+        let (statuses, health) = (self.overview(), self.health_now());
         let (reports, events, history_ms) = self
             .history
             .lock(|history| (history.reports.clone(), history.events.clone(), history.complete_ms));
@@ -89,7 +88,7 @@ impl Dashboard for Node {
         })
     }
 
-    fn history(&self) -> Value {
+    pub(super) fn history_json(&self) -> Value {
         json!(Timeline::new(&self.history.lock(|history| history.complete())))
     }
 }

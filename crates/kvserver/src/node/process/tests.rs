@@ -4,9 +4,9 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::{self, Child, Command, Stdio};
 use std::time::Instant;
-use std::{env, fs, panic, process, thread};
+use std::{env, fs, panic, thread};
 
 use fiber_runtime::sim::Sim;
 use fiber_runtime::{spawn, time};
@@ -17,7 +17,6 @@ use tempfile::TempDir;
 use super::*;
 use crate::group::testing::Network;
 use crate::node::tests::free_address;
-use crate::node::tests::turn::take_turn;
 use crate::panics::{EXIT_STATUS, is_thread_of_node};
 
 /// The variable that gives the child process its configuration.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
-use kv_protocol::command::{KvError, Origin, Program, ReadMode, Reply, random};
+use kv_protocol::command::{Error, Origin, Program, ReadMode, Reply, random};
 use kv_protocol::slots::{
     self, Action, Breach, BreachKind, Correction, FIRST_SHARD, Facts, Map, Ownership, PERMIT_TIME, Routes,
     ShardId, Slots, Standing, Step, Witness,
@@ -264,7 +264,7 @@ impl Node {
         let answers =
             forward(&channel, &[program], options, &self.group.store.budget, Origin::default(), None);
         match answers.map_err(|failure| format!("{place} does not answer: {failure}"))?.0.remove(0) {
-            Err(KvError::Invalid { message }) => Ok(Reply::Error(message.into())),
+            Err(error) if !error.is_transient() => Ok(Reply::Error(error.to_string().into())),
             answer => answer.map_err(|error| format!("{place}: {error}")),
         }
     }

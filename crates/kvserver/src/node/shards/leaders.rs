@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use fiber_rpc::{Channel, Target};
 use fiber_runtime::sync::{Mutex, Spin, channel};
 use fiber_runtime::{FiberBuilder, time};
-use kv_protocol::command::{KvError, Refusal};
+use kv_protocol::command::{Error, Refusal};
 use kv_protocol::slots::{Map, Routes, ShardId, Slots};
 use kv_protocol::wire::shards::{Description, describe};
 
@@ -228,7 +228,7 @@ impl Node {
         at_once(map.shards.keys(), |shard| (*shard, self.describe_shard(*shard, age)))
     }
 
-    /// See [`Link::unreached_slots`](crate::resp::Link::unreached_slots).
+    /// See [`NodeApi::unreached_slots`](crate::api::NodeApi::unreached_slots).
     pub(in crate::node) fn slots_of_silent_shards(&self) -> Slots {
         let Some(routes) = self.group.store.routes() else { return Slots::default() };
         let is_silent = |shard| self.remote(shard).known.lock(|known| known.breaker != Breaker::Up);
@@ -261,7 +261,7 @@ impl Node {
     }
 
     /// See [`Host::await_leader`](crate::shards::Host::await_leader).
-    pub(super) fn await_remote_leader(&self, shard: ShardId, deadline: Instant) -> Result<(), KvError> {
+    pub(super) fn await_remote_leader(&self, shard: ShardId, deadline: Instant) -> Result<(), Error> {
         self.at_remote_leader(shard, deadline, |channel, _| {
             match describe(channel, deadline.min(self.group.call_deadline(DESCRIBE_TIME))) {
                 Ok(answer) if answer.leader == Some(answer.node) => Ok(()),
@@ -277,7 +277,7 @@ impl Node {
         shard: ShardId,
         deadline: Instant,
         mut attempt: impl FnMut(Channel, u64) -> Result<T, Refusal>,
-    ) -> Result<T, KvError> {
+    ) -> Result<T, Error> {
         let remote = self.remote(shard);
         let began = time::now();
         let timeout = deadline.saturating_duration_since(began).min(self.group.leader_patience() * 2);
@@ -285,7 +285,7 @@ impl Node {
         loop {
             let (breaker, leader) = remote.known.lock(|known| (known.breaker, known.leader.clone()));
             if matches!(breaker, Breaker::Down(since) if has_timed_out(since)) {
-                return Err(KvError::refused(Refusal::NoLeader));
+                return Err(Error::refused(Refusal::NoLeader));
             }
             let mut reason = Refusal::NoLeader;
             if let Some((target, term)) = leader.or_else(|| self.known(shard, PAUSE).leader) {
@@ -298,7 +298,7 @@ impl Node {
                 self.suspect(shard, sent);
             }
             if self.is_stopping() || has_timed_out(began) {
-                return Err(KvError::refused(reason));
+                return Err(Error::refused(reason));
             }
             time::sleep(PAUSE);
         }

@@ -23,13 +23,13 @@ const SURVEY_PERIOD: Duration = Duration::from_secs(1);
 const AGE: Duration = Duration::from_millis(200);
 
 impl Node {
-    /// See [`Link::describe`](crate::resp::Link::describe).
+    /// See [`NodeApi::describe`](crate::api::NodeApi::describe).
     pub(in crate::node) fn describe_for_client(&self, shard: ShardId) -> Option<Arc<Description>> {
         let known = self.remote(shard).known();
         if known.is_down() { known.into_description() } else { self.describe_shard(shard, AGE) }
     }
 
-    /// See [`Link::lineup`](crate::resp::Link::lineup).
+    /// See [`NodeApi::lineup`](crate::api::NodeApi::lineup).
     pub(in crate::node) fn lineup_of(&self, routes: &Routes, shard: ShardId) -> Lineup {
         if shard == routes.own.shard {
             return self.description().lineup();

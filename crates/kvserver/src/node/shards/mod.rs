@@ -22,15 +22,16 @@ mod wishes;
 
 use std::time::Instant;
 
-use kv_protocol::command::{Backend as _, KvError, Origin, Program};
+use kv_protocol::command::{Error, Origin, Program};
 use kv_protocol::slots::{Ownership, ShardId};
 use kv_protocol::wire::shards::Description;
 
 use super::Node;
-use crate::group::{Answer, Group, Terms};
+use crate::api::NodeApi;
+use crate::group::{Answer, Forwarding, Group, RequestOptions};
 use crate::metrics::Text;
-use crate::service::{ExecuteOptions, Forwarding};
 use crate::shards::{Chore, Host, KnownScripts, Port, Shards};
+
 pub(super) use auditor::audit_shards;
 pub(super) use inquiries::{Hearsay, renew_permit};
 pub(super) use leaders::{Remotes, probe_shards};
@@ -49,21 +50,17 @@ impl Host for Member<'_> {
         &self.0.known_scripts
     }
 
-    fn run_here(&self, batch: &[Program], terms: Terms) -> Vec<Answer<Program>> {
-        let Terms { deadline, reply_bytes, read_mode, origin } = terms;
+    fn run_here(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
         let shard = self.0.group.store.routes().map_or(0, |it| identity(it.own.cluster, it.own.shard));
-        let origin = Origin { shard, ..origin };
-        self.0.execute_first(
-            batch,
-            ExecuteOptions { deadline, reply_bytes, read_mode, origin, forwarding: self.1 },
-        )
+        let origin = Origin { shard, ..options.origin };
+        self.0.execute_first(batch, RequestOptions { origin, forwarding: self.1, ..options })
     }
 
-    fn run_there(&self, shard: ShardId, batch: &[Program], terms: Terms) -> Vec<Answer<Program>> {
-        self.0.run_remote(shard, batch, terms)
+    fn run_there(&self, shard: ShardId, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
+        self.0.run_remote(shard, batch, options)
     }
 
-    fn await_leader(&self, shard: ShardId, deadline: Instant) -> Result<(), KvError> {
+    fn await_leader(&self, shard: ShardId, deadline: Instant) -> Result<(), Error> {
         self.0.await_remote_leader(shard, deadline)
     }
 
@@ -86,10 +83,10 @@ impl Node {
     pub(super) fn route_programs(
         &self,
         batch: &[Program],
-        options: ExecuteOptions,
+        options: RequestOptions,
         port: Port,
     ) -> Vec<Answer<Program>> {
-        Shards(&Member(self, options.forwarding)).run(batch, options.terms(), port)
+        Shards(&Member(self, options.forwarding)).run(batch, options, port)
     }
 
     /// Calls `work` with the shards as the node's own fibers reach them.

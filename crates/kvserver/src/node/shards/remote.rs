@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
 use kv_protocol::command::program::decode_answers;
-use kv_protocol::command::{KvError, Origin, Program, Refusal};
+use kv_protocol::command::{Error, Origin, Program, Refusal};
 use kv_protocol::slots::{self, ShardId};
 use kv_protocol::wire::programs::Failure;
 use kv_protocol::wire::proto::{KvShardsClient, ReceiptsRequest, RelayRequest, RelayResponse, ShardsRequest};
@@ -17,7 +17,7 @@ use kv_store::keyspace::notices::Notice;
 use kv_store::keyspace::relay;
 
 use super::identity;
-use crate::group::{Answer, Operation, Terms};
+use crate::group::{Answer, Operation, RequestOptions};
 use crate::node::Node;
 use crate::node::execute::failed;
 use crate::node::routes::common_refusal;
@@ -29,12 +29,17 @@ const CHORE_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
 
 impl Node {
     /// Has another shard execute the first programs of a batch, at least one.
-    pub(super) fn run_remote(&self, shard: ShardId, batch: &[Program], terms: Terms) -> Vec<Answer<Program>> {
+    pub(super) fn run_remote(
+        &self,
+        shard: ShardId,
+        batch: &[Program],
+        options: RequestOptions,
+    ) -> Vec<Answer<Program>> {
         let batch = match self.fitting(batch) {
             Ok(batch) => batch,
             Err(problem) => return vec![Err(problem)],
         };
-        let Terms { deadline, reply_bytes, read_mode, origin } = terms;
+        let RequestOptions { deadline, reply_bytes, read_mode, origin, .. } = options;
         let writes = batch.iter().any(|program| program.needs().writes);
         let cluster = self.group.store.routes().map_or(0, |routes| routes.own.cluster);
         let frame_bytes = self.config.settings.max_frame_bytes;
@@ -45,7 +50,7 @@ impl Node {
         let began = time::now();
         let attempt = |channel, term| {
             if self.has_client_left(origin.client, began) {
-                return Ok(vec![Err(KvError::refused(Refusal::NoLeader))]);
+                return Ok(vec![Err(Error::refused(Refusal::NoLeader))]);
             }
             let ticket = if writes { self.group.store.receipts.remote_ticket() } else { 0 };
             let (origin, sent) =
@@ -68,16 +73,16 @@ impl Node {
                 Ok((answers, _)) => common_refusal(&answers).map_or(Ok(answers), |it| Err(it.reason))?,
                 Err(Failure::NotStarted(reason)) => return Err(reason),
                 Err(Failure::Refused(reason)) => {
-                    vec![Err(KvError::Invalid { message: format!("shard {shard}: {reason}") })]
+                    vec![Err(Error::Rejected { message: format!("shard {shard}: {reason}") })]
                 }
                 Err(Failure::Unknown(reason)) if writes => failed(
                     batch,
-                    &KvError::OutcomeUnknown { reason },
-                    KvError::refused(Refusal::LeaderUnreachable),
+                    &Error::OutcomeUnknown { reason },
+                    Error::refused(Refusal::LeaderUnreachable),
                 ),
                 Err(_) => return Err(Refusal::LeaderUnreachable),
             };
-            if !answers.iter().any(|answer| matches!(answer, Err(KvError::OutcomeUnknown { .. }))) {
+            if !answers.iter().any(|answer| matches!(answer, Err(Error::OutcomeUnknown { .. }))) {
                 return Ok(answers);
             }
             self.suspect(shard, sent);
@@ -135,13 +140,13 @@ impl Node {
         })
     }
 
-    /// See [`Link::relayed`](crate::resp::Link::relayed).
+    /// See [`NodeApi::relayed`](crate::api::NodeApi::relayed).
     pub(in crate::node) fn remote_notices(
         &self,
         shard: ShardId,
         request: &RelayRequest,
         deadline: Instant,
-    ) -> Result<(Vec<(u64, Notice)>, RelayResponse), KvError> {
+    ) -> Result<(Vec<(u64, Notice)>, RelayResponse), Error> {
         self.at_remote_leader(shard, deadline, |channel, _| {
             let response =
                 fetch_notices(channel, request, deadline).map_err(|_| Refusal::LeaderUnreachable)?;

@@ -12,7 +12,7 @@ use fiber_rpc::{Code, Status};
 use fiber_runtime::time;
 use kv_protocol::command::read::{MAX_SCAN_BYTES, MAX_SCAN_KEYS};
 use kv_protocol::command::{
-    Call, Command, KvError, Origin, Outcome, Program, Read, ReadOutcome, Refusal, Reply, Request, Response,
+    Call, Command, Error, Origin, Outcome, Program, Read, ReadOutcome, Refusal, Reply, Request, Response,
     ScanPage, Write, decode_answers, encode_requests,
 };
 use kv_protocol::slots::{Elsewhere, FIRST_SHARD, Routes, ShardId, Slots};
@@ -22,10 +22,9 @@ use kv_protocol::wire::requests::Options;
 use kv_store::redis::Route;
 
 use super::identity;
-use crate::group::{Answer, Terms, requests};
+use crate::group::{Answer, RequestOptions, requests};
 use crate::node::Node;
 use crate::node::routes::{Routed, common_refusal};
-use crate::service::ExecuteOptions;
 use crate::shards::{Backoff, Port, at_once};
 
 impl Node {
@@ -35,10 +34,10 @@ impl Node {
         &self,
         batch: &[Request],
         sessions: ShardId,
-        options: ExecuteOptions,
+        options: RequestOptions,
     ) -> Vec<Answer<Request>> {
         let Some((first, rest)) = batch.split_first() else { return Vec::new() };
-        let mut backoff = Backoff::new(options.terms());
+        let mut backoff = Backoff::new(options);
         let answer = loop {
             if let Some(routes) = self.group.store.routes() {
                 break first
@@ -46,7 +45,7 @@ impl Node {
                     .and_then(|()| self.route_request(first, &routes, sessions, options));
             }
             if sessions != FIRST_SHARD {
-                break Err(KvError::refused(Refusal::Starting));
+                break Err(Error::refused(Refusal::Starting));
             }
             let mut answers = self.execute_first(batch, options);
             // The leader is a shard already, and this node is about to learn it.
@@ -57,8 +56,8 @@ impl Node {
                 break Err(error);
             }
         };
-        let has_failed = matches!(answer, Err(KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. }));
-        let skipped = rest.iter().filter(|_| has_failed).map(|_| Err(KvError::refused(Refusal::Skipped)));
+        let has_failed = matches!(answer, Err(Error::NotExecuted { .. } | Error::OutcomeUnknown { .. }));
+        let skipped = rest.iter().filter(|_| has_failed).map(|_| Err(Error::refused(Refusal::Skipped)));
         [answer].into_iter().chain(skipped).collect()
     }
 
@@ -67,16 +66,16 @@ impl Node {
         request: &Request,
         routes: &Routes,
         sessions: ShardId,
-        options: ExecuteOptions,
+        options: RequestOptions,
     ) -> Answer<Request> {
         let run =
             |call| match self.route_programs(&[Program::Single(call)], options, Port::Plain).remove(0)? {
-                Reply::Error(error) => Err(requests::invalid(&error)),
+                Reply::Error(error) => Err(Error::from_reply(&error)),
                 reply => Ok(reply),
             };
         match (request, Route::of_request(request)) {
             (Request::Read(Read::Scan { limit, .. }), _) => {
-                self.page_of_all(request, *limit, options.terms()).map(ReadOutcome::Page).map(Response::Read)
+                self.page_of_all(request, *limit, options).map(ReadOutcome::Page).map(Response::Read)
             }
             (Request::Read(read), _) => requests::read(read, run).map(Response::Read),
             (Request::Write(Command { session: Some(_), .. }), _) => {
@@ -89,7 +88,7 @@ impl Node {
             }
             (_, Route::Slot(slot)) => {
                 let mut shard = routes.owner(slot).unwrap_or(routes.own.shard);
-                let mut backoff = Backoff::new(options.terms());
+                let mut backoff = Backoff::new(options);
                 loop {
                     let answer = self.write_in(shard, request, options);
                     match Elsewhere::of(&answer).filter(|it| it.slot == slot).and_then(|it| it.owner) {
@@ -104,17 +103,17 @@ impl Node {
     }
 
     /// Has a shard execute a write. Waits while its slot is frozen there.
-    fn write_in(&self, shard: ShardId, request: &Request, options: ExecuteOptions) -> Answer<Request> {
-        let (batch, mut backoff) = (std::slice::from_ref(request), Backoff::new(options.terms()));
+    fn write_in(&self, shard: ShardId, request: &Request, options: RequestOptions) -> Answer<Request> {
+        let (batch, mut backoff) = (std::slice::from_ref(request), Backoff::new(options));
         loop {
-            let routes = self.group.store.routes().ok_or(KvError::refused(Refusal::Starting))?;
+            let routes = self.group.store.routes().ok_or(Error::refused(Refusal::Starting))?;
             let answer = if shard == routes.own.shard {
                 self.execute_first(batch, options).remove(0)
             } else if routes.map.shards.contains_key(&shard) {
-                self.write_remote(&routes, shard, batch, options.terms())
+                self.write_remote(&routes, shard, batch, options)
             } else {
                 // It has left, or this node has an old map. The clerk asks for a newer one.
-                Err(KvError::refused(Refusal::LeaderUnreachable))
+                Err(Error::refused(Refusal::LeaderUnreachable))
             };
             if Elsewhere::of(&answer).is_none_or(|it| it.owner.is_some()) {
                 return answer;
@@ -128,9 +127,9 @@ impl Node {
         routes: &Routes,
         shard: ShardId,
         batch: &[Request],
-        terms: Terms,
+        options: RequestOptions,
     ) -> Answer<Request> {
-        let Terms { deadline, reply_bytes, read_mode, .. } = terms;
+        let RequestOptions { deadline, reply_bytes, read_mode, .. } = options;
         let frame_bytes = self.config.settings.max_frame_bytes;
         let options = Options { no_forward: true, read_mode, reply_bytes, frame_bytes, deadline };
         let origin = Origin { shard: identity(routes.own.cluster, shard), ..Origin::default() };
@@ -151,12 +150,12 @@ impl Node {
                 },
                 Err(Failure::NotStarted(reason)) => Err(reason),
                 Err(Failure::Refused(reason)) => {
-                    Ok(Err(KvError::Invalid { message: format!("shard {shard}: {reason}") }))
+                    Ok(Err(Error::Rejected { message: format!("shard {shard}: {reason}") }))
                 }
                 Err(Failure::Unknown(reason)) => {
                     self.forget_leader(shard, term);
                     self.suspect(shard, sent);
-                    Ok(Err(KvError::OutcomeUnknown { reason }))
+                    Ok(Err(Error::OutcomeUnknown { reason }))
                 }
                 Err(Failure::Unreachable(_) | Failure::Unsupported(_)) => Err(Refusal::LeaderUnreachable),
             }
@@ -164,15 +163,15 @@ impl Node {
     }
 
     /// Answers a [`Read::Scan`] from pages that together have each slot once.
-    fn page_of_all(&self, request: &Request, limit: u32, terms: Terms) -> Result<ScanPage, KvError> {
+    fn page_of_all(&self, request: &Request, limit: u32, options: RequestOptions) -> Result<ScanPage, Error> {
         let request = ExecuteRequest {
             batch: encode_requests(std::slice::from_ref(request)),
-            read_mode: proto::ReadMode::from(terms.read_mode).into(),
+            read_mode: proto::ReadMode::from(options.read_mode).into(),
             ..ExecuteRequest::default()
         };
         let ask = |shard| {
-            self.at_remote_leader(shard, terms.deadline, |channel, _| {
-                let page = KvShardsClient::new(channel).page(&request, terms.deadline).ok();
+            self.at_remote_leader(shard, options.deadline, |channel, _| {
+                let page = KvShardsClient::new(channel).page(&request, options.deadline).ok();
                 let page = page.and_then(|page| match decode_answers(page.answers).ok()?.pop()? {
                     Ok(Response::Read(ReadOutcome::Page(keys))) => Some((page.slots.parse().ok()?, keys)),
                     _ => None,
@@ -180,9 +179,9 @@ impl Node {
                 page.ok_or(Refusal::LeaderUnreachable)
             })
         };
-        let mut backoff = Backoff::new(terms);
+        let mut backoff = Backoff::new(options);
         loop {
-            let answers: Vec<Result<(Slots, ScanPage), KvError>> =
+            let answers: Vec<Result<(Slots, ScanPage), Error>> =
                 at_once(self.with_shards(|shards| shards.ids(true)), ask);
             if Slots::all().is_divided_among(answers.iter().flatten().map(|(slots, _)| slots)) {
                 return Ok(merge(answers.into_iter().flatten().map(|(_, page)| page), limit));
@@ -192,7 +191,7 @@ impl Node {
     }
 
     /// As the leader, answers a [`Read::Scan`] for the slots that this shard serves.
-    pub(super) fn own_page(&self, read: &Read, terms: Terms) -> Result<(Slots, ScanPage), Status> {
+    pub(super) fn own_page(&self, read: &Read, options: RequestOptions) -> Result<(Slots, ScanPage), Status> {
         let Read::Scan { after, prefix, limit, values } = read else {
             return Err(Status::invalid_argument("the request is no scan"));
         };
@@ -200,7 +199,7 @@ impl Node {
         if !self.group.leads() {
             return Err(unavailable("not the leader".to_owned()));
         }
-        self.group.prepare_reads(&[read], terms).map_err(|error| unavailable(error.to_string()))?;
+        self.group.prepare_reads(&[read], options).map_err(|error| unavailable(error.to_string()))?;
         let pin = self.group.store.view().pin_one();
         let slots =
             pin.routes().ok_or_else(|| unavailable("this cluster is no shard".to_owned()))?.own.served();

@@ -7,7 +7,7 @@ use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::time;
 use kv_protocol::command::program::encode_answers;
 use kv_protocol::command::reply::Types;
-use kv_protocol::command::{self, Backend as _, Program, ReadOutcome, Request, Response, decode_requests};
+use kv_protocol::command::{self, Program, ReadOutcome, Request, Response, decode_requests};
 use kv_protocol::slots;
 use kv_protocol::wire::proto::{
     ExecuteRequest, KvRelay, KvShards, NoticesRequest, NoticesResponse, ReceiptsRequest, ReceiptsResponse,
@@ -16,6 +16,7 @@ use kv_protocol::wire::proto::{
 use kv_store::keyspace::relay::{Answer, Question};
 use serde::Serialize;
 
+use crate::api::NodeApi;
 use crate::node::Node;
 use crate::service::gate::audit;
 use crate::service::options;
@@ -59,7 +60,7 @@ impl KvShards for ShardsService {
         let [Request::Read(read)] = &batch[..] else {
             return Err(Status::invalid_argument("the batch is not one read"));
         };
-        let (slots, page) = self.0.own_page(read, options(&*self.0, cx, &request).terms())?;
+        let (slots, page) = self.0.own_page(read, options(&*self.0, cx, &request))?;
         let answers = command::encode_answers(&[Ok(Response::Read(ReadOutcome::Page(page)))]);
         Ok(ShardPage { slots: slots.to_string(), answers })
     }

@@ -14,8 +14,9 @@ use kv_protocol::slots::{
 use kv_protocol::wire::shards::{Description, Listed, Progress, Report};
 
 use super::joining::Candidate;
+use crate::group::RequestOptions;
 use crate::node::Node;
-use crate::shards::{at_once, command, terms_until, word};
+use crate::shards::{at_once, command, word};
 
 /// Time for one step of a wish.
 const STEP_TIME: Duration = Duration::from_secs(3);
@@ -32,8 +33,9 @@ impl Node {
     pub(in crate::node) fn report_shards(&self, is_newest: bool) -> Report {
         let Some(routes) = self.group.store.routes() else { return self.report_on(&self.first_map(), false) };
         let ask = || {
-            let terms = terms_until(self.group.call_deadline(Duration::from_secs(1)));
-            match self.with_shards(|it| it.run_in(FIRST_SHARD, &[command("shardmap", [])], terms)).remove(0) {
+            let options = RequestOptions::until(self.group.call_deadline(Duration::from_secs(1)));
+            match self.with_shards(|it| it.run_in(FIRST_SHARD, &[command("shardmap", [])], options)).remove(0)
+            {
                 Ok(Reply::Bulk(map)) => slots::decode::<Map>(&map).ok(),
                 _ => None,
             }
@@ -252,7 +254,7 @@ impl Node {
         let calls = steps.iter().flat_map(Program::calls).cloned().collect();
         let (program, deadline) =
             (Program::Transaction { watched: Vec::new(), calls }, self.group.call_deadline(STEP_TIME));
-        self.with_shards(|shards| shards.0.run_here(&[program], terms_until(deadline)))
+        self.with_shards(|shards| shards.0.run_here(&[program], RequestOptions::until(deadline)))
             .remove(0)
             .map_err(unavailable)?;
         self.await_own_state(deadline);

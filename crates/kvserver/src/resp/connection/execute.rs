@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
 use kv_protocol::command::events::Topic;
-use kv_protocol::command::{KvError, Program, ReadMode, Reply};
+use kv_protocol::command::{Error, Program, ReadMode, Reply};
 use kv_store::budget::{Charge, SMALL_BYTES};
 use kv_store::legacy;
 use kv_store::redis::monitor::Line;
@@ -17,7 +17,7 @@ use kv_store::redis::{self, Local, Run, Spec, blocking};
 use super::permit::find;
 use super::subscribe::shares_barrier;
 use super::{Gone, Serving};
-use crate::resp::Sender;
+use crate::group::RequestOptions;
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::encode::{Output, Version};
 use crate::resp::local::{self, Context, Replies, Taken};
@@ -223,28 +223,36 @@ impl Serving<'_> {
 
     /// Has the node execute the first of some programs.
     fn run_some(&mut self, programs: &[Program], deadline: Instant, mode: ReadMode) -> Vec<Answer> {
-        let (backend, link) = (&*self.door.backend, self.door.link.as_deref());
-        if let Some((link, local)) = link.zip(self.session.local_reads.as_mut())
+        let node = &*self.door.node;
+        let options = self.options(deadline, mode);
+        if let Some(local) = &mut self.session.local_reads
             && self.door.knew_users()
-            && let Some(answers) = link.read_local(programs, local, deadline, REPLY_BYTES)
+            && let Some(answers) = node.read_local(programs, local, options)
         {
             return answers;
         }
         self.session.note_leaders_reply();
-        if backend.takes_programs() {
-            self.run_programs(programs, deadline, mode)
-        } else {
-            legacy::run(backend, programs, deadline, REPLY_BYTES, mode)
+        let run = |programs: &[Program]| node.run(programs, options, self.port());
+        if node.takes_programs() {
+            return run(programs);
         }
+        legacy::run(
+            programs,
+            |batch| node.execute(batch, options),
+            |from, limit| node.scan(from, limit, options),
+            run,
+        )
     }
 
-    fn run_programs(&self, programs: &[Program], deadline: Instant, mode: ReadMode) -> Vec<Answer> {
-        let is_named = self.session.tracking.as_ref().is_some_and(|it| it.no_loop);
-        let sender = Sender { client: self.connection.id, port: self.port(), is_named };
-        match &self.door.link {
-            Some(link) => link.run_as(sender, programs, deadline, REPLY_BYTES, mode),
-            None => self.door.backend.run(programs, deadline, REPLY_BYTES, mode),
+    fn options(&self, deadline: Instant, mode: ReadMode) -> RequestOptions {
+        let mut options = self.door.node.options(deadline, REPLY_BYTES, mode);
+        options.origin.client = self.connection.id;
+        if self.session.tracking.as_ref().is_some_and(|it| it.no_loop)
+            && let Some(group) = self.door.node.raft_group()
+        {
+            options.origin.author = group.store.receipts.author(self.connection.id);
         }
+        options
     }
 
     pub(super) fn port(&self) -> Port {
@@ -286,11 +294,13 @@ impl Serving<'_> {
     }
 
     /// Has the node execute one program.
-    fn run_one(&mut self, program: Program) -> Result<Reply, KvError> {
+    fn run_one(&mut self, program: Program) -> Result<Reply, Error> {
         let start = time::now();
         let programs = [program];
         let answer = self.admit(&programs).and_then(|(_, deadline)| {
-            self.run_programs(&programs, deadline, self.session.read_mode)
+            self.door
+                .node
+                .run(&programs, self.options(deadline, self.session.read_mode), self.port())
                 .pop()
                 .expect("each program has an answer")
         });
@@ -328,7 +338,7 @@ impl Serving<'_> {
     }
 
     /// The error that sends a client to the leader, if `error` is that another node leads.
-    pub(super) fn moved(&self, words: Arguments<'_>, error: &KvError) -> Option<String> {
+    pub(super) fn moved(&self, words: Arguments<'_>, error: &Error) -> Option<String> {
         local::moved(self.door, self.connection, words, error)
     }
 
@@ -387,7 +397,7 @@ impl Serving<'_> {
     /// Keeps a request for `EXEC`.
     fn queue(&mut self, spec: &Spec, words: Arguments<'_>, planned: &mut Planned) {
         let limit = self.door.config.limits.request_bytes;
-        let queued = match self.door.backend.refusal_to_queue() {
+        let queued = match self.door.node.refusal_to_queue() {
             Some(error) => {
                 self.session.fail_transaction();
                 self.door.latencies.count_rejected(spec);
@@ -473,8 +483,8 @@ impl Serving<'_> {
     }
 
     fn note_hazard(&self, program: &Program) {
-        if let Some(link) = &self.door.link {
-            link.hazards().note_program(program, self.port() == Port::Plain);
+        if let Some(hazards) = self.door.node.hazards() {
+            hazards.note_program(program, self.port() == Port::Plain);
         }
     }
 

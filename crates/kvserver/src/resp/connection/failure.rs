@@ -7,7 +7,7 @@
 use std::time::Instant;
 
 use fiber_runtime::time;
-use kv_protocol::command::{KvError, Program, Refusal};
+use kv_protocol::command::{Error, Program, Refusal};
 use kv_protocol::slots::Slots;
 use kv_store::redis;
 
@@ -29,19 +29,19 @@ impl Serving<'_> {
     ///
     /// # Errors
     /// The first one is refused.
-    pub(super) fn admit(&mut self, programs: &[Program]) -> Result<(usize, Instant), KvError> {
+    pub(super) fn admit(&mut self, programs: &[Program]) -> Result<(usize, Instant), Error> {
         let deadline = self.session.pipeline.deadline(self.door)?;
         let Some(outage) = &self.outage else { return Ok((programs.len(), deadline)) };
         match programs.iter().take_while(|it| it.slots().within(&outage.slots).is_empty()).count() {
-            0 => Err(KvError::refused(Refusal::Skipped)),
+            0 => Err(Error::refused(Refusal::Skipped)),
             count => Ok((count, deadline)),
         }
     }
 
     /// Notes the answer to a program: its error, if it has one.
-    pub(super) fn note_answer(&mut self, program: &Program, error: Option<&KvError>) {
+    pub(super) fn note_answer(&mut self, program: &Program, error: Option<&Error>) {
         match error {
-            Some(error @ (KvError::NotAppended { .. } | KvError::OutcomeUnknown { .. })) => {
+            Some(error @ (Error::NotExecuted { .. } | Error::OutcomeUnknown { .. })) => {
                 self.note_failure(program, error);
             }
             _ => self.session.pipeline.renew(),
@@ -49,7 +49,7 @@ impl Serving<'_> {
     }
 
     #[cold]
-    fn note_failure(&mut self, program: &Program, error: &KvError) {
+    fn note_failure(&mut self, program: &Program, error: &Error) {
         if self.session.pipeline.failure().is_some() {
             return;
         }
@@ -71,17 +71,16 @@ impl Serving<'_> {
     }
 
     fn unreached_slots(&self) -> Slots {
-        let link = self.door.link.as_ref().filter(|_| self.port() == Port::Plain);
-        link.map(|link| link.unreached_slots()).unwrap_or_default()
+        if self.port() == Port::Plain { self.door.node.unreached_slots() } else { Slots::default() }
     }
 
     /// Whether the client has closed its connection during a wait that began at `since`.
     pub(super) fn has_left_since(&self, since: Instant) -> bool {
-        self.door.link.as_ref().is_some_and(|link| link.has_client_left(self.connection.id, since))
+        self.door.node.has_client_left(self.connection.id, since)
     }
 
     /// Counts the error of a request, and returns its line.
-    pub(super) fn error_line(&self, words: Arguments<'_>, error: &KvError) -> String {
+    pub(super) fn error_line(&self, words: Arguments<'_>, error: &Error) -> String {
         self.door.metrics.note_error(error);
         self.moved(words, error).unwrap_or_else(|| reply::error_text(error))
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kv_protocol::command::{KvError, Refusal};
+use kv_protocol::command::{Error, Refusal};
 use kv_store::acl::Directory;
 use kv_store::redis::spec::{ALLOW_BUSY, DIAGNOSTIC, INTERNAL, NO_AUTH, READONLY, SKIP_MONITOR, WRITE};
 use kv_store::redis::{self, Local, Run, Spec};
@@ -18,7 +18,7 @@ use crate::resp::{access, local};
 impl Serving<'_> {
     /// Takes over what has changed about the users.
     pub(super) fn follow_users(&mut self) -> Result<(), Gone> {
-        self.has_newest_users = self.door.backend.knows_users();
+        self.has_newest_users = self.door.node.knows_users();
         let changes = self.door.user_changes().filter(|_| self.has_newest_users);
         if std::mem::replace(&mut self.user_changes, changes) == changes && changes.is_some() {
             return Ok(());
@@ -80,17 +80,20 @@ impl Serving<'_> {
 
     /// Asks the leader for the users, because this node may lack changes of them. The request
     /// gets what is left of the deadline.
-    fn await_users(&mut self) -> Result<Arc<Directory>, KvError> {
+    fn await_users(&mut self) -> Result<Arc<Directory>, Error> {
         let began = time::now();
         let users = self.door.newest_users(self.session.pipeline.deadline(self.door)?)?;
-        if self.has_left_since(began) { Err(KvError::refused(Refusal::NoLeader)) } else { Ok(users) }
+        if self.has_left_since(began) { Err(Error::refused(Refusal::NoLeader)) } else { Ok(users) }
     }
 
     /// Refuses a request while a script runs beyond `busy-reply-threshold`.
     fn check_busy(&self, spec: &Spec) -> Result<(), String> {
         let threshold = self.door.settings.get(Setting::BusyThreshold) as u64;
-        let link = self.door.link.as_ref().filter(|_| threshold > 0);
-        let Some(is_function) = link.and_then(|link| link.slow_script(Duration::from_millis(threshold)))
+        if threshold == 0 {
+            return Ok(());
+        }
+        let group = self.door.node.raft_group();
+        let Some(is_function) = group.and_then(|group| group.slow_script(Duration::from_millis(threshold)))
         else {
             return Ok(());
         };
@@ -113,7 +116,7 @@ impl Serving<'_> {
             }
             // Nothing but this node's own state can answer it, and that is as old as its users.
             Run::Read(_) if self.session.local_reads.is_some() && self.door.knew_users() => {
-                self.door.link.as_ref().is_none_or(|link| link.reaches_leader())
+                self.door.node.reaches_leader()
             }
             _ => true,
         }

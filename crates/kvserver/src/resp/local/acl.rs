@@ -1,6 +1,6 @@
 //! `ACL`: the users of the cluster, and what this node has refused them.
 
-use kv_protocol::command::KvError;
+use kv_protocol::command::Error;
 use kv_protocol::secret::random_bytes;
 use kv_store::acl::{Denied, User};
 use kv_store::redis::spec::{INTERNAL, MISSING};
@@ -35,7 +35,7 @@ pub(super) fn acl(context: &mut Context<'_>, subcommand: Acl, words: Arguments<'
 }
 
 /// The error that a request gets which the node has not answered.
-fn fail(context: &mut Context<'_>, words: Arguments<'_>, error: &KvError) {
+fn fail(context: &mut Context<'_>, words: Arguments<'_>, error: &Error) {
     let moved = moved(context.door, context.connection, words, error);
     context.out.error(&moved.unwrap_or_else(|| error_text(error)));
 }

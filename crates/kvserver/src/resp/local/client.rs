@@ -13,8 +13,8 @@ use kv_store::acl::DEFAULT;
 use kv_store::redis::Client as Subcommand;
 
 use super::{Client, Context, Replies, Session, Shown, lower, tracking};
+use crate::api::LocalReads;
 use crate::front::Connection;
-use crate::resp::LocalReads;
 use crate::resp::access::Login;
 use crate::resp::blocked::End;
 use crate::resp::decode::Arguments;
@@ -106,7 +106,7 @@ pub(super) fn read_only(context: &mut Context<'_>, words: Arguments<'_>) {
 }
 
 pub(super) fn select(context: &mut Context<'_>, words: Arguments<'_>) {
-    let databases = if context.door.backend.takes_programs() { DATABASES } else { 1 };
+    let databases = if context.door.node.takes_programs() { DATABASES } else { 1 };
     match super::integer(words.get(1)).map(u8::try_from) {
         Ok(Ok(database)) if database < databases => {
             context.session.database = database;
@@ -156,7 +156,7 @@ pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
     context.connection.data.shown.lock(|shown| shown.resp3 = version == Version::Three);
     let out = &mut *context.out;
     out.map(7, version);
-    let name = context.door.link.as_ref().map_or("moon", |link| link.server_name());
+    let name = context.door.node.settings().map_or("moon", |it| &it.later().hello_server);
     for (key, value) in [("server", name), ("version", COMPATIBLE_REDIS)] {
         out.bulk(key.as_bytes());
         out.bulk(value.as_bytes());

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kv_protocol::command::{Call, Health, KvError, Program, Refusal, Reply, Role};
+use kv_protocol::command::{Call, Error, Health, Program, Refusal, Reply, Role};
 use kv_protocol::slots::{Elsewhere, FIRST_SHARD, SLOTS, slot};
 use kv_store::redis::{self, Cluster};
 
@@ -39,8 +39,8 @@ pub(super) fn wait(context: &mut Context<'_>, words: Arguments<'_>) {
 fn await_replicas(context: &mut Context<'_>, wanted: usize, timeout: Option<Duration>) -> usize {
     const PAUSE: Duration = Duration::from_millis(2);
     let door = context.door;
-    let id = door.backend.status().id;
-    let health = door.backend.health();
+    let id = door.node.status().id;
+    let health = door.node.health();
     let voters = health.members.iter().filter(|member| member.votes).count();
     let mut count = health.up_except(id).filter(|member| member.votes).count().min(voters / 2);
     let wanted = wanted.min(health.up_except(id).count());
@@ -50,12 +50,14 @@ fn await_replicas(context: &mut Context<'_>, wanted: usize, timeout: Option<Dura
     if count >= wanted || !is_of_one_shard || context.session.is_in_exec {
         return count;
     }
-    let Some(link) = &door.link else { return count };
+    if door.node.raft_group().is_none() {
+        return count;
+    }
     let Ok(deadline) = context.session.pipeline.deadline(door) else { return count };
     let end = timeout.and_then(|it| time::now().checked_add(it)).map_or(deadline, |end| end.min(deadline));
-    let index = link.shown_index();
+    let index = door.node.shown_index();
     loop {
-        count = count.max(link.members_with(index).saturating_sub(1));
+        count = count.max(door.node.members_with(index).saturating_sub(1));
         if count >= wanted || time::now() >= end {
             context.session.pipeline.renew();
             return count;
@@ -68,7 +70,7 @@ pub(super) fn cluster(context: &mut Context<'_>, subcommand: Cluster, words: Arg
     let shard = context.door.routes().map_or(FIRST_SHARD, |routes| routes.own.shard);
     match subcommand {
         Cluster::Info => info(context),
-        Cluster::MyId => context.out.bulk(name_in(shard, context.door.backend.status().id).as_bytes()),
+        Cluster::MyId => context.out.bulk(name_in(shard, context.door.node.status().id).as_bytes()),
         Cluster::MyShardId => context.out.bulk(format!("{shard:040x}").as_bytes()),
         Cluster::Nodes => nodes(context),
         Cluster::Replicas => replicas(context, words.get(2)),
@@ -81,7 +83,7 @@ pub(super) fn cluster(context: &mut Context<'_>, subcommand: Cluster, words: Arg
 
 /// The state is that of the node's own shard: its slots are served whatever happens to the others.
 fn info(context: &mut Context<'_>) {
-    let (status, all) = (context.door.backend.status(), Layout::all(context.door, context.connection));
+    let (status, all) = (context.door.node.status(), Layout::all(context.door, context.connection));
     let served: usize = all.iter().filter(|it| it.lineup.leader.is_some()).map(|it| it.slots.len()).sum();
     let mut text = format!("cluster_state:{}\r\n", if status.leader_id.is_some() { "ok" } else { "fail" });
     for (key, value) in [
@@ -136,7 +138,7 @@ fn replicas(context: &mut Context<'_>, name: &[u8]) {
 /// that loses the leader asks these. A node that is cut off, or is recovering and knows no leader,
 /// lists no slots, so that clients ask another node.
 fn slots(context: &mut Context<'_>) {
-    let (status, health) = (context.door.backend.status(), context.door.backend.health());
+    let (status, health) = (context.door.node.status(), context.door.node.health());
     if health.is_cut_off || status.role == Role::Starting && status.leader_id.is_none() {
         return context.out.array(0);
     }
@@ -215,8 +217,7 @@ fn keys_in_slot(context: &mut Context<'_>, words: Arguments<'_>) {
     };
     let answer = context.ask_cluster(|door, deadline| {
         loop {
-            let answer =
-                door.link().and_then(|link| link.run_in(shard, Program::Single(call.clone()), deadline));
+            let answer = door.node.run_in(shard, Program::Single(call.clone()), deadline);
             match Elsewhere::of(&answer).map(|elsewhere| elsewhere.owner) {
                 Some(Some(_)) if !is_plain => {
                     break Ok(Reply::Array(vec![Reply::Integer(0), Reply::Array(Vec::new())]));
@@ -238,7 +239,7 @@ fn keys_in_slot(context: &mut Context<'_>, words: Arguments<'_>) {
 /// `ROLE`: a node that takes commands is a master to its clients, and the other members that are up
 /// are its replicas. A node that is cut off answers as a replica that has lost its master.
 pub(super) fn role(context: &mut Context<'_>) {
-    let (status, health) = (context.door.backend.status(), context.door.backend.health());
+    let (status, health) = (context.door.node.status(), context.door.node.health());
     let mut replicas = Endpoint::list(context.connection, &status);
     replicas.retain(|node| node.id != status.id && !health.is_down(node.id));
     let out = &mut *context.out;
@@ -274,9 +275,9 @@ pub(in crate::resp) fn moved(
     door: &Door,
     connection: &Connection<Client>,
     words: Arguments<'_>,
-    error: &KvError,
+    error: &Error,
 ) -> Option<String> {
-    if let Some(Elsewhere { slot, owner: Some(owner) }) = Elsewhere::of_error(error) {
+    if let Error::Moved { slot, shard: owner } = *error {
         let master = Layout::of(door, connection, owner).and_then(|shard| shard.nodes.into_iter().next());
         return Some(master.map_or_else(
             || format!("CLUSTERDOWN no node of shard {owner} answers"),
@@ -284,18 +285,16 @@ pub(in crate::resp) fn moved(
         ));
     }
     let leader = match error {
-        KvError::NotAppended { reason: Refusal::NotLeader, leader: Some(leader) }
-            if !door.backend.forwards() =>
-        {
+        Error::NotExecuted { reason: Refusal::NotLeader, leader: Some(leader) } if !door.node.forwards() => {
             leader
         }
-        KvError::NotAppended { reason: Refusal::NoLeader, .. } => {
-            let outside = door.link.as_ref()?.outside()?;
+        Error::NotExecuted { reason: Refusal::NoLeader, .. } => {
+            let outside = door.node.outside()?;
             return Some(format!("{}: {outside}", error_text(error)));
         }
         _ => return None,
     };
-    let status = door.backend.status();
+    let status = door.node.status();
     let nodes = match door.routes().filter(|_| door.port_of(connection.local.port()) == Port::Cluster) {
         Some(routes) => Layout::of(door, connection, routes.own.shard)?.nodes,
         None => Endpoint::list(connection, &status),

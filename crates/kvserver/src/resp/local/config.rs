@@ -39,7 +39,7 @@ const ENCODINGS: &[(&str, i64)] = &[
 impl Door {
     /// The name of the policy of eviction.
     pub(super) fn policy(&self) -> &'static str {
-        POLICIES.get(self.backend.setting(POLICY_SETTING).unwrap_or(0) as usize).unwrap_or(&POLICIES[0]).0
+        POLICIES.get(self.node.setting(POLICY_SETTING).unwrap_or(0) as usize).unwrap_or(&POLICIES[0]).0
     }
 }
 
@@ -78,7 +78,7 @@ fn all(context: &Context<'_>) -> Vec<(&'static str, String)> {
         ("maxclients", config.max_clients.to_string()),
         ("tcp-keepalive", config.keepalive.map_or(0, |time| time.as_secs()).to_string()),
         ("timeout", config.idle_timeout.map_or(0, |timeout| timeout.as_secs()).to_string()),
-        (EVENTS_SETTING, Events(context.door.backend.setting(EVENTS_SETTING).unwrap_or(0) as u16).letters()),
+        (EVENTS_SETTING, Events(context.door.node.setting(EVENTS_SETTING).unwrap_or(0) as u16).letters()),
         ("proto-max-bulk-len", config.limits.bulk_bytes.to_string()),
         (
             "cluster-enabled",
@@ -159,7 +159,7 @@ fn keep(context: &mut Context<'_>, changes: Vec<(&str, i64)>) -> Result<(), Stri
     }
     let door = context.door;
     let is_kept = context
-        .ask_cluster(|door, deadline| door.backend.keep_settings(&changes, deadline))
+        .ask_cluster(|door, deadline| door.node.keep_settings(&changes, deadline))
         .map_err(|error| reply::error_text(&error))?;
     if is_kept {
         door.follow_settings();
@@ -167,7 +167,7 @@ fn keep(context: &mut Context<'_>, changes: Vec<(&str, i64)>) -> Result<(), Stri
         for (name, value) in changes {
             match settings::find(name) {
                 Some((place, _)) => door.change_setting(place, value),
-                None if name == MEMORY => door.backend.set_max_memory(value.cast_unsigned()),
+                None if name == MEMORY => door.node.set_max_memory(value.cast_unsigned()),
                 None => {}
             }
         }
@@ -178,7 +178,7 @@ fn keep(context: &mut Context<'_>, changes: Vec<(&str, i64)>) -> Result<(), Stri
 /// Reads the new value of a setting. `None` if it cannot be changed, and has this value already.
 fn read(door: &Door, name: &str, present: &str, value: &[u8]) -> Result<Option<i64>, &'static str> {
     match name {
-        MEMORY if door.backend.max_memory().is_some() => {
+        MEMORY if door.node.max_memory().is_some() => {
             memory(value).map(|bytes| Some(bytes.cast_signed())).ok_or("argument must be a memory value")
         }
         _ if value.eq_ignore_ascii_case(present.as_bytes())
@@ -186,7 +186,7 @@ fn read(door: &Door, name: &str, present: &str, value: &[u8]) -> Result<Option<i
         {
             Ok(None)
         }
-        POLICY_SETTING | EVENTS_SETTING if !door.link.as_ref().is_some_and(|link| link.has_types()) => {
+        POLICY_SETTING | EVENTS_SETTING if !door.node.has_types() => {
             Err("it needs a newer release on all nodes")
         }
         POLICY_SETTING => {

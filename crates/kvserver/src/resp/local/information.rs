@@ -79,7 +79,7 @@ const SECTIONS: &[(&str, Section)] = &[
 ];
 
 fn server_section(source: &Source<'_>, put: Put<'_>) {
-    let status = source.door.backend.status();
+    let status = source.door.node.status();
     let uptime = status.uptime_ms / 1000;
     put("redis_version", &COMPATIBLE_REDIS);
     put("redis_mode", &source.door.mode_of(source.port));
@@ -106,7 +106,7 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
     let resident = process::usage().resident_bytes;
     let peak = kernel_bytes("/proc/self/status", "VmHWM:").max(resident);
     let total = kernel_bytes("/proc/meminfo", "MemTotal:");
-    let databases = source.door.backend.databases();
+    let databases = source.door.node.databases();
     let dataset: u64 = databases.iter().map(|counts| counts.bytes).sum();
     let limited: u64 = databases.iter().map(DatabaseCounts::memory_bytes).sum();
     let budget = current_budget(source.door);
@@ -123,7 +123,7 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
         put(&format!("{name}_human"), &human(bytes));
     }
     put("used_memory_dataset", &dataset);
-    put("number_of_cached_scripts", &source.door.backend.remembered_scripts());
+    put("number_of_cached_scripts", &source.door.node.remembered_scripts());
     put("used_memory_overhead", &used.saturating_sub(dataset));
     put("maxmemory_policy", &source.door.policy());
     put("used_memory_startup", &source.door.startup_bytes);
@@ -139,7 +139,7 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
 }
 
 fn current_budget(door: &Door) -> &Budget {
-    door.link.as_ref().map_or(&door.budget, |link| link.current_budget())
+    door.node.raft_group().map_or(&door.budget, |group| group.current_budget())
 }
 
 /// `MEMORY STATS`: figures of `INFO memory` under Redis' names, and the budget.
@@ -153,7 +153,7 @@ pub(super) fn memory_stats(context: &mut Context<'_>) {
         ("used_memory_overhead", "overhead.total"),
         ("used_memory_dataset", "dataset.bytes"),
     ];
-    let keys = context.door.backend.status().keys;
+    let keys = context.door.node.status().keys;
     let mut figures = vec![(Reply::text("keys.count"), redis::count(keys as usize))];
     let source = Source { door: context.door, port: context.connection.local.port() };
     memory_section(&source, &mut |key, value| {
@@ -176,8 +176,8 @@ fn human(bytes: u64) -> String {
 }
 
 fn persistence_section(source: &Source<'_>, put: Put<'_>) {
-    let status = source.door.backend.status();
-    let failing = source.door.backend.failing_jobs();
+    let status = source.door.node.status();
+    let failing = source.door.node.failing_jobs();
     let verdict =
         |jobs: [Job; 2]| if jobs.iter().any(|job| failing.contains_key(job.name())) { "err" } else { "ok" };
     put("loading", &u8::from(status.role == Role::Starting));
@@ -208,7 +208,10 @@ fn stats_section(source: &Source<'_>, put: Put<'_>) {
     put("total_error_replies", &source.door.errors.all().values().sum::<u64>());
     put("evicted_clients", &source.door.budget.evicted_clients());
     put("budget_refused_commands", &source.door.budget.refused_commands());
-    put("evicted_keys", &source.door.link.as_ref().map_or(0, |link| link.evicted_keys()));
+    put(
+        "evicted_keys",
+        &source.door.node.raft_group().map_or(0, |group| group.evicted.load(Ordering::Relaxed)),
+    );
     for (name, topic) in
         ["pubsub_channels", "pubsub_patterns", "pubsubshard_channels"].into_iter().zip(Topic::ALL)
     {
@@ -224,7 +227,7 @@ fn stats_section(source: &Source<'_>, put: Put<'_>) {
 }
 
 fn replication_section(source: &Source<'_>, put: Put<'_>) {
-    let (status, health) = (source.door.backend.status(), source.door.backend.health());
+    let (status, health) = (source.door.node.status(), source.door.node.health());
     // As `ROLE`. Who leads is the raft section's matter.
     if health.is_cut_off {
         put("role", &"slave");
@@ -239,7 +242,7 @@ fn replication_section(source: &Source<'_>, put: Put<'_>) {
 }
 
 fn raft_section(source: &Source<'_>, put: Put<'_>) {
-    let status = source.door.backend.status();
+    let status = source.door.node.status();
     let leader = status.leader_id.map_or_else(|| "none".to_owned(), |id| id.to_string());
     put("raft_id", &status.id);
     put("raft_role", &status.role.as_str());
@@ -302,7 +305,7 @@ fn errors_section(source: &Source<'_>, put: Put<'_>) {
 }
 
 fn keyspace_section(source: &Source<'_>, put: Put<'_>) {
-    for (database, counts) in source.door.backend.databases().into_iter().enumerate() {
+    for (database, counts) in source.door.node.databases().into_iter().enumerate() {
         if counts.keys > 0 {
             let figures = format_args!("keys={},expires={},avg_ttl=0", counts.keys, counts.ending);
             put(&format!("db{database}"), &figures);

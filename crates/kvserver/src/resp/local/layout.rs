@@ -28,7 +28,7 @@ impl Layout {
     /// move.
     pub(super) fn all(door: &Door, connection: &Connection<Client>) -> Vec<Layout> {
         let Some(routes) = door.routes() else {
-            let own = Description::of(door.backend.status(), &door.backend.health());
+            let own = Description::of(door.node.status(), &door.node.health());
             let layout = Layout::new(connection, FIRST_SHARD, own.lineup(), Some(own.node));
             return vec![Layout { slots: Slots::all(), ..layout }];
         };
@@ -47,9 +47,10 @@ impl Layout {
 
     /// One shard of a cluster with shards, without its slots.
     pub(super) fn of(door: &Door, connection: &Connection<Client>, id: ShardId) -> Option<Layout> {
-        let (link, routes) = door.link.as_ref().zip(door.routes())?;
-        let own = (routes.own.shard == id).then(|| link.node());
-        Some(Layout::new(connection, id, link.lineup(&routes, id), own))
+        let group = door.node.raft_group()?;
+        let routes = group.store.routes()?;
+        let own = (routes.own.shard == id).then_some(group.config.id.0);
+        Some(Layout::new(connection, id, door.node.lineup(&routes, id), own))
     }
 
     fn new(connection: &Connection<Client>, id: ShardId, lineup: Lineup, own: Option<u64>) -> Layout {
@@ -63,9 +64,9 @@ impl Layout {
 
     /// The index that the log of each member has reached. The map lacks it, so the shard is asked.
     pub(super) fn offsets(&self, door: &Door) -> Vec<(u64, u64)> {
-        match door.link.as_ref().filter(|_| self.own.is_none()) {
-            Some(link) => link.describe(self.id).map(|it| it.offsets.clone()).unwrap_or_default(),
-            None => door.backend.health().members.iter().map(|it| (it.id, it.match_index)).collect(),
+        match self.own {
+            None => door.node.describe(self.id).map(|it| it.offsets.clone()).unwrap_or_default(),
+            Some(_) => door.node.health().members.iter().map(|it| (it.id, it.match_index)).collect(),
         }
     }
 
@@ -85,7 +86,7 @@ fn decided_move(door: &Door, routes: &Routes) -> Option<Move> {
         last.filter(|last| last.number == routes.map.finished + 1).cloned()
     };
     decided(&routes.own).or_else(|| {
-        let target = door.link.as_ref()?.describe(routes.map.moving.as_ref()?.to)?;
+        let target = door.node.describe(routes.map.moving.as_ref()?.to)?;
         decided(target.ownership.as_ref()?)
     })
 }

@@ -33,16 +33,16 @@ use std::time::Instant;
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 use kv_protocol::command::events::Topic;
-use kv_protocol::command::{KvError, ReadMode};
+use kv_protocol::command::{Error, ReadMode};
 use kv_store::redis::{Failure, Local, Run, Spec, Words};
 
-use super::LocalReads;
 use super::access::Login;
 use super::caches::Tracking;
 use super::decode::Arguments;
 use super::encode::{Output, Version};
 use super::pipeline::Pipeline;
 use super::server::Door;
+use crate::api::LocalReads;
 use crate::front::Connection;
 
 pub(super) use acl::note_refusal;
@@ -257,8 +257,8 @@ impl Context<'_> {
     /// See [`Pipeline::run`].
     fn ask_cluster<T>(
         &mut self,
-        request: impl FnOnce(&Door, Instant) -> Result<T, KvError>,
-    ) -> Result<T, KvError> {
+        request: impl FnOnce(&Door, Instant) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         self.session.pipeline.run(self.door, |deadline| request(self.door, deadline))
     }
 

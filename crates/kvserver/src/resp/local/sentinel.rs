@@ -11,6 +11,7 @@ use kv_store::redis::Sentinel;
 
 use super::Context;
 use super::layout::{Endpoint, node_name};
+use crate::api::not_replicated;
 use crate::resp::decode::Arguments;
 use crate::resp::encode::{Output, Version};
 use crate::resp::reply::error_text;
@@ -39,11 +40,10 @@ type Fields = Vec<(&'static str, String)>;
 
 pub(super) fn sentinel(context: &mut Context<'_>, subcommand: Sentinel, words: Arguments<'_>) {
     let (door, version, out) = (context.door, context.session.version, &mut *context.out);
-    let name = match door.link() {
-        Ok(link) => link.cluster_name(),
-        Err(error) => return out.error(&error_text(&error)),
+    let Some(name) = door.node.settings().map(|settings| &settings.cluster) else {
+        return out.error(&error_text(&not_replicated()));
     };
-    let (status, health) = (door.backend.status(), door.backend.health());
+    let (status, health) = (door.node.status(), door.node.health());
     let master = Master { name, nodes: Endpoint::list(context.connection, &status), status, health };
     let is_known = !master.nodes.is_empty() && (words.len() == 2 || words.get(2) == name.as_bytes());
     // Relaxed: no other data depends on it.
@@ -138,25 +138,25 @@ impl Door {
     /// node that is cut off closes its connections once, because only that makes them ask again.
     /// Returns when the server stops.
     pub(in crate::resp) fn act_as_sentinel(&self) {
-        let Some(link) = &self.link else { return };
+        let Some(settings) = self.node.settings() else { return };
         let (mut master, mut has_closed, mut led_at) = (None, false, time::now());
         while !self.front.is_stopping() {
             let is_asked = self.is_sentinel.load(Ordering::Relaxed);
-            let is_recorded = || self.backend.setting(IN_USE).is_some();
-            if let Some(leader) = link.leader() {
+            let is_recorded = || self.node.setting(IN_USE).is_some();
+            if let Some(leader) = self.node.leader() {
                 if let Some(former) = master.replace(leader).filter(|former| *former != leader) {
-                    self.announce_master(link.cluster_name(), [former, leader]);
+                    self.announce_master(&settings.cluster, [former, leader]);
                 }
-                if is_asked && link.has_types() && !is_recorded() {
+                if is_asked && self.node.has_types() && !is_recorded() {
                     // After an error the next round tries again.
-                    let _ = self.backend.keep_settings(&[(IN_USE, 1)], time::now() + self.request_timeout());
+                    let _ = self.node.keep_settings(&[(IN_USE, 1)], time::now() + self.request_timeout());
                 }
                 (has_closed, led_at) = (false, time::now());
             } else if !has_closed
-                && time::now() >= led_at + GRACE + link.round_trip() * 12
+                && time::now() >= led_at + GRACE + self.node.round_trip() * 12
                 // A node can be cut off before it has applied the setting.
                 && (is_asked || is_recorded())
-                && self.backend.health().is_cut_off
+                && self.node.health().is_cut_off
             {
                 tracing::warn!(
                     "this node is cut off, and closes its connections so that Sentinel clients ask again"
@@ -175,7 +175,7 @@ impl Door {
         else {
             return;
         };
-        let nodes = Endpoint::list(&subscriber, &self.backend.status());
+        let nodes = Endpoint::list(&subscriber, &self.node.status());
         let place = |id| nodes.iter().find(|node| node.id == id).map(|it| format!("{} {}", it.host, it.port));
         let [old, Some(new)] = old_and_new.map(place) else { return };
         // The former leader may have been removed.

@@ -68,7 +68,7 @@ fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>,
     }
     match lower(words, 2).as_str() {
         "on" => {
-            context.door.link().map_err(|error| reply::error_text(&error))?;
+            context.door.group().map_err(|error| reply::error_text(&error))?;
             context.door.await_current_log()?;
         }
         "off" => return Ok(None),

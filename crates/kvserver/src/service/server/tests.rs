@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kv_protocol::command::backend::answer_bytes;
-use kv_protocol::command::{KvError, Outcome, ReadOutcome, Response, encode_answers};
+use kv_protocol::command::{Error, Outcome, ReadOutcome, Response, encode_answers};
 use kv_protocol::wire::requests::Answer;
 
 use super::cut;
@@ -26,7 +26,7 @@ fn replies_are_cut_to_the_frame_and_writes_stay_answered() {
     let mut answers = vec![read.clone(), read.clone(), read.clone(), written.clone()];
     cut(&mut answers, 1_000);
     assert_eq!(answers[..2], [read.clone(), read]);
-    assert!(matches!(&answers[2], Err(KvError::Invalid { .. })), "{answers:?}");
+    assert!(matches!(&answers[2], Err(Error::Rejected { .. })), "{answers:?}");
     assert_eq!(answers[3], written);
 }
 

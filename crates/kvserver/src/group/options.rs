@@ -1,0 +1,44 @@
+//! `RequestOptions`: what travels with a batch from its connection to the group.
+
+use std::time::Instant;
+
+use kv_protocol::command::{Origin, ReadMode};
+
+/// How a batch is executed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RequestOptions {
+    pub(crate) deadline: Instant,
+    /// About how many bytes of answers are wanted. The requests after them are not started.
+    pub(crate) reply_bytes: usize,
+    pub(crate) read_mode: ReadMode,
+    pub(crate) forwarding: Forwarding,
+    pub(crate) origin: Origin,
+}
+
+/// Whether a request that this node cannot execute may be sent on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Forwarding {
+    /// Nowhere: this node must lead, or refuse.
+    Off,
+    /// To the leader. For requests of clerks, which ask another node themselves, and of other
+    /// nodes, so that no request goes round in circles.
+    ToLeader,
+    /// Also to a member that reaches the leader, if this node does not.
+    ThroughOthers,
+}
+
+impl RequestOptions {
+    pub(crate) fn new(
+        deadline: Instant,
+        reply_bytes: usize,
+        read_mode: ReadMode,
+        forwarding: Forwarding,
+    ) -> RequestOptions {
+        RequestOptions { deadline, reply_bytes, read_mode, forwarding, origin: Origin::default() }
+    }
+
+    /// The options of a node's own requests.
+    pub(crate) fn until(deadline: Instant) -> RequestOptions {
+        RequestOptions::new(deadline, usize::MAX, ReadMode::Configured, Forwarding::ThroughOthers)
+    }
+}
