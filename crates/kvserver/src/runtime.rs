@@ -11,6 +11,7 @@
 
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 
 use fiber_runtime::{Builder, FiberBuilder, Handle, Runtime};
 
@@ -36,4 +37,25 @@ pub(crate) fn beside_executor() -> FiberBuilder {
         .start
         .checked_sub(1)
         .map_or_else(FiberBuilder::new, |last| FiberBuilder::new().worker(last))
+}
+
+/// Calls `work` for all items at the same time, on fibers of this worker.
+pub(crate) fn at_once<T, R>(items: impl IntoIterator<Item = T>, work: impl Fn(T) -> R) -> Vec<R> {
+    let (mut items, work) = (items.into_iter().peekable(), &work);
+    let Some(first) = items.next() else { return Vec::new() };
+    if items.peek().is_none() {
+        return vec![work(first)];
+    }
+    fiber_runtime::scope(|scope| {
+        let others: Vec<_> = items.map(|item| scope.spawn_local(move || work(item))).collect();
+        let first = work(first);
+        let others = others.into_iter().map(|fiber| fiber.join().expect("only its scope cancels it"));
+        [first].into_iter().chain(others).collect()
+    })
+}
+
+/// Starts a background fiber of a part.
+pub(crate) fn spawn_for<T: Send + Sync + 'static>(part: &Arc<T>, name: &'static str, run: fn(&Arc<T>)) {
+    let part = Arc::clone(part);
+    FiberBuilder::new().name(name).spawn(move || run(&part)).detach();
 }

@@ -1,16 +1,19 @@
 //! The released API of a node.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
 use kv_protocol::command::{
     DatabaseCounts, Health, KeyPage, NodeStatus, Program, ReadMode, Reply, Request, Response,
 };
+use kv_protocol::wire::proto;
 
 use super::backend::Backend;
 use super::error::{KvError, convert};
 use crate::node::Node;
+use crate::service::KvService;
 use crate::shards::Port;
 
 impl Backend for Node {
@@ -18,7 +21,12 @@ impl Backend for Node {
         let mut answers = Vec::with_capacity(batch.len());
         while answers.len() < batch.len() {
             let rest = &batch[answers.len()..];
-            answers.extend(self.execute_some(rest, deadline, self.reply_bytes(), ReadMode::Configured));
+            answers.extend(self.execute_some(
+                rest,
+                deadline,
+                self.config.settings.reply_bytes(),
+                ReadMode::Configured,
+            ));
         }
         answers
     }
@@ -129,5 +137,47 @@ impl Backend for Node {
 
     fn ready(&self) -> Result<(), String> {
         self.api().ready()
+    }
+}
+
+impl KvService {
+    /// The service of `node`, to be given to a server.
+    pub fn new(node: Arc<Node>) -> proto::KvServer<KvService> {
+        proto::KvServer::new(node.service.clone())
+    }
+
+    /// The service that gives other nodes pages of keys, to be given to the same server.
+    pub fn scans(node: Arc<Node>) -> proto::KvScanServer<KvService> {
+        proto::KvScanServer::new(node.service.clone())
+    }
+
+    /// The service of `node` for answers of any size, to be given to the same server.
+    pub fn streams(node: Arc<Node>) -> proto::KvStreamServer<KvService> {
+        proto::KvStreamServer::new(node.service.clone())
+    }
+
+    /// The service of `node` for backups, to be given to the same server.
+    pub fn backups(node: Arc<Node>) -> proto::KvBackupServer<KvService> {
+        proto::KvBackupServer::new(node.service.clone())
+    }
+
+    /// The service of `node` for watches, to be given to the same server.
+    pub fn watches(node: Arc<Node>) -> proto::KvWatchServer<KvService> {
+        proto::KvWatchServer::new(node.service.clone())
+    }
+
+    /// The service of `node` for programs, to be given to the same server.
+    pub fn programs(node: Arc<Node>) -> proto::KvProgramServer<KvService> {
+        proto::KvProgramServer::new(node.service.clone())
+    }
+
+    /// The service that reports which members are up, to be given to the same server.
+    pub fn health(node: Arc<Node>) -> proto::KvHealthServer<KvService> {
+        proto::KvHealthServer::new(node.service.clone())
+    }
+
+    /// The service for operators, to be given to the same server.
+    pub fn members(node: Arc<Node>) -> proto::KvMembersServer<KvService> {
+        proto::KvMembersServer::new(node.service.clone())
     }
 }

@@ -278,6 +278,13 @@ impl Settings {
         (8 * history.max(command)).max(2 * backlogs)..=usize::MAX
     }
 
+    /// Bytes that the answers to one call may take.
+    pub(crate) fn reply_bytes(&self) -> usize {
+        /// The size of a frame without the answers, at most.
+        const OVERHEAD: usize = 64 << 10;
+        self.max_frame_bytes - OVERHEAD
+    }
+
     /// Heartbeat interval in ticks, at least 1.
     pub fn heartbeat_ticks(&self) -> u32 {
         ticks(self.heartbeat_ms, self.tick_ms)

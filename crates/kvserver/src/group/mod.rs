@@ -45,7 +45,10 @@ pub(crate) mod requests;
 
 mod scripts;
 
+mod summary;
+mod transfer;
 mod versions;
+mod watches;
 
 #[cfg(test)]
 pub(crate) mod testing;
@@ -58,7 +61,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::{Spin, channel};
 use fiber_runtime::{FiberBuilder, time};
-use kv_protocol::command::{Error, Origin, ReadMode, Refusal};
+use kv_protocol::command::{Error, ReadMode, Refusal};
 use kv_store::budget::{Charge, Part};
 use kv_store::keyspace::{Bounds, Store, Usage};
 use kv_store::machine::KvMachine;
@@ -191,12 +194,13 @@ impl Group {
             presence: Spin::default(),
         });
         crate::panics::fail_simulation_on_panic();
-        let fibers: [(_, fn(&Group)); 5] = [
+        let fibers: [(_, fn(&Group)); 6] = [
             (runtime::beside_executor().name("executor"), executor::run),
             (FiberBuilder::new().name("keep-time"), clock::keep_time),
             (FiberBuilder::new().name("budget"), budget::keep_current),
             (FiberBuilder::new().name("expiry"), expiry::remove_keys),
             (FiberBuilder::new().name("lease-ticks"), presence::count_ticks),
+            (FiberBuilder::new().name("tell-watches"), watches::tell_watches),
         ];
         for (builder, run) in fibers {
             let group = Arc::clone(&group);
@@ -217,6 +221,19 @@ impl Group {
     /// Before recovery.
     pub(crate) fn replica(&self) -> &Replica<KvMachine> {
         self.replica.get().expect("a batch is routed here after recovery")
+    }
+
+    pub(crate) fn id(&self) -> NodeId {
+        self.config.id
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stop.has_begun()
+    }
+
+    /// Whether the replica has applied what the cluster had committed.
+    pub(crate) fn is_caught_up(&self) -> bool {
+        self.replica.get().is_some_and(Replica::caught_up)
     }
 
     /// Whether this node leads.

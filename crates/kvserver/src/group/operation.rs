@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kv_protocol::command::program::encode_answers;
 use kv_protocol::command::reply::Types;
 use kv_protocol::command::stop::{OUT_OF_MEMORY, Stop};
-use kv_protocol::command::{Call, Command, Error, Origin, Outcome, Program, ReadMode, Refusal, Reply};
+use kv_protocol::command::{Call, Command, Error, Outcome, Program, Refusal, Reply};
 use kv_store::keyspace::Draft;
 use kv_store::redis::{self, Needs, Route};
 use kv_store::tunable::Tunable;

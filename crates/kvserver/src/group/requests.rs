@@ -9,10 +9,10 @@ use kv_protocol::command::{
     Call, Command, CommandError, Condition, Error, Outcome, Program, Read, ReadOutcome, Reply, Request,
     Response, Session, Write,
 };
-use kv_protocol::slots::{Elsewhere, FIRST_SHARD};
+use kv_protocol::slots::FIRST_SHARD;
 use kv_store::keyspace::Draft;
 use kv_store::keyspace::sessions::{self, Admission};
-use kv_store::redis::{self, CROSS_SLOT, Needs, Route};
+use kv_store::redis::{self, Needs, Route};
 
 use super::operation::{Answer, Context, Operation};
 use super::{Group, RequestOptions};

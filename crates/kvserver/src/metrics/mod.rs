@@ -9,6 +9,7 @@ pub mod text;
 
 pub mod value;
 
+pub(crate) mod clerks;
 mod distribution;
 
 mod cgroup;

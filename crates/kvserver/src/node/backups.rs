@@ -22,21 +22,24 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fiber_runtime::sync::Spin;
 use fiber_runtime::{offload, time};
 use kv_protocol::command::{BackupStatus, NodeStatus, Role};
-use kv_protocol::slots::FIRST_SHARD;
 use kv_protocol::wire::Extent;
 use kv_store::date::unix_time;
 use kv_store::keyspace::Totals;
 use kv_store::keyspace::dump::Parts;
 
-use self::archive::Archive;
-use super::Node;
+use super::dashboard::journal::Journal;
+use super::shards::backup::Dumper;
 use super::space::needed_bytes;
+use super::status::StatusReporter;
 use super::volume::Volume;
 use crate::background::Job;
+use crate::config::Config;
 use crate::durable::{self, NewFile};
+use crate::group::Group;
+use crate::runtime::spawn_for;
+use archive::Archive;
 
 /// Pauses between two looks at the members.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
@@ -55,57 +58,160 @@ const LOOK_BYTES: u64 = 16 << 20;
 /// a wrong clock, and delays no backup.
 const CLOCK_SKEW: Duration = Duration::from_secs(60);
 
-/// What a node knows of the backups in its directory.
-#[derive(Debug, Default)]
-pub(super) struct Backups(Spin<BackupStatus>);
-
-impl Node {
-    /// The backups in the directory of this node. `None` if it writes none.
-    pub(super) fn backup_status(&self) -> Option<BackupStatus> {
-        self.config.settings.backup_dir.as_ref().filter(|_| !self.is_later_shard())?;
-        Some(self.backups.0.lock(|status| status.clone()))
-    }
-
-    fn is_later_shard(&self) -> bool {
-        self.group.store.routes().is_some_and(|routes| routes.own.shard != FIRST_SHARD)
-    }
+pub(crate) struct Backups {
+    config: Arc<Config>,
+    group: Arc<Group>,
+    dumper: Arc<Dumper>,
+    journal: Arc<Journal>,
+    reporter: Arc<StatusReporter>,
 }
 
-/// Writes backups when they are due and this node is the one to do it. Returns when the node stops,
-/// or if no directory is set.
-pub(super) fn write_backups(node: &Arc<Node>) {
-    let settings = &node.config.settings;
-    let Some(directory) = &settings.backup_dir else { return };
-    let interval = settings.backup_interval_ms;
-    while !node.is_stopping() && node.readiness().is_err() {
-        node.pause(SHORTEST_PAUSE);
+impl Backups {
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        group: &Arc<Group>,
+        dumper: &Arc<Dumper>,
+        journal: &Arc<Journal>,
+        reporter: &Arc<StatusReporter>,
+    ) -> Arc<Backups> {
+        Arc::new(Backups {
+            config: Arc::clone(config),
+            group: Arc::clone(group),
+            dumper: Arc::clone(dumper),
+            journal: Arc::clone(journal),
+            reporter: Arc::clone(reporter),
+        })
     }
-    while !node.is_stopping() {
-        if node.is_later_shard() {
-            node.group.failures.clear(Job::Backup);
-            node.group.failures.clear(Job::BackupPrune);
-            return tracing::info!(
-                "this node writes no scheduled backups: shard 0 writes those of all shards"
-            );
+
+    pub(crate) fn start(self: &Arc<Self>) {
+        spawn_for(self, "write-backups", Self::write_backups);
+    }
+
+    /// Writes backups when they are due and this node is the one to do it. Returns when the node stops,
+    /// or if no directory is set.
+    fn write_backups(self: &Arc<Self>) {
+        let settings = &self.config.settings;
+        let Some(directory) = &settings.backup_dir else { return };
+        let interval = settings.backup_interval_ms;
+        while !self.group.is_stopping() && self.reporter.readiness().is_err() {
+            self.group.stop.sleep(SHORTEST_PAUSE);
         }
-        // A cluster that began with 0.1.0 gets its number while it runs.
-        let number = node.group.replica.get().map_or(0, |replica| replica.cluster());
-        let archive = Archive::new(directory, &settings.cluster, number, node.id.0);
-        let (look, latest_ms) = (archive.clone(), latest_ms(now_ms(), interval));
-        if let Some((last_ms, file)) = offload(move || look.until(latest_ms).pop()) {
-            node.backups.0.lock(|status| {
-                // The newest file may have been moved to another machine.
-                if !(last_ms..=latest_ms).contains(&status.last_ms) {
-                    (status.file, status.last_ms) = (file, last_ms);
-                }
-            });
+        while !self.group.is_stopping() {
+            if self.reporter.is_later_shard() {
+                self.group.failures.clear(Job::Backup);
+                self.group.failures.clear(Job::BackupPrune);
+                return tracing::info!(
+                    "this node writes no scheduled backups: shard 0 writes those of all shards"
+                );
+            }
+            // A cluster that began with 0.1.0 gets its number while it runs.
+            let number = self.group.replica.get().map_or(0, |replica| replica.cluster());
+            let archive = Archive::new(directory, &settings.cluster, number, self.group.id().0);
+            let (look, latest_ms) = (archive.clone(), latest_ms(now_ms(), interval));
+            if let Some((last_ms, file)) = offload(move || look.until(latest_ms).pop()) {
+                self.reporter.update_backup(|status| {
+                    // The newest file may have been moved to another machine.
+                    if !(last_ms..=latest_ms).contains(&status.last_ms) {
+                        (status.file, status.last_ms) = (file, last_ms);
+                    }
+                });
+            }
+            match next_step(self.group.id().0, &self.reporter.overview(), now_ms(), interval) {
+                Step::Wait(pause) => self.group.stop.sleep(pause),
+                // The pause does not depend on the date, or on what happens in the directory.
+                Step::Write if self.write_one(&archive) => self.group.stop.sleep(interval),
+                Step::Write => self.group.stop.sleep(SHORTEST_PAUSE),
+            }
         }
-        match next_step(node.id.0, &node.overview(), now_ms(), interval) {
-            Step::Wait(pause) => node.pause(pause),
-            // The pause does not depend on the date, or on what happens in the directory.
-            Step::Write if write_one(node, &archive) => node.pause(interval),
-            Step::Write => node.pause(SHORTEST_PAUSE),
+    }
+
+    /// Makes a backup, notes how that went, and returns whether there is one.
+    fn write_one(self: &Arc<Self>, archive: &Archive) -> bool {
+        let began = time::now();
+        let result = self.dumper.dump_all(Extent::Whole, PATIENCE).and_then(|parts| {
+            let this = Arc::clone(self);
+            let archive = archive.clone();
+            offload(move || this.write(&archive, parts)).map_err(|error| error.to_string())
+        });
+        self.group.failures.note(Job::Backup, &result);
+        match result {
+            Ok((status, keys, bytes)) => {
+                let seconds = (time::now() - began).as_secs();
+                tracing::info!(file = status.file, keys, bytes, seconds, "a backup is complete");
+                self.journal.note_event(format!("Node {} wrote a backup of {keys} keys.", self.group.id()));
+                self.reporter.update_backup(|known| *known = status);
+                return true;
+            }
+            Err(_) if self.group.is_stopping() => {}
+            Err(problem) => {
+                tracing::error!(directory = %archive.directory.display(), %problem, "a backup has failed");
+                self.journal.note_warning(format!("A backup of node {} failed: {problem}.", self.group.id()));
+                self.reporter
+                    .update_backup(|status| (status.problem, status.failed_ms) = (problem, now_ms()));
+            }
         }
+        false
+    }
+
+    /// Writes a backup and removes the oldest ones. Returns the new status, and the keys and bytes of
+    /// the backup. Called on a thread that may wait for the disk.
+    ///
+    /// # Errors
+    /// Why there is no new backup. The earlier ones are still there.
+    fn write(&self, archive: &Archive, parts: Parts) -> io::Result<(BackupStatus, u64, u64)> {
+        let (directory, last_ms) = (&archive.directory, now_ms());
+        durable::create_directory(directory, 0o700)?;
+        let new = NewFile::at(archive.part())?;
+        let bytes = self.fill(parts, directory, new.file())?;
+        let totals = Totals::verify(new.file())?;
+        let file = archive.name(last_ms);
+        new.finish(&directory.join(&file))?;
+        self.group.failures.clear(Job::BackupPrune);
+        for old in archive.obsolete(last_ms, self.config.settings.backup_keep) {
+            if let Err(error) = std::fs::remove_file(directory.join(&old)) {
+                tracing::warn!(file = old, %error, "an old backup cannot be removed");
+                self.group.failures.set(Job::BackupPrune, Some(format!("{old}: {error}")));
+            }
+        }
+        let mut status = BackupStatus::default();
+        status.file = file;
+        status.last_ms = last_ms;
+        Ok((status, totals.keys, bytes))
+    }
+
+    /// Writes all keys, and returns the number of bytes.
+    fn fill(&self, parts: Parts, directory: &Path, mut file: &File) -> io::Result<u64> {
+        self.check_room(directory, self.group.store.summary().live_bytes)?;
+        let (mut bytes, mut looked) = (0, 0);
+        for commands in parts {
+            let commands = commands?;
+            if self.group.is_stopping() {
+                return Err(io::Error::other("the node stops"));
+            }
+            file.write_all(&commands)?;
+            bytes += commands.len() as u64;
+            if bytes >= looked + LOOK_BYTES {
+                looked = bytes;
+                self.check_room(directory, 2 * LOOK_BYTES)?;
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// Refuses to write `bytes` if the node then lacks room for its own data.
+    fn check_room(&self, directory: &Path, bytes: u64) -> io::Result<()> {
+        let (free, total) = Volume::REAL.free_and_total(directory)?;
+        let is_shared = directory.metadata()?.dev() == self.config.settings.data.metadata()?.dev();
+        let needed = if is_shared { needed_bytes(self.group.store.summary().live_bytes, total) } else { 0 };
+        // With the margin of the node itself.
+        let needed = needed + needed / 8;
+        if free >= needed + bytes {
+            return Ok(());
+        }
+        let [free, needed, bytes] = [free, needed, bytes].map(|bytes| bytes >> 20);
+        Err(io::Error::other(format!(
+            "the disk has no room: {free} MiB are free, the node needs {needed} MiB, and the backup {bytes} MiB or more"
+        )))
     }
 }
 
@@ -139,93 +245,6 @@ fn next_step(own: u64, members: &[NodeStatus], now_ms: u64, interval: Duration) 
         Some(_) => Step::Wait((interval / 10).clamp(SHORTEST_PAUSE, LONGEST_PAUSE / 6)),
         None => Step::Wait(Duration::from_secs(1)),
     }
-}
-
-/// Makes a backup, notes how that went, and returns whether there is one.
-fn write_one(node: &Arc<Node>, archive: &Archive) -> bool {
-    let began = time::now();
-    let result = node.dump_all(Extent::Whole, PATIENCE).and_then(|parts| {
-        let (node, archive) = (Arc::clone(node), archive.clone());
-        offload(move || write(&node, &archive, parts)).map_err(|error| error.to_string())
-    });
-    node.group.failures.note(Job::Backup, &result);
-    match result {
-        Ok((status, keys, bytes)) => {
-            let seconds = (time::now() - began).as_secs();
-            tracing::info!(file = status.file, keys, bytes, seconds, "a backup is complete");
-            node.note_event(format!("Node {} wrote a backup of {keys} keys.", node.id));
-            node.backups.0.lock(|known| *known = status);
-            return true;
-        }
-        Err(_) if node.is_stopping() => {}
-        Err(problem) => {
-            tracing::error!(directory = %archive.directory.display(), %problem, "a backup has failed");
-            node.note_warning(format!("A backup of node {} failed: {problem}.", node.id));
-            node.backups.0.lock(|status| (status.problem, status.failed_ms) = (problem, now_ms()));
-        }
-    }
-    false
-}
-
-/// Writes a backup and removes the oldest ones. Returns the new status, and the keys and bytes of
-/// the backup. Called on a thread that may wait for the disk.
-///
-/// # Errors
-/// Why there is no new backup. The earlier ones are still there.
-fn write(node: &Node, archive: &Archive, parts: Parts) -> io::Result<(BackupStatus, u64, u64)> {
-    let (directory, last_ms) = (&archive.directory, now_ms());
-    durable::create_directory(directory, 0o700)?;
-    let new = NewFile::at(archive.part())?;
-    let bytes = fill(node, parts, directory, new.file())?;
-    let totals = Totals::verify(new.file())?;
-    let file = archive.name(last_ms);
-    new.finish(&directory.join(&file))?;
-    node.group.failures.clear(Job::BackupPrune);
-    for old in archive.obsolete(last_ms, node.config.settings.backup_keep) {
-        if let Err(error) = std::fs::remove_file(directory.join(&old)) {
-            tracing::warn!(file = old, %error, "an old backup cannot be removed");
-            node.group.failures.set(Job::BackupPrune, Some(format!("{old}: {error}")));
-        }
-    }
-    let mut status = BackupStatus::default();
-    status.file = file;
-    status.last_ms = last_ms;
-    Ok((status, totals.keys, bytes))
-}
-
-/// Writes all keys, and returns the number of bytes.
-fn fill(node: &Node, parts: Parts, directory: &Path, mut file: &File) -> io::Result<u64> {
-    check_room(node, directory, node.group.store.summary().live_bytes)?;
-    let (mut bytes, mut looked) = (0, 0);
-    for commands in parts {
-        let commands = commands?;
-        if node.is_stopping() {
-            return Err(io::Error::other("the node stops"));
-        }
-        file.write_all(&commands)?;
-        bytes += commands.len() as u64;
-        if bytes >= looked + LOOK_BYTES {
-            looked = bytes;
-            check_room(node, directory, 2 * LOOK_BYTES)?;
-        }
-    }
-    Ok(bytes)
-}
-
-/// Refuses to write `bytes` if the node then lacks room for its own data.
-fn check_room(node: &Node, directory: &Path, bytes: u64) -> io::Result<()> {
-    let (free, total) = Volume::REAL.free_and_total(directory)?;
-    let is_shared = directory.metadata()?.dev() == node.config.settings.data.metadata()?.dev();
-    let needed = if is_shared { needed_bytes(node.group.store.summary().live_bytes, total) } else { 0 };
-    // With the margin of the node itself.
-    let needed = needed + needed / 8;
-    if free >= needed + bytes {
-        return Ok(());
-    }
-    let [free, needed, bytes] = [free, needed, bytes].map(|bytes| bytes >> 20);
-    Err(io::Error::other(format!(
-        "the disk has no room: {free} MiB are free, the node needs {needed} MiB, and the backup {bytes} MiB or more"
-    )))
 }
 
 fn now_ms() -> u64 {

@@ -3,16 +3,17 @@
 //! Nodes trust the same CA, so a node that rejects its own certificate knows that its peers will.
 
 use std::io;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use fiber_rpc::tls::TlsError;
 
-use super::{Node, NodeError};
+use super::NodeError;
 use crate::config::{Config, NodeTls};
 use crate::metrics::Text;
 
 /// Loads the certificates of node `id`, and refuses those with which no cluster forms.
-pub(super) fn load(config: &Config, id: u64) -> Result<Option<NodeTls>, NodeError> {
+pub(crate) fn load(config: &Config, id: u64) -> Result<Option<NodeTls>, NodeError> {
     let tls = config.node_tls(id).map_err(refused)?;
     match tls.as_ref().and_then(flaw) {
         None => {}
@@ -50,10 +51,19 @@ fn refused(error: TlsError) -> NodeError {
     NodeError::System { action: "set up TLS", source: io::Error::new(io::ErrorKind::InvalidInput, error) }
 }
 
-impl Node {
+pub(crate) struct Certificates {
+    /// `None` without TLS.
+    tls: Option<NodeTls>,
+}
+
+impl Certificates {
+    pub(crate) fn new(tls: Option<NodeTls>) -> Arc<Certificates> {
+        Arc::new(Certificates { tls })
+    }
+
     /// Reads the files again, and logs why if the old ones stay in use.
     pub(super) fn reload_certificates(&self) {
-        let Some(NodeTls { clients, rpc, peers }) = self.tls.get() else { return };
+        let Some(NodeTls { clients, rpc, peers }) = self.tls.as_ref() else { return };
         if let Some(error) =
             [clients.reload(), rpc.reload(), peers.reload()].into_iter().find_map(Result::err)
         {
@@ -63,7 +73,7 @@ impl Node {
 
     /// Why the files cannot be used, if they have changed.
     pub(super) fn certificate_error(&self) -> Option<String> {
-        let NodeTls { clients, rpc, peers } = self.tls.get()?;
+        let NodeTls { clients, rpc, peers } = self.tls.as_ref()?;
         [clients.status(), rpc.status(), peers.status()]
             .into_iter()
             .find_map(|it| Some(it.error?.to_string()))
@@ -71,7 +81,7 @@ impl Node {
 
     /// When the first of the certificate chains in use expires, since 1970.
     pub(super) fn certificate_expiry(&self) -> Option<Duration> {
-        let NodeTls { clients, rpc, peers } = self.tls.get()?;
+        let NodeTls { clients, rpc, peers } = self.tls.as_ref()?;
         let first =
             [clients.status(), rpc.status(), peers.status()].iter().filter_map(|it| it.expires).min()?;
         Some(first.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())
@@ -79,7 +89,7 @@ impl Node {
 
     /// Writes the metrics of the certificates. Without TLS they have no samples.
     pub(super) fn write_certificates(&self, text: &mut Text<'_>) {
-        let has_failed = self.tls.get().map(|_| self.certificate_error().is_some());
+        let has_failed = self.tls.as_ref().map(|_| self.certificate_error().is_some());
         for (name, help, value) in [
             (
                 "kv_tls_certificate_expiry_timestamp_seconds",

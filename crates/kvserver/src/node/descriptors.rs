@@ -30,10 +30,10 @@ const FEWEST_CONNECTIONS: usize = 4;
 
 /// How many connections each listener may have at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ConnectionLimits {
-    pub(super) resp: usize,
-    pub(super) http: usize,
-    pub(super) rpc: usize,
+pub(crate) struct ConnectionLimits {
+    pub(crate) resp: usize,
+    pub(crate) http: usize,
+    pub(crate) rpc: usize,
 }
 
 /// Raises the soft limit of open files to what `settings` ask for, as far as the hard limit allows,

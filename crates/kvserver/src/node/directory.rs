@@ -26,7 +26,7 @@ const OPENING: [&str; 10] =
 const DEPTH: usize = 6;
 
 /// The directory of node `id`.
-pub(super) fn path(data: &Path, id: NodeId) -> PathBuf {
+pub(crate) fn path(data: &Path, id: NodeId) -> PathBuf {
     data.join(format!("node-{id}"))
 }
 
@@ -34,7 +34,7 @@ pub(super) fn path(data: &Path, id: NodeId) -> PathBuf {
 ///
 /// # Errors
 /// It cannot be made, or the node's data is in a misnamed one.
-pub(super) fn prepare(volume: &Volume, data: &Path, id: NodeId) -> Result<PathBuf, NodeError> {
+pub(crate) fn prepare(volume: &Volume, data: &Path, id: NodeId) -> Result<PathBuf, NodeError> {
     check(data, id)?;
     let path = path(data, id);
     volume.create_private(data, &path).map_err(|source| NodeError::Data { path: path.clone(), source })?;
@@ -45,7 +45,7 @@ pub(super) fn prepare(volume: &Volume, data: &Path, id: NodeId) -> Result<PathBu
 ///
 /// # Errors
 /// Names both, and what to do.
-pub(super) fn check(data: &Path, id: NodeId) -> Result<(), NodeError> {
+pub(crate) fn check(data: &Path, id: NodeId) -> Result<(), NodeError> {
     let path = path(data, id);
     if holds_log(&path) {
         return Ok(());
@@ -60,7 +60,7 @@ pub(super) fn check(data: &Path, id: NodeId) -> Result<(), NodeError> {
 
 /// Whether a node has, or had, data in its directory. The directory of snapshots is made after the
 /// log is durable.
-pub(super) fn has_data(volume: &Volume, path: &Path) -> io::Result<bool> {
+pub(crate) fn has_data(volume: &Volume, path: &Path) -> io::Result<bool> {
     match volume.list(&path.join("wal")) {
         Ok(names) if names.iter().any(|name| name.ends_with(".wal")) => return Ok(true),
         // The log reports the damage when it is opened.

@@ -15,14 +15,14 @@ use crate::metrics::{Histogram, Registry};
 
 /// A [`Volume`], synced or not.
 #[derive(Clone)]
-pub(super) struct NodeDisk {
+pub(crate) struct NodeDisk {
     sync: SyncMode,
     space: Arc<Space>,
     fsyncs: Arc<Histogram>,
 }
 
 impl NodeDisk {
-    pub(super) fn new(sync: SyncMode, space: Arc<Space>, metrics: &Registry) -> NodeDisk {
+    pub(crate) fn new(sync: SyncMode, space: Arc<Space>, metrics: &Registry) -> NodeDisk {
         let help = "Time of the fsyncs of the write-ahead log.";
         NodeDisk { sync, space, fsyncs: metrics.histogram("kv_wal_fsync_duration_seconds", help, &[]) }
     }
@@ -41,7 +41,7 @@ impl NodeDisk {
 }
 
 /// An open file of a [`NodeDisk`].
-pub(super) struct NodeFile {
+pub(crate) struct NodeFile {
     file: VolumeFile,
     disk: NodeDisk,
     path: PathBuf,

@@ -1,37 +1,61 @@
-//! Executing batches: here if this node leads, else on the leader, else after a short wait for one.
-//! A follower answers [reads](super::reads) itself.
-//!
-//! What makes this correct is the line between "nothing was appended", after which the batch may
-//! take another way, and everything else, after which it may not: a batch is never sent twice if it
-//! may have been executed once.
+//! `Dispatcher`: has one shard execute a batch. It checks the limits, lets a follower answer reads,
+//! and gives the rest to the [`Forwarder`].
 
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use fiber_runtime::time;
-use kv_protocol::command::{APPLICATION_VERSION, Error, ReadMode, Refusal, Request};
-use kv_protocol::slots::FIRST_SHARD;
-use raft_core::core::{NodeId, Term};
-use raft_core::replica::leader::{Failed, Route, until_executed};
+use kv_protocol::command::{APPLICATION_VERSION, Error, Program, Refusal};
+use kv_protocol::slots::ShardId;
+use kv_protocol::wire::proto::{KvShardsClient, RelayRequest, RelayResponse, ShardsRequest};
+use kv_protocol::wire::shards::{describe, fetch_notices};
+use kv_store::keyspace::notices::Notice;
+use kv_store::keyspace::relay;
 
-use super::Node;
-use super::routes::{Routed, Trouble};
-use crate::group::{Answer, Forwarding, RequestOptions};
+use super::channels::{DESCRIBE_TIME, Peers};
+use super::clients::Clients;
+use super::forwarder::{Destination, Forwarder};
+use super::reads::FollowerReads;
+use super::routes::{Batch, Routed};
+use super::shards::leaders::{LeaderCache, identity};
+use crate::config::Config;
+use crate::group::{Answer, Group, RequestOptions};
 
-/// Where a request is sent.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Hop {
-    pub(super) to: NodeId,
-    /// That node must lead, or refuse. Otherwise it sends the request on to the leader.
-    pub(super) must_lead: bool,
+/// Time for a chore. A node that dies meanwhile ends the call by itself.
+const CHORE_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
+
+pub(crate) struct Dispatcher {
+    config: Arc<Config>,
+    peers: Arc<Peers>,
+    group: Arc<Group>,
+    clients: Arc<Clients>,
+    leaders: Arc<LeaderCache>,
+    forwarder: Arc<Forwarder>,
+    reads: Arc<FollowerReads>,
 }
 
-impl Hop {
-    pub(super) fn to_leader(to: NodeId) -> Hop {
-        Hop { to, must_lead: true }
+impl Dispatcher {
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        peers: &Arc<Peers>,
+        group: &Arc<Group>,
+        clients: &Arc<Clients>,
+        leaders: &Arc<LeaderCache>,
+        forwarder: &Arc<Forwarder>,
+        reads: &Arc<FollowerReads>,
+    ) -> Arc<Dispatcher> {
+        Arc::new(Dispatcher {
+            config: Arc::clone(config),
+            peers: Arc::clone(peers),
+            group: Arc::clone(group),
+            clients: Arc::clone(clients),
+            leaders: Arc::clone(leaders),
+            forwarder: Arc::clone(forwarder),
+            reads: Arc::clone(reads),
+        })
     }
-}
 
-impl Node {
     /// Executes the first requests or programs of a batch; see
     /// [`NodeApi::execute`](crate::api::NodeApi::execute).
     pub(crate) fn execute_first<T: Routed>(&self, batch: &[T], options: RequestOptions) -> Vec<Answer<T>> {
@@ -40,22 +64,12 @@ impl Node {
             Ok(part) => part,
             Err(problem) => return vec![Err(problem)],
         };
-        let began = time::now();
-        // The node may join a cluster with older members between two attempts.
-        let attempt = |hop: Option<Hop>| match (self.understood(part), hop) {
-            (Err(refusal), _) => Ok(vec![Err(refusal)]),
-            _ if self.has_client_left(options.origin.client, began) => {
-                Ok(vec![Err(Error::refused(Refusal::NoLeader))])
-            }
-            (Ok(part), None) => self.execute_here(part, options),
-            (Ok(part), Some(hop)) => self.forward(hop, part, options),
+        let mut answers = match self.reads.read_as_follower(part, options) {
+            Some(answers) if !answers.is_empty() => answers,
+            _ => self
+                .send_batch(Destination::Own, part, options)
+                .unwrap_or_else(|error| vec![Err(error); part.len()]),
         };
-        let mut answers = self.read_as_follower(part, options).unwrap_or_default();
-        while answers.is_empty() {
-            answers = self
-                .at_leader(options.deadline, options.forwarding, |_| attempt(None), |hop| attempt(Some(hop)))
-                .unwrap_or_else(|trouble| vec![Err(trouble.error()); part.len()]);
-        }
         if matches!(answers.last(), Some(Err(Error::NotExecuted { .. } | Error::OutcomeUnknown { .. }))) {
             let limits = self.config.settings.limits();
             let skipped = |operation: &T| operation.check(&limits).and(Err(Error::refused(Refusal::Skipped)));
@@ -64,11 +78,113 @@ impl Node {
         answers
     }
 
+    /// The same for programs that the router has given to the own shard.
+    pub(crate) fn execute_routed(
+        &self,
+        batch: &[Program],
+        mut options: RequestOptions,
+    ) -> Vec<Answer<Program>> {
+        options.origin.shard =
+            self.group.store.routes().map_or(0, |it| identity(it.own.cluster, it.own.shard));
+        self.execute_first(batch, options)
+    }
+
+    /// Has another shard execute the first operations of a batch, at least one.
+    pub(crate) fn execute_in<T: Routed>(
+        &self,
+        shard: ShardId,
+        batch: &[T],
+        options: RequestOptions,
+    ) -> Vec<Answer<T>> {
+        let answers =
+            self.fitting(batch).and_then(|part| self.send_batch(Destination::Shard(shard), part, options));
+        answers.unwrap_or_else(|error| vec![Err(error)])
+    }
+
+    fn send_batch<T: Routed>(
+        &self,
+        to: Destination,
+        operations: &[T],
+        options: RequestOptions,
+    ) -> Result<Vec<Answer<T>>, Error> {
+        let began = time::now();
+        let admit = || {
+            // The node may join a cluster with older members between two attempts.
+            let understood = if to == Destination::Own { self.understood(operations)? } else { operations };
+            if self.clients.has_left(options.origin.client, began) {
+                return Err(Error::refused(Refusal::NoLeader));
+            }
+            Ok(understood.len())
+        };
+        let batch = Batch {
+            operations,
+            group: &self.group,
+            peers: &self.peers,
+            frame_bytes: self.config.settings.max_frame_bytes,
+            admit: &admit,
+        };
+        loop {
+            let answers = self.forwarder.send(to, &batch, options)?;
+            if !answers.is_empty() {
+                return Ok(answers);
+            }
+        }
+    }
+
+    pub(crate) fn clients(&self) -> &Clients {
+        &self.clients
+    }
+
+    /// Waits until the leader of another shard answers.
+    pub(crate) fn await_leader_of(&self, shard: ShardId, deadline: Instant) -> Result<(), Error> {
+        self.forwarder.ask_shard(shard, deadline, |channel| {
+            match describe(channel, deadline.min(self.group.call_deadline(DESCRIBE_TIME))) {
+                Ok(answer) if answer.leader == Some(answer.node) => Ok(()),
+                Ok(_) => Err(Refusal::NoLeader),
+                Err(_) => Err(Refusal::LeaderUnreachable),
+            }
+        })
+    }
+
+    /// Has the leader of another shard perform a chore, once.
+    pub(crate) fn perform_in(&self, shard: ShardId, json: Bytes) -> Result<(), String> {
+        let request = ShardsRequest { json, dry_run: false };
+        // The leader that is known may have become a follower. It could do the chore, but not
+        // brake.
+        let leader = self
+            .leaders
+            .known(shard, Duration::from_millis(1))
+            .leader
+            .ok_or_else(|| format!("shard {shard} has no leader"))?;
+        let client = KvShardsClient::new(self.peers.channel_to(&leader.0));
+        client.perform(&request, time::now() + CHORE_TIME).map(drop).map_err(|error| match error {
+            fiber_rpc::CallError::Remote(status) => status.message().to_owned(),
+            error => format!("shard {shard}: {error}"),
+        })
+    }
+
+    /// See [`NodeApi::relayed`](crate::api::NodeApi::relayed).
+    pub(super) fn remote_notices(
+        &self,
+        shard: ShardId,
+        request: &RelayRequest,
+        deadline: Instant,
+    ) -> Result<(Vec<(u64, Notice)>, RelayResponse), Error> {
+        self.forwarder.ask_shard(shard, deadline, |channel| {
+            let response =
+                fetch_notices(channel, request, deadline).map_err(|_| Refusal::LeaderUnreachable)?;
+            let notices = relay::decode(response.notices.clone(), |author| {
+                self.group.store.receipts.connection(author)
+            });
+            Ok((notices.map_err(|_| Refusal::LeaderUnreachable)?, response))
+        })
+    }
+
     /// The first operations of a batch that are within the limits, and fit into one frame.
     ///
     /// # Errors
     /// The first one is not within the limits.
-    pub(super) fn fitting<'a, T: Routed>(&self, batch: &'a [T]) -> Result<&'a [T], Error> {
+    fn fitting<'a, T: Routed>(&self, batch: &'a [T]) -> Result<&'a [T], Error> {
         let (Some(first), limits) = (batch.first(), self.config.settings.limits()) else { return Ok(batch) };
         first.check(&limits)?;
         let (most, mut bytes) = (self.config.settings.max_frame_bytes / 2, first.payload_bytes());
@@ -94,88 +210,4 @@ impl Node {
             Some(place) => Ok(&batch[..place]),
         }
     }
-
-    /// Executes the first operations of a batch on this node.
-    ///
-    /// # Errors
-    /// Nothing was appended or read, because this node does not lead any more.
-    fn execute_here<T: Routed>(
-        &self,
-        batch: &[T],
-        options: RequestOptions,
-    ) -> Result<Vec<Answer<T>>, Trouble> {
-        let answers = Trouble::split(self.group.execute(batch, options))?;
-        Ok(answers.unwrap_or_else(|error| failed(batch, &error, Error::refused(Refusal::Skipped))))
-    }
-
-    /// Executes something at the leader: here if this node leads, else there. Tries again for a
-    /// while if the leadership is on its way to somewhere: after an error nothing was appended.
-    pub(super) fn at_leader<T>(
-        &self,
-        deadline: Instant,
-        forwarding: Forwarding,
-        here: impl Fn(Term) -> Result<T, Trouble>,
-        there: impl Fn(Hop) -> Result<T, Trouble>,
-    ) -> Result<T, Trouble> {
-        let refuse = |reason, leader| Err(Failed::Final(Trouble { reason, leader }));
-        let detour = || self.detour().filter(|_| forwarding == Forwarding::ThroughOthers);
-        let start = time::now();
-        // The leader that another node has named. One that hears from no leader learns of a new one
-        // in this way first.
-        let mut named = None;
-        until_executed(deadline, self.group.leader_patience(), || {
-            if self.is_stopping() {
-                return refuse(Refusal::Stopping, None);
-            }
-            let result = match self.route() {
-                None => return refuse(Refusal::Starting, None),
-                Some(Route::Here(term)) => here(term),
-                Some(Route::There(leader)) if forwarding == Forwarding::Off => {
-                    return refuse(Refusal::NotLeader, Some(leader));
-                }
-                Some(route) => {
-                    let leader = match route {
-                        Route::There(leader) => Some(Hop::to_leader(leader)),
-                        _ => None,
-                    };
-                    match named.take().map(Hop::to_leader).or_else(detour).or(leader) {
-                        Some(hop) => there(hop),
-                        None => Err(Trouble { reason: Refusal::NoLeader, leader: None }),
-                    }
-                }
-            };
-            let trouble = match result {
-                Ok(result) => return Ok(result),
-                Err(trouble) => trouble,
-            };
-            let has_waited = time::now().saturating_duration_since(start) >= self.config.settings.election_ms;
-            if trouble.reason == Refusal::LeaderUnreachable
-                || (trouble.reason == Refusal::NoLeader && has_waited)
-            {
-                self.note_missing_leader();
-            }
-            if matches!(trouble.reason, Refusal::NotLeader | Refusal::Transferring) && self.report().is_some()
-            {
-                named = trouble.leader.filter(|leader| *leader != self.id);
-            }
-            Err(if forwarding == Forwarding::Off { Failed::Final(trouble) } else { Failed::Retry(trouble) })
-        })
-    }
-
-    fn route(&self) -> Option<Route> {
-        let Some(replica) = self.group.replica.get() else {
-            // A cluster that forms has no leader yet; a node that recovers may take long.
-            return self.roster.is_read().then_some(Route::Nowhere);
-        };
-        let (role, term, leader) = replica.standing();
-        Some(Route::new(self.id, (role, term, self.leader_now(leader))))
-    }
-}
-
-/// The answers to a batch that has failed as a whole. A read is never in doubt: it gets `for_reads`
-/// in place of an unknown outcome.
-pub(super) fn failed<T: Routed>(batch: &[T], error: &Error, for_reads: Error) -> Vec<Answer<T>> {
-    let is_unknown = matches!(error, Error::OutcomeUnknown { .. });
-    let error = |operation: &T| if is_unknown && !operation.needs().writes { &for_reads } else { error };
-    batch.iter().map(|operation| Err(error(operation).clone())).collect()
 }

@@ -10,9 +10,9 @@
 //! A voter is also down while its log is not [current](super::lag): it helps to commit nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fiber_rpc::intercept::Intercepted;
 use fiber_rpc::{CallError, Code};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
@@ -22,19 +22,20 @@ use kv_protocol::wire::proto::MemberEntry;
 use raft_core::core::{NodeId, PeerStatus, Role};
 use raft_core::replica::Replica;
 
-use super::Node;
+use super::channels::Peers;
 use super::lag::Lag;
+use super::view::MemberView;
+use crate::config::Config;
+use crate::group::Group;
 use crate::metrics::Text;
 use crate::metrics::text::labels;
+use crate::runtime::spawn_for;
 
 /// Pause between two looks at the members.
 const PERIOD: Duration = Duration::from_millis(500);
 
 /// A shorter silence is a busy machine, or an election.
 const SHORTEST_LIMIT: Duration = Duration::from_secs(1);
-
-/// What a node knows about the health of the members.
-pub(super) struct Observations(Spin<Observed>);
 
 struct Observed {
     /// A member without an entry is new, and counts as up.
@@ -54,12 +55,6 @@ struct Peer {
     round_trip_us: u64,
     /// On the leader: the first look after its last answer.
     silent_since: Option<Instant>,
-}
-
-impl Observations {
-    pub(super) fn new() -> Observations {
-        Observations(Spin::new(Observed::new(time::now())))
-    }
 }
 
 impl Observed {
@@ -97,10 +92,38 @@ impl Observed {
     }
 }
 
-impl Node {
+/// Knows which members are up.
+pub(crate) struct FailureDetector {
+    config: Arc<Config>,
+    peers: Arc<Peers>,
+    group: Arc<Group>,
+    members: Arc<MemberView>,
+    observed: Spin<Observed>,
+}
+
+impl FailureDetector {
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        peers: &Arc<Peers>,
+        group: &Arc<Group>,
+        members: &Arc<MemberView>,
+    ) -> Arc<FailureDetector> {
+        Arc::new(FailureDetector {
+            config: Arc::clone(config),
+            peers: Arc::clone(peers),
+            group: Arc::clone(group),
+            members: Arc::clone(members),
+            observed: Spin::new(Observed::new(time::now())),
+        })
+    }
+
+    pub(crate) fn start(self: &Arc<Self>) {
+        spawn_for(self, "observe-members", |it| it.observe_members());
+    }
+
     /// Whether the log of this node is [current](super::lag).
-    pub(super) fn has_current_log(&self) -> bool {
-        !self.observations.0.lock(|observed| observed.own_lag).exceeds(self.group.max_lag(), time::now())
+    pub(crate) fn has_current_log(&self) -> bool {
+        !self.observed.lock(|observed| observed.own_lag).exceeds(self.group.max_lag(), time::now())
     }
 
     /// Compares the logs with that of the leader. `report` is its answer to a question at `asked`.
@@ -111,11 +134,11 @@ impl Node {
             // A node that hears no leader gets no entries, whoever has answered.
             _ => raft.leader.and(report).and_then(|members| members.iter().map(|it| it.match_index).max()),
         };
-        let members = self.member_entries();
+        let members = self.members.member_entries();
         let votes = |peer: &&PeerStatus| {
             raft.role == Role::Leader && members.iter().any(|it| it.id == peer.id.0 && it.votes)
         };
-        self.observations.0.lock(|observed| {
+        self.observed.lock(|observed| {
             if let Some(index) = leaders_index {
                 observed.own_lag.note(raft.applied_index.min(raft.persisted_index), index, asked);
             }
@@ -133,7 +156,7 @@ impl Node {
         let (now, limit) = (time::now(), self.silence_limit());
         let raft = self.group.replica.get().map(Replica::status);
         let leader = raft.as_ref().and_then(|raft| raft.leader);
-        let (peers, last_contact, mut lags) = self.observations.0.lock(|observed| {
+        let (peers, last_contact, mut lags) = self.observed.lock(|observed| {
             if let Some(raft) = raft.as_ref().filter(|raft| raft.role == Role::Leader) {
                 observed.note_progress(&raft.peers, now, limit);
             }
@@ -144,7 +167,7 @@ impl Node {
         let newest = peers.values().map(|peer| peer.match_index).max().unwrap_or(0);
         let member = |&MemberEntry { id, votes, .. }: &MemberEntry| {
             let (is_up, match_index) = match (peers.get(&id), &raft) {
-                (_, Some(raft)) if id == self.id.0 => (true, raft.persisted_index),
+                (_, Some(raft)) if id == self.group.id().0 => (true, raft.persisted_index),
                 (Some(peer), _) => (peer.is_up || leader == Some(NodeId(id)), peer.match_index),
                 (None, _) => (true, 0),
             };
@@ -160,7 +183,7 @@ impl Node {
             member.is_up = is_up && !is_cut_off && (member.lag == 0 || !lags.contains_key(&id));
             member
         };
-        let mut members: Vec<MemberHealth> = self.member_entries().iter().map(member).collect();
+        let mut members: Vec<MemberHealth> = self.members.member_entries().iter().map(member).collect();
         if members.is_empty() {
             // The node is no member yet, and has heard none.
             members = self.config.nodes.keys().copied().map(MemberHealth::down).collect();
@@ -183,7 +206,7 @@ impl Node {
     /// The other members, each with the round trip from this node.
     fn round_trips(&self) -> Vec<(NodeId, Duration)> {
         let members = self.group.replica.get().map(Replica::members).unwrap_or_default();
-        let others = members.members().iter().map(|member| member.id).filter(|id| *id != self.id);
+        let others = members.members().iter().map(|member| member.id).filter(|id| *id != self.group.id());
         others.map(|id| (id, self.round_trip_to(id))).collect()
     }
 
@@ -225,7 +248,7 @@ impl Node {
     /// next look.
     fn observe_peers(&self, peers: &[PeerStatus], gone: &mut BTreeSet<u64>) -> Duration {
         let (now, limit) = (time::now(), self.silence_limit());
-        let peers = self.observations.0.lock(|observed| {
+        let peers = self.observed.lock(|observed| {
             observed.note_progress(peers, now, limit);
             observed.peers.clone()
         });
@@ -249,8 +272,8 @@ impl Node {
 
     /// Asks the leader which members are up, through another member if this node does not hear it.
     pub(super) fn ask_for_health(&self, leader: Option<NodeId>) -> Option<Vec<MemberHealth>> {
-        let asked = self.leader_now(leader).or_else(|| self.detour().map(|hop| hop.to))?;
-        let channel = Intercepted::new(self.pool.channel_to(&self.target(asked)?), self.calls.clone());
+        let asked = self.members.leader_now(leader).or_else(|| self.members.detour().map(|hop| hop.to))?;
+        let channel = self.peers.counted_to(&self.members.target(asked)?);
         match ask_health(channel, self.group.call_deadline(PERIOD)) {
             Ok(health) => Some(health.members),
             // Before 0.3.0 a leader does not report. The members say whether they follow one.
@@ -261,42 +284,50 @@ impl Node {
                     member.match_index = status.last_log_index;
                     member
                 };
-                let members: Vec<MemberHealth> = self.overview().iter().map(member).collect();
+                let own = NodeStatus {
+                    id: self.group.id().0,
+                    leader_id: self.members.known_leader().map(|id| id.0),
+                    last_log_index: self.group.replica.get().map_or(0, |it| it.status().last_log_index),
+                    ..NodeStatus::default()
+                };
+                let members: Vec<MemberHealth> =
+                    [own].iter().chain(&self.members.statuses_of_others()).map(member).collect();
                 members.iter().any(|member| member.id == asked.0 && member.is_up).then_some(members)
             }
             Err(_) => None,
         }
     }
-}
 
-/// Keeps the observations up to date. Returns when the node stops.
-pub(super) fn observe_members(node: &Node) {
-    let mut gone = BTreeSet::new();
-    while !node.is_stopping() {
-        node.group.set_round_trip(node.round_trips().into_iter().map(|(_, it)| it).max().unwrap_or_default());
-        let raft = node.group.replica.get().map(Replica::status);
-        let leader = raft.as_ref().and_then(|raft| raft.leader);
-        let asked = time::now();
-        let (pause, report) = match raft.filter(|raft| raft.role == Role::Leader) {
-            Some(raft) => (node.observe_peers(&raft.peers, &mut gone), None),
-            None => {
-                gone.clear();
-                let forget = |peer: &mut Peer| peer.silent_since = None;
-                node.observations.0.lock(|observed| observed.peers.values_mut().for_each(forget));
-                (PERIOD, node.ask_for_health(leader))
-            }
-        };
-        node.observations.0.lock(|observed| {
-            if let Some(members) = &report {
-                observed.note_report(members);
-            }
-            if leader.is_some() || report.is_some() {
-                // The leader may be heard until the next look.
-                observed.last_contact = time::now() + pause;
-            }
-        });
-        node.measure_lags(report.as_deref(), asked);
-        node.group.stop.tick(pause);
+    /// Keeps the observations up to date. Returns when the node stops.
+    fn observe_members(&self) {
+        let mut gone = BTreeSet::new();
+        while !self.group.is_stopping() {
+            self.group
+                .set_round_trip(self.round_trips().into_iter().map(|(_, it)| it).max().unwrap_or_default());
+            let raft = self.group.replica.get().map(Replica::status);
+            let leader = raft.as_ref().and_then(|raft| raft.leader);
+            let asked = time::now();
+            let (pause, report) = match raft.filter(|raft| raft.role == Role::Leader) {
+                Some(raft) => (self.observe_peers(&raft.peers, &mut gone), None),
+                None => {
+                    gone.clear();
+                    let forget = |peer: &mut Peer| peer.silent_since = None;
+                    self.observed.lock(|observed| observed.peers.values_mut().for_each(forget));
+                    (PERIOD, self.ask_for_health(leader))
+                }
+            };
+            self.observed.lock(|observed| {
+                if let Some(members) = &report {
+                    observed.note_report(members);
+                }
+                if leader.is_some() || report.is_some() {
+                    // The leader may be heard until the next look.
+                    observed.last_contact = time::now() + pause;
+                }
+            });
+            self.measure_lags(report.as_deref(), asked);
+            self.group.stop.tick(pause);
+        }
     }
 }
 

@@ -1,13 +1,21 @@
 //! What a node says about itself, in the messages of `kv.proto`, of this release and of version
 //! 0.2.
 
-use kv_protocol::wire::proto::{self, Acquaintance, IntroduceResponse, LogState, Place};
+use std::time::Instant;
+
+use fiber_rpc::{CallError, Channel, Code};
+use kv_protocol::command::{NodeStatus, Role};
+use kv_protocol::wire::proto::{
+    self, Acquaintance, AncestorsRequest, IntroduceRequest, IntroduceResponse, KvClient, KvLineageClient,
+    KvMeetingClient, KvPeerClient, LogState, MeetRequest, Place, StatusRequest,
+};
 use raft_core::core::{EntryId, Member, Membership, NodeId, Standing};
 
-use crate::members::{Data, Holds, Introduction, StandIn, Start, Zone};
+use crate::config::Config;
+use crate::members::{Data, Holds, Introduction, Question, Reply, StandIn, Start, Zone};
 
 /// Encodes everything but the fields for nodes outside of the cluster.
-pub(super) fn encode(node: &Introduction) -> Acquaintance {
+pub(crate) fn encode(node: &Introduction) -> Acquaintance {
     let mut message = IntroduceResponse {
         id: node.id.0,
         cluster: node.name.clone(),
@@ -57,7 +65,7 @@ fn encode_data(id: NodeId, data: &Data, message: &mut IntroduceResponse) -> LogS
 }
 
 /// Decodes a message. The error is text for operators.
-pub(super) fn decode(
+pub(crate) fn decode(
     Acquaintance { node, addresses, configured, log, zone, is_preferred }: Acquaintance,
 ) -> Result<Introduction, String> {
     let message = node.ok_or("it does not introduce itself")?;
@@ -111,4 +119,60 @@ fn data(message: &IntroduceResponse, log: Option<&LogState>) -> Result<Data, Str
         earlier_starts: log.earlier_starts.clone(),
         ..data
     })
+}
+
+/// Asks for node `id` over `channel`, as node `own`, in the words of whichever release answers.
+pub(super) fn ask_over(
+    channel: Channel,
+    config: &Config,
+    own: NodeId,
+    id: NodeId,
+    question: &Question,
+    deadline: Instant,
+) -> Result<Reply, String> {
+    let start = question.start.map(|start| start.encode()).unwrap_or_default();
+    let plain = IntroduceRequest { from: own.0, start };
+    let caller = question.caller.as_ref().map(|(_, caller)| encode(caller));
+    let request = MeetRequest { question: Some(plain.clone()), to: id.0, caller };
+    let is_older = |error: &CallError| matches!(error, CallError::Remote(status) if matches!(status.code(), Code::UnknownService | Code::UnknownMethod));
+    let answer = match KvMeetingClient::new(channel.clone()).meet(&request, deadline) {
+        Err(error) if is_older(&error) => KvPeerClient::new(channel.clone())
+            .introduce(&plain, deadline)
+            .map(|node| Acquaintance { node: Some(node), ..Acquaintance::default() }),
+        answer => answer,
+    };
+    match answer {
+        Ok(answer) => {
+            let is_outdated = answer.node.as_ref().is_some_and(|node| node.is_outdated);
+            let mut node = decode(answer)?;
+            // A recovered cluster has no founders. Without an answer, its ID shows its parent.
+            if let Holds::Data(data) = &mut node.holds
+                && data.founders.is_empty()
+            {
+                let lineage = KvLineageClient::new(channel).ancestors(&AncestorsRequest {}, deadline);
+                data.ancestors = lineage.unwrap_or_default().clusters;
+            }
+            Ok(Reply { is_outdated, node })
+        }
+        Err(error) if is_older(&error) => {
+            Ok(Reply { node: ask_first_release(config, channel, deadline)?, is_outdated: false })
+        }
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Version 0.1 does not introduce itself. It votes at once, so it counts as a node with data,
+/// and its members are the nodes of the conf file.
+fn ask_first_release(config: &Config, channel: Channel, deadline: Instant) -> Result<Introduction, String> {
+    let answer =
+        KvClient::new(channel).status(&StatusRequest {}, deadline).map_err(|error| error.to_string())?;
+    let status: NodeStatus = serde_json::from_str(&answer.json).map_err(|error| error.to_string())?;
+    if status.role == Role::Starting {
+        return Err("it is starting".to_owned());
+    }
+    let members = Membership::of_voters(&config.nodes.keys().map(|id| NodeId(*id)).collect::<Vec<_>>());
+    let (term, leader) = (status.term, status.leader_id.map(NodeId));
+    let data = Data { founders: members.clone(), members, term, leader, remembers: true, ..Data::default() };
+    let (id, name) = (NodeId(status.id), config.settings.cluster.clone());
+    Ok(Introduction { id, name, holds: Holds::Data(Box::new(data)), ..Introduction::default() })
 }

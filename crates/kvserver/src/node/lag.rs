@@ -7,10 +7,8 @@
 
 use std::time::{Duration, Instant};
 
-use super::Node;
-
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Lag {
+pub(crate) struct Lag {
     /// The log has all that the leader had at this time.
     current_at: Instant,
     /// The next such time, and the index that it needs.
@@ -18,12 +16,12 @@ pub(super) struct Lag {
 }
 
 impl Lag {
-    pub(super) fn new(now: Instant) -> Lag {
+    pub(crate) fn new(now: Instant) -> Lag {
         Lag { current_at: now, target: None }
     }
 
     /// Notes that the log ends at `own`, and that the leader's has ended at `leaders` at time `at`.
-    pub(super) fn note(&mut self, own: u64, leaders: u64, at: Instant) {
+    pub(crate) fn note(&mut self, own: u64, leaders: u64, at: Instant) {
         match self.target {
             _ if own >= leaders => *self = Lag::new(at),
             Some((_, index)) if own < index => {}

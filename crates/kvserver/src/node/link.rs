@@ -1,45 +1,125 @@
-//! The node behind its listener for Redis clients.
+//! `Api`: gives each call of the listeners to the part that answers it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
-use kv_protocol::command::since::{TYPES_SINCE, USERS_SINCE};
+use kv_protocol::command::since::USERS_SINCE;
 use kv_protocol::command::stop::OUT_OF_MEMORY;
-use kv_protocol::command::{
-    DatabaseCounts, Error, Health, KeyPage, NodeStatus, Origin, Program, ReadMode, Refusal, Request,
-};
+use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, Program, Refusal, Request};
 use kv_protocol::slots::{FIRST_SHARD, Lineup, Routes, ShardId, Slots};
 use kv_protocol::wire::programs::ProgramAnswer;
 use kv_protocol::wire::proto::{RelayRequest, RelayResponse};
 use kv_protocol::wire::shards::Description;
-use kv_store::budget::Budget;
-use kv_store::keyspace::RESERVED_DATABASE;
-use kv_store::keyspace::notices::{Notice, Notices};
-use raft_core::replica::Replica;
+use kv_store::keyspace::notices::Notice;
 
-use super::Node;
-use super::shards::Member;
+use super::clients::Clients;
+use super::dashboard::Dashboard;
+use super::execute::Dispatcher;
+use super::forwarder::Forwarder;
+use super::health::FailureDetector;
+use super::moment::ReadBarrier;
+use super::openings::Auth;
+use super::reads::FollowerReads;
+use super::scan::Scanner;
+use super::settings::StoredSettings;
+use super::shards::leaders::LeaderCache;
+use super::shards::lineups::Topology;
+use super::shards::requests::ClerkRouter;
+use super::shards::wishes::Resharder;
+use super::status::StatusReporter;
+use super::view::MemberView;
 use crate::api::{LocalReads, NodeApi};
-use crate::config::Settings;
-use crate::group::{Answer, Forwarding, Group, RequestOptions, Sockets};
+use crate::config::{Config, Settings};
+use crate::group::{Answer, Group, RequestOptions};
 use crate::hazards::Hazards;
-use crate::shards::{Host as _, Port, Shards};
+use crate::shards::{Port, Shards};
 use crate::stream::Stream;
 
-impl NodeApi for Node {
+pub(crate) struct Api {
+    config: Arc<Config>,
+    hazards: Arc<Hazards>,
+    group: Arc<Group>,
+    shards: Arc<Shards>,
+    clients: Arc<Clients>,
+    members: Arc<MemberView>,
+    detector: Arc<FailureDetector>,
+    leaders: Arc<LeaderCache>,
+    forwarder: Arc<Forwarder>,
+    reads: Arc<FollowerReads>,
+    barrier: Arc<ReadBarrier>,
+    dispatcher: Arc<Dispatcher>,
+    scanner: Arc<Scanner>,
+    clerks: Arc<ClerkRouter>,
+    auth: Arc<Auth>,
+    topology: Arc<Topology>,
+    resharder: Arc<Resharder>,
+    reporter: Arc<StatusReporter>,
+    dashboard: Arc<Dashboard>,
+    stored_settings: Arc<StoredSettings>,
+}
+
+impl Api {
+    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        hazards: &Arc<Hazards>,
+        group: &Arc<Group>,
+        shards: &Arc<Shards>,
+        clients: &Arc<Clients>,
+        members: &Arc<MemberView>,
+        detector: &Arc<FailureDetector>,
+        leaders: &Arc<LeaderCache>,
+        forwarder: &Arc<Forwarder>,
+        reads: &Arc<FollowerReads>,
+        barrier: &Arc<ReadBarrier>,
+        dispatcher: &Arc<Dispatcher>,
+        scanner: &Arc<Scanner>,
+        clerks: &Arc<ClerkRouter>,
+        auth: &Arc<Auth>,
+        topology: &Arc<Topology>,
+        resharder: &Arc<Resharder>,
+        reporter: &Arc<StatusReporter>,
+        dashboard: &Arc<Dashboard>,
+        stored_settings: &Arc<StoredSettings>,
+    ) -> Arc<Api> {
+        Arc::new(Api {
+            config: Arc::clone(config),
+            hazards: Arc::clone(hazards),
+            group: Arc::clone(group),
+            shards: Arc::clone(shards),
+            clients: Arc::clone(clients),
+            members: Arc::clone(members),
+            detector: Arc::clone(detector),
+            leaders: Arc::clone(leaders),
+            forwarder: Arc::clone(forwarder),
+            reads: Arc::clone(reads),
+            barrier: Arc::clone(barrier),
+            dispatcher: Arc::clone(dispatcher),
+            scanner: Arc::clone(scanner),
+            clerks: Arc::clone(clerks),
+            auth: Arc::clone(auth),
+            topology: Arc::clone(topology),
+            resharder: Arc::clone(resharder),
+            reporter: Arc::clone(reporter),
+            dashboard: Arc::clone(dashboard),
+            stored_settings: Arc::clone(stored_settings),
+        })
+    }
+}
+
+impl NodeApi for Api {
     fn run(&self, programs: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>> {
-        self.route_programs(programs, options, port)
+        self.shards.run(programs, options, port)
     }
 
     fn execute(&self, batch: &[Request], options: RequestOptions) -> Vec<Answer<Request>> {
-        self.route_requests(batch, FIRST_SHARD, options)
+        self.clerks.route_requests(batch, FIRST_SHARD, options)
     }
 
     fn scan(&self, from: u64, limit: u32, options: RequestOptions) -> Result<KeyPage, Error> {
-        self.scan_keys(from, limit, options)
+        self.scanner.scan_keys(from, limit, options)
     }
 
     fn read_local(
@@ -48,7 +128,7 @@ impl NodeApi for Node {
         local: &mut LocalReads,
         options: RequestOptions,
     ) -> Option<Vec<Answer<Program>>> {
-        self.read_locally(programs, local, options)
+        self.reads.read_locally(programs, local, options)
     }
 
     fn takes_programs(&self) -> bool {
@@ -60,7 +140,7 @@ impl NodeApi for Node {
     }
 
     fn knows_users(&self) -> bool {
-        self.group.replica.get().is_some_and(Replica::caught_up)
+        self.group.is_caught_up()
     }
 
     fn keeps_users(&self) -> Result<(), Error> {
@@ -68,12 +148,16 @@ impl NodeApi for Node {
         if is_known { Ok(()) } else { Err(self.group.refusal_for_version(USERS_SINCE)) }
     }
 
+    fn databases(&self) -> Vec<DatabaseCounts> {
+        self.group.databases()
+    }
+
     fn status(&self) -> NodeStatus {
-        self.status_now()
+        self.reporter.status_now()
     }
 
     fn warnings(&self) -> Vec<String> {
-        self.peer_port_warning().into_iter().map(str::to_owned).collect()
+        self.auth.peer_port_warning().into_iter().map(str::to_owned).collect()
     }
 
     fn failing_jobs(&self) -> BTreeMap<&'static str, String> {
@@ -86,7 +170,7 @@ impl NodeApi for Node {
     }
 
     fn health(&self) -> Health {
-        self.health_now()
+        self.detector.health_now()
     }
 
     fn forwards(&self) -> bool {
@@ -94,22 +178,11 @@ impl NodeApi for Node {
     }
 
     fn cluster(&self) -> Vec<NodeStatus> {
-        self.overview()
-    }
-
-    fn databases(&self) -> Vec<DatabaseCounts> {
-        let mut databases = self.group.store.summary().databases.to_vec();
-        let last = &mut databases[usize::from(RESERVED_DATABASE)];
-        last.keys = last.keys.saturating_sub(self.group.store.view().hidden_keys());
-        last.ending = last.ending.saturating_sub(self.group.store.view().kept_replies());
-        for (counts, foreign) in databases.iter_mut().zip(self.foreign_keys()) {
-            counts.keys = counts.keys.saturating_sub(foreign);
-        }
-        databases
+        self.reporter.overview()
     }
 
     fn shards(&self) -> Option<serde_json::Value> {
-        self.group.store.routes().map(|_| serde_json::json!(self.report_shards(false)))
+        self.group.store.routes().map(|_| serde_json::json!(self.resharder.report_shards(false)))
     }
 
     fn remembered_scripts(&self) -> usize {
@@ -139,15 +212,15 @@ impl NodeApi for Node {
     }
 
     fn keep_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, Error> {
-        self.store_settings(settings, deadline)
+        self.stored_settings.store_settings(settings, deadline)
     }
 
     fn metrics(&self, out: &mut String) {
-        self.write_metrics(out);
+        self.reporter.write_metrics(out);
     }
 
     fn ready(&self) -> Result<(), String> {
-        self.readiness()
+        self.reporter.readiness()
     }
 
     fn raft_group(&self) -> Option<&Arc<Group>> {
@@ -163,45 +236,47 @@ impl NodeApi for Node {
     }
 
     fn dashboard_overview(&self) -> Option<serde_json::Value> {
-        Some(self.overview_json())
+        Some(self.dashboard.overview_json())
     }
 
     fn dashboard_history(&self) -> Option<serde_json::Value> {
-        Some(self.history_json())
+        Some(self.dashboard.history_json())
     }
 
     fn leader(&self) -> Option<u64> {
-        Some(self.leader_now(self.group.replica.get()?.standing().2)?.0)
+        Some(self.members.known_leader()?.0)
     }
 
     fn reaches_leader(&self) -> bool {
-        self.leader().is_some() || self.detour().is_some()
+        self.leader().is_some() || self.members.detour().is_some()
     }
 
     fn has_current_log(&self) -> bool {
-        Node::has_current_log(self)
+        self.detector.has_current_log()
     }
 
     fn announce(&self, index: u64) {
         // Without a leader there is no read under a lease.
-        let _ = self.await_leader(index);
+        let _ = self.barrier.await_leader(index);
     }
 
     fn shown_index(&self) -> u64 {
-        self.newest_shown()
+        self.forwarder.newest_shown()
     }
 
     fn members_with(&self, index: u64) -> usize {
         let members = if self.group.leads() {
-            self.health_now().members
+            self.detector.health_now().members
         } else {
-            self.ask_for_health(self.group.replica.get().and_then(|it| it.standing().2)).unwrap_or_default()
+            self.detector
+                .ask_for_health(self.group.replica.get().and_then(|it| it.standing().2))
+                .unwrap_or_default()
         };
         members.iter().filter(|member| member.match_index >= index).count()
     }
 
     fn outside(&self) -> Option<String> {
-        Node::outside(self)
+        self.members.outside()
     }
 
     fn add_client(&self, client: u64, stream: Stream) {
@@ -213,29 +288,27 @@ impl NodeApi for Node {
     }
 
     fn has_client_left(&self, client: u64, since: Instant) -> bool {
-        Node::has_client_left(self, client, since)
+        self.clients.has_left(client, since)
     }
 
     fn describe(&self, shard: ShardId) -> Option<Arc<Description>> {
-        self.describe_for_client(shard)
+        self.topology.describe_for_client(shard)
     }
 
     fn lineup(&self, routes: &Routes, shard: ShardId) -> Lineup {
-        self.lineup_of(routes, shard)
+        self.topology.lineup_of(routes, shard)
     }
 
     fn unreached_slots(&self) -> Slots {
-        self.slots_of_silent_shards()
+        self.leaders.slots_of_silent_shards()
     }
 
     fn run_in(&self, shard: Option<ShardId>, program: Program, deadline: Instant) -> ProgramAnswer {
-        let (member, batch, options) =
-            (Member(self, Forwarding::ThroughOthers), [program], RequestOptions::until(deadline));
         match shard {
-            None => member.run_here(&batch, options).remove(0),
+            None => self.shards.run_here(program, deadline),
             // Until the node has the map, it would take any shard for its own.
             Some(_) if self.group.store.routes().is_none() => Err(Error::refused(Refusal::Starting)),
-            Some(shard) => Shards(&member).run_in(shard, &batch, options).remove(0),
+            Some(shard) => self.shards.run_in(shard, &[program], RequestOptions::until(deadline)).remove(0),
         }
     }
 
@@ -245,6 +318,6 @@ impl NodeApi for Node {
         request: &RelayRequest,
         deadline: Instant,
     ) -> Result<(Vec<(u64, Notice)>, RelayResponse), Error> {
-        self.remote_notices(shard, request, deadline)
+        self.dispatcher.remote_notices(shard, request, deadline)
     }
 }

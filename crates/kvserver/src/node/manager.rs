@@ -23,7 +23,7 @@ pub(super) const STOPPING: &str = "STOPPING=1";
 const ALIVE: &str = "WATCHDOG=1";
 
 /// Tells the service manager a new state.
-pub(super) fn tell(state: &str) {
+pub(crate) fn tell(state: &str) {
     if let Some(socket) = std::env::var_os("NOTIFY_SOCKET")
         && let Err(error) = send(&socket, state)
     {

@@ -1,78 +1,60 @@
-//! The members of the cluster as clients and operators see them, and the way of a change to the
-//! leader. A change whose answer is lost is made again by the present leader.
+//! The way of a change of the members or of the leadership to the leader. A change whose answer is
+//! lost is made again by the present leader.
 
-use std::net::{IpAddr, SocketAddr};
-use std::time::{Duration, Instant};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Instant;
 
-use fiber_rpc::intercept::Intercepted;
-use fiber_rpc::metrics::CallMetrics;
 use fiber_rpc::{CallError, Channel, Code, Status};
 use fiber_runtime::with_deadline;
-use kv_protocol::command::Member;
 use kv_protocol::command::since::lowest_version;
-use kv_protocol::wire::proto::{
-    ChangeMemberRequest, KvMembersClient, MemberChange, MemberEntry, TransferRequest,
-};
+use kv_protocol::command::{Error, Refusal};
+use kv_protocol::wire::proto::{ChangeMemberRequest, KvMembersClient, MemberChange, TransferRequest};
 use kv_store::machine::KvMachine;
-use raft_core::core::{Member as RaftMember, NodeId, Role, TransferRefused};
-use raft_core::replica::leader::{Failed, until_executed};
+use raft_core::core::{NodeId, TransferRefused};
+use raft_core::replica::leader::Failed;
 use raft_core::replica::{Replica, TransferError};
 
-use super::Node;
-use crate::config::{is_place, look_up};
-use crate::members::{self, Change, Question};
+use super::channels::{Counted, Peers};
+use super::decision::Retry;
+use super::forwarder::{Destination, Forwarder, LeaderCall, LeaderRequest};
+use super::view::MemberView;
+use crate::config::{Config, is_place, look_up};
+use crate::group::{Forwarding, Group, RequestOptions};
+use crate::members::{self, Change, Question, Roster};
 
 /// The version of the application that looks up names of members.
 const NAMES_SINCE: u16 = 2;
 
-/// The way to the leader.
-type LeaderChannel = Intercepted<Channel, CallMetrics>;
-
 /// Why an attempt at a change has failed.
 type Failure = Failed<Status>;
 
-impl Node {
-    /// Whether another member, or another node of the conf file, has this address.
-    pub(super) fn has_peer_at(&self, address: IpAddr) -> bool {
-        let members = self.group.replica.get().map(Replica::members).unwrap_or_default();
-        let configured = self.config.nodes.keys().map(|id| NodeId(*id));
-        let peers = members.members().iter().map(|member| member.id).chain(configured);
-        let mut addresses = peers.filter(|id| *id != self.id).filter_map(|id| self.address(id));
-        // Connections from any loopback address come from the first one.
-        addresses.any(|peer| peer.ip() == address || peer.ip().is_loopback() && address.is_loopback())
-    }
+pub(crate) struct MemberChanges {
+    config: Arc<Config>,
+    roster: Arc<Roster<KvMachine>>,
+    peers: Arc<Peers>,
+    group: Arc<Group>,
+    members: Arc<MemberView>,
+    forwarder: Arc<Forwarder>,
+}
 
-    /// Returns the members with their known addresses. A node that is no member yet returns the
-    /// nodes of the conf file.
-    pub(super) fn members_now(&self) -> Vec<Member> {
-        let entries = self.member_entries();
-        if entries.is_empty() {
-            return self.config.nodes.keys().filter_map(|id| self.config.member(*id)).collect();
-        }
-        let member = |MemberEntry { id, rpc, resp, http, .. }| Member { id, rpc, resp, http };
-        entries.into_iter().map(member).collect()
-    }
-
-    /// The members, for operators.
-    pub(crate) fn member_entries(&self) -> Vec<MemberEntry> {
-        self.report_from_outside().map_or_else(|| self.recorded_members(), |report| report.in_order())
-    }
-
-    /// The members that the log of this node records.
-    pub(super) fn recorded_members(&self) -> Vec<MemberEntry> {
-        let members = self.group.replica.get().map(Replica::members).unwrap_or_default();
-        members.members().iter().map(|member| self.entry(member)).collect()
-    }
-
-    fn entry(&self, member: &RaftMember) -> MemberEntry {
-        let id = member.id.0;
-        let address = |place: usize| member.addresses.get(place).cloned().unwrap_or_default();
-        let Member { id, rpc, resp, http } = match (member.addresses.is_empty(), self.config.member(id)) {
-            (true, Some(configured)) => configured,
-            _ => Member { id, rpc: address(0), resp: address(1), http: address(2) },
-        };
-        let (votes, joins, priority) = (member.votes(), member.promote, member.priority.into());
-        MemberEntry { id, rpc, resp, http, votes, joins, priority }
+impl MemberChanges {
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        roster: &Arc<Roster<KvMachine>>,
+        peers: &Arc<Peers>,
+        group: &Arc<Group>,
+        members: &Arc<MemberView>,
+        forwarder: &Arc<Forwarder>,
+    ) -> Arc<MemberChanges> {
+        Arc::new(MemberChanges {
+            config: Arc::clone(config),
+            roster: Arc::clone(roster),
+            peers: Arc::clone(peers),
+            group: Arc::clone(group),
+            members: Arc::clone(members),
+            forwarder: Arc::clone(forwarder),
+        })
     }
 
     /// Makes a change on the leader, wherever that is.
@@ -81,7 +63,7 @@ impl Node {
         request: &ChangeMemberRequest,
         deadline: Instant,
     ) -> Result<(), Status> {
-        let forward = |channel: LeaderChannel| {
+        let forward = |channel: Counted| {
             let request = ChangeMemberRequest { no_forward: true, ..request.clone() };
             KvMembersClient::new(channel).change(&request, deadline).map(drop)
         };
@@ -92,7 +74,7 @@ impl Node {
     /// Makes another node the leader.
     pub(crate) fn move_leadership(&self, request: &TransferRequest, deadline: Instant) -> Result<(), Status> {
         let to = NodeId(request.to);
-        let forward = |channel: LeaderChannel| {
+        let forward = |channel: Counted| {
             let request = TransferRequest { no_forward: true, ..*request };
             KvMembersClient::new(channel).transfer(&request, deadline).map(drop)
         };
@@ -111,23 +93,25 @@ impl Node {
         must_lead: bool,
         deadline: Instant,
         here: impl Fn(&Replica<KvMachine>) -> Result<(), Failure>,
-        forward: impl Fn(LeaderChannel) -> Result<(), CallError>,
+        forward: impl Fn(Counted) -> Result<(), CallError>,
     ) -> Result<(), Status> {
-        until_executed(deadline, Duration::MAX, || {
-            let replica = self.group.replica.get().ok_or_else(|| again("the node is starting"))?;
-            match replica.standing() {
-                (Role::Leader, ..) => here(replica),
-                _ if must_lead => {
-                    Err(Failed::Final(Status::new(Code::Unavailable, "this node does not lead")))
-                }
-                (.., leader) => {
-                    let address = self.leader_now(leader).and_then(|leader| self.target(leader));
-                    let address = address.ok_or_else(|| again("no leader is known"))?;
-                    forward(Intercepted::new(self.pool.channel_to(&address), self.calls.clone()))
-                        .map_err(from_leader)
-                }
-            }
-        })
+        let forwarding = if must_lead { Forwarding::Off } else { Forwarding::ToLeader };
+        let options = RequestOptions { forwarding, ..RequestOptions::until(deadline) };
+        let here = || here(self.group.replica());
+        let there = |channel| forward(self.peers.counted(channel)).map_err(from_leader);
+        self.forwarder.send(Destination::Own, &Attempts { here: &here, there: &there }, options).map_err(
+            |error| {
+                let message = match error {
+                    Error::OutcomeUnknown { reason } => reason,
+                    Error::NotExecuted { reason: Refusal::NotLeader, .. } => {
+                        "this node does not lead".to_owned()
+                    }
+                    Error::NotExecuted { reason: Refusal::NoLeader, .. } => "no leader is known".to_owned(),
+                    error => error.to_string(),
+                };
+                Status::new(Code::Unavailable, message)
+            },
+        )?
     }
 
     fn change_here(
@@ -156,13 +140,47 @@ impl Node {
                     .map_err(|_| refused(format!("{} is no priority from -128 to 127", entry.priority)))?,
             ),
         };
-        let ask = |id, place: &str, end| Ok(self.ask_peer(id, place, &Question::default(), end)?.node);
+        let ask =
+            |id, place: &str, end| Ok(self.members.ask_peer(id, place, &Question::default(), end)?.node);
         members::change(&self.roster, &ask, id, change, request.force, deadline).map_err(|failure| {
             match failure {
                 members::Failure::Again(reason) => again(reason),
                 members::Failure::Refused(reason) => refused(reason),
             }
         })
+    }
+}
+
+/// The two ways to make one change.
+struct Attempts<'a> {
+    here: &'a dyn Fn() -> Result<(), Failure>,
+    there: &'a dyn Fn(Channel) -> Result<(), Failure>,
+}
+
+impl LeaderRequest for Attempts<'_> {
+    /// The error is the leader's refusal.
+    type Output = Result<(), Status>;
+
+    const IS_PERSISTENT: bool = true;
+
+    fn retry(&self) -> Retry {
+        Retry::Always
+    }
+
+    fn local(&self, _: RequestOptions) -> Result<Self::Output, Error> {
+        outcome((self.here)())
+    }
+
+    fn remote(&self, call: &LeaderCall<'_>) -> Result<Self::Output, Error> {
+        outcome((self.there)(call.channel.clone()))
+    }
+}
+
+fn outcome(attempt: Result<(), Failure>) -> Result<Result<(), Status>, Error> {
+    match attempt {
+        Ok(()) => Ok(Ok(())),
+        Err(Failed::Final(refusal)) => Ok(Err(refusal)),
+        Err(Failed::Retry(status)) => Err(Error::OutcomeUnknown { reason: status.message().to_owned() }),
     }
 }
 

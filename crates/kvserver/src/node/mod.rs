@@ -8,97 +8,97 @@
 //! The listeners are opened before anything else, so that a port that is taken is one clear line
 //! and nothing has happened yet.
 
-mod backups;
+pub(crate) mod backups;
+pub(crate) mod channels;
+pub(crate) mod decision;
+pub(crate) mod findings;
+pub(crate) mod forwarder;
+pub(crate) mod receipts;
+pub(crate) mod repair;
+pub(crate) mod space_watch;
+pub(crate) mod view;
 
-mod certificates;
+pub(crate) mod certificates;
 
-mod clients;
+pub(crate) mod clients;
 
-mod comparison;
+pub(crate) mod comparison;
 
-mod dashboard;
+pub(crate) mod dashboard;
 
-mod descriptors;
+pub(crate) mod descriptors;
 
-mod directory;
+pub(crate) mod directory;
 
-mod disk;
+pub(crate) mod disk;
 
-mod execute;
+pub(crate) mod execute;
 
-mod health;
+pub(crate) mod health;
 
-mod lag;
+pub(crate) mod lag;
 
-mod host;
+pub(crate) mod host;
 
-mod introduction;
+pub(crate) mod introduction;
 
-mod jobs;
+pub(crate) mod jobs;
 
-mod link;
-mod manager;
+pub(crate) mod link;
+pub(crate) mod manager;
 
-mod members;
+pub(crate) mod members;
 
-mod moment;
+pub(crate) mod moment;
 
-mod names;
+pub(crate) mod names;
 
-mod openings;
+pub(crate) mod openings;
 
-mod outside;
+pub(crate) mod peers;
 
-mod overview;
+pub(crate) mod process;
 
-mod peers;
+pub(crate) mod reads;
+pub(crate) mod recovery;
 
-mod process;
+pub(crate) mod reload;
 
-mod reads;
-mod recovery;
+pub(crate) mod routes;
 
-mod reload;
+pub(crate) mod running;
 
-mod routes;
+pub(crate) mod scan;
 
-mod running;
+pub(crate) mod settings;
 
-mod scan;
+pub(crate) mod shards;
 
-mod service;
-
-mod settings;
-
-mod shards;
-
-mod signals;
+pub(crate) mod signals;
 
 #[cfg(feature = "sim")]
 #[doc(hidden)]
 pub mod sim;
 
-mod sizing;
+pub(crate) mod sizing;
 
-mod space;
+pub(crate) mod space;
 
-mod startup;
+pub(crate) mod startup;
 
-mod status;
+pub(crate) mod status;
 
-mod storage;
+pub(crate) mod storage;
 
-mod supervisor;
+pub(crate) mod supervisor;
 
-mod survey;
+pub(crate) mod survey;
 
-mod surroundings;
+pub(crate) mod surroundings;
 
-mod vanished;
+pub(crate) mod vanished;
 
-mod volume;
-
-mod watches;
+pub(crate) mod volume;
 
 #[cfg(test)]
 mod tests;
@@ -110,233 +110,330 @@ pub use signals::stop_signals;
 
 pub use crate::members::{Occasion, RecoverError, Survivor, Undone, VOTE_FLAG};
 
-use std::collections::BTreeMap;
 use std::fmt;
-use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
 
-use bytes::Bytes;
-use fiber_rpc::diagnostics::Diagnostics;
-use fiber_rpc::intercept::Intercepted;
-use fiber_rpc::metrics::CallMetrics;
-use fiber_rpc::{Caller, Channel, Pool};
-use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
-use kv_protocol::command::since::USERS_SINCE;
-use kv_protocol::command::stop::OUT_OF_MEMORY;
-use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, Program, ReadMode, Request};
-use kv_protocol::slots::FIRST_SHARD;
-use kv_protocol::wire::programs::ProgramAnswer;
-use kv_protocol::wire::requests::Answer;
-use kv_store::keyspace::RESERVED_DATABASE;
+use kv_protocol::slots::Permit;
 use kv_store::machine::KvMachine;
 use kv_store::redis::monitor::Monitors;
 use raft_core::core::NodeId;
-use raft_core::replica::{RaftService, Replica, RpcTransport};
 
 use crate::api::NodeApi;
-use crate::config::{Config, NodeTls};
+use crate::config::{Config, NodeAddresses, NodeTls};
 use crate::group::{Group, Scripts};
 use crate::hazards::Hazards;
 use crate::members::Roster;
-use crate::metrics::{Counter, Registry};
-use crate::peers::ticks::{Reading, TickClock};
-use crate::shards::{KnownScripts, Port};
+use crate::metrics::Registry;
+use crate::metrics::clerks::ClerkMetrics;
+use crate::service::KvService;
+use crate::shards::Shards;
 use crate::traces::Traces;
+use backups::Backups;
+use certificates::Certificates;
+use channels::Peers;
+use clients::Clients;
+use comparison::ConsistencyCheck;
+use dashboard::Dashboard;
+use dashboard::journal::Journal;
+use execute::Dispatcher;
+use findings::Findings;
+use forwarder::Forwarder;
+use health::FailureDetector;
+use host::NodeHost;
+use jobs::JobWatch;
+use link::Api;
+use members::MemberChanges;
+use moment::ReadBarrier;
+use openings::{Auth, Openings};
+use peers::{LateRaftService, PeerService};
+use reads::FollowerReads;
+use receipts::ReplyRecovery;
+use scan::Scanner;
+use settings::StoredSettings;
+use shards::auditor::Auditor;
+use shards::backup::Dumper;
+use shards::corrections::Corrector;
+use shards::inquiries::Inquiries;
+use shards::leaders::LeaderCache;
+use shards::lineups::Topology;
+use shards::requests::ClerkRouter;
+use shards::service::ShardsService;
+use shards::wishes::Resharder;
+use space::Space;
+use space_watch::SpaceWatch;
+use startup::{load_password, load_secret, no_traces};
+use status::StatusReporter;
+use storage::StorageCheck;
 use surroundings::Surroundings;
+use vanished::InFlight;
+use view::MemberView;
+use volume::Volume;
 
-/// The size of a frame without the answers, at most.
-const REPLY_OVERHEAD: usize = 64 << 10;
-
-/// One node of a cluster. Its listeners share it.
+/// One node of a cluster. It builds its parts in order, each from those before it.
 pub struct Node {
     id: NodeId,
-    config: Config,
+    pub(crate) config: Arc<Config>,
     group: Arc<Group>,
-    findings: comparison::Findings,
-    /// Redis clients that are shown the commands of others.
     monitors: Arc<Monitors>,
-    /// With leases: the index that a leader had applied when it last reported to a watch.
-    applied_at_leader: AtomicU64,
-    /// An index that no answer to a forwarded program has gone beyond.
-    shown_by_leader: AtomicU64,
-    /// Until this uptime, linearizable reads go to the leader.
-    rests_until_ms: AtomicU64,
-    /// Its place in the cluster.
+    metrics: Arc<Registry>,
+    space: Arc<Space>,
     roster: Arc<Roster<KvMachine>>,
-    /// Set with the replica.
-    raft: OnceLock<RaftService<KvMachine>>,
-    space: Arc<space::Space>,
-    backups: backups::Backups,
-    forwards: vanished::Forwards,
-    tick_clock: TickClock,
-    /// The clock of the member that this node has last forwarded a write to.
-    leader_clock: Spin<Option<Reading>>,
-    clients: clients::Clients,
-    observations: health::Observations,
-    history: Spin<dashboard::History>,
-    /// Set at the start, if the node speaks TLS.
-    tls: OnceLock<NodeTls>,
-    /// Set when the node listens.
-    openings: OnceLock<openings::Openings>,
-    /// The members as another one tells them, if no leader talks to this node.
-    report: Spin<Option<Arc<outside::Report>>>,
-    /// A request of this node did not find the leader.
-    misses_leader: AtomicBool,
-    /// Requests of this node do not reach that one.
+    peers: Arc<Peers>,
+    members: Arc<MemberView>,
+    detector: Arc<FailureDetector>,
+    leaders: Arc<LeaderCache>,
+    in_flight: Arc<InFlight>,
+    shards: Arc<Shards>,
+    auth: Arc<Auth>,
+    certificates: Arc<Certificates>,
+    topology: Arc<Topology>,
+    inquiries: Arc<Inquiries>,
+    auditor: Arc<Auditor>,
+    dashboard: Arc<Dashboard>,
+    job_watch: Arc<JobWatch>,
+    storage_check: Arc<StorageCheck>,
+    backups: Arc<Backups>,
+    consistency: Arc<ConsistencyCheck>,
+    api: Arc<Api>,
+    host: Arc<NodeHost>,
+    raft: LateRaftService,
+    peer_service: PeerService,
+    shards_service: ShardsService,
+    pub(crate) service: KvService,
     #[cfg(test)]
-    cut_off_from: Spin<Option<NodeId>>,
-    transport: Arc<RpcTransport>,
-    /// Connections to the other nodes, for forwarding.
-    pool: Pool,
-    remotes: shards::Remotes,
-    hearsay: shards::Hearsay,
-    known_scripts: KnownScripts,
-    started: Instant,
-    metrics: Registry,
-    clerk_metrics: service::ClerkMetrics,
-    forwarded: Arc<Counter>,
-    hazards: Arc<Hazards>,
-    follower_reads: Arc<Counter>,
-    local_reads: Arc<Counter>,
-    /// Calls to the other nodes, by method.
-    calls: CallMetrics,
-    /// What `/metrics` and `rpcctl` show of the RPC between the nodes.
-    diagnostics: Diagnostics,
-    /// Set before the node serves, if there is a collector.
-    traces: OnceLock<Traces>,
+    barrier: Arc<ReadBarrier>,
+    #[cfg(test)]
+    dispatcher: Arc<Dispatcher>,
+    #[cfg(test)]
+    changes: Arc<MemberChanges>,
 }
 
 impl fmt::Debug for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Node").field("id", &self.id).field("stopping", &self.is_stopping()).finish()
+        f.debug_struct("Node").field("id", &self.id).field("stopping", &self.group.is_stopping()).finish()
     }
 }
 
 impl Node {
     /// A node that has not recovered yet: it refuses every request.
-    pub(crate) fn new(
+    fn new(
         id: NodeId,
         options: Options,
-        config: Config,
-        volume: volume::Volume,
-        transport: Arc<RpcTransport>,
-        pool: Pool,
-    ) -> Node {
-        let metrics = Registry::new();
-        let forwarded =
-            metrics.counter("kv_forwarded_total", "Batches of requests forwarded to the leader.", &[]);
-        let [follower_reads, local_reads] = ["linearizable", "local"].map(|kind| {
-            let help =
-                "Batches of reads answered from this node's state: linearizable as a follower, or local.";
-            metrics.counter("kv_replica_reads_total", help, &[("kind", kind)])
-        });
-        let calls = CallMetrics::new();
-        let diagnostics = Diagnostics::new().pool("forward", &pool).calls(&calls);
-        let path = directory::path(&config.settings.data, id);
-        let roster = Arc::new(Roster::new(host::conf(&config, id, options), path, Arc::new(volume.clone())));
+        config: Arc<Config>,
+        volume: Volume,
+        addresses: NodeAddresses,
+        tls: Option<NodeTls>,
+    ) -> Result<Node, NodeError> {
+        let settings = &config.settings;
+        let secret = load_secret(settings)?;
+        let openings =
+            Openings::new(settings, load_password(settings)?, secret.clone(), addresses.rpc, addresses.resp);
+        let metrics = Arc::new(Registry::new());
+        let traces = Traces::start(settings, id.0, &metrics).map_err(no_traces)?;
+        let clerk_metrics = Arc::new(ClerkMetrics::new(&metrics));
         let hazards = Arc::new(Hazards::new(&metrics));
         let monitors = Arc::<Monitors>::default();
-        let space = Arc::new(space::Space::new(volume));
-        let host = Surroundings {
+        let findings = Arc::<Findings>::default();
+
+        // The Raft group.
+        let path = directory::path(&settings.data, id);
+        let roster = Arc::new(Roster::new(host::conf(&config, id, options), path, Arc::new(volume.clone())));
+        let space = Arc::new(Space::new(volume));
+        let peers = Peers::new(id, &config, tls.as_ref(), secret, traces);
+        let surroundings = Surroundings {
             id,
-            transport: Arc::clone(&transport),
+            transport: Arc::clone(peers.transport()),
             space: Arc::clone(&space),
             failures: metrics.failures.clone(),
         };
-        let group_config = surroundings::group_config(&config.settings, id, options);
-        Node {
+        let scripts = Scripts::new(Arc::clone(&monitors), Arc::clone(&hazards));
+        let group = Group::start(surroundings::group_config(settings, id, options), surroundings, scripts);
+        group.confine_budget(settings.budget_range());
+        group.store.changes().set_limit(settings.watch_history_bytes);
+        group.permits.set(Permit::none(), time::now());
+        let members = MemberView::new(&config, &roster, &peers, &group);
+        let detector = FailureDetector::new(&config, &peers, &group, &members);
+
+        // The way of a request, from its end.
+        let clients = Clients::new(&group);
+        let leaders = LeaderCache::new(&peers, &group);
+        let in_flight = InFlight::new(&peers, &group, &members, &leaders);
+        let recovery = ReplyRecovery::new(&peers, &group, &leaders);
+        let forwarder =
+            Forwarder::new(&roster, &peers, &group, &members, &leaders, &in_flight, &recovery, &metrics);
+        let reads = FollowerReads::new(&config, &group, &forwarder, &metrics);
+        let barrier = ReadBarrier::new(&config, &peers, &group, &members, &forwarder);
+        let dispatcher = Dispatcher::new(&config, &peers, &group, &clients, &leaders, &forwarder, &reads);
+        let scanner = Scanner::new(&peers, &group, &forwarder, &barrier);
+        let shards = Shards::new(&group, Arc::<Dispatcher>::clone(&dispatcher));
+        let clerks = ClerkRouter::new(&config, &group, &shards, &forwarder, &dispatcher);
+        let auth = Auth::new(&group, &dispatcher, openings);
+        let certificates = Certificates::new(tls);
+
+        // The owners of slots.
+        let topology = Topology::new(
+            &config, &hazards, &findings, &group, &shards, &members, &detector, &leaders, &auth,
+        );
+        let corrector = Corrector::new(&config, &peers, &group, &shards);
+        let inquiries = Inquiries::new(&config, &peers, &group, &members, &auth, &corrector);
+        let auditor = Auditor::new(&group, &shards, &corrector, &inquiries);
+        let resharder = Resharder::new(
+            &peers, &group, &shards, &leaders, &barrier, &auth, &topology, &corrector, &inquiries,
+        );
+        let dumper = Dumper::new(&peers, &group, &shards, &barrier, &topology, &inquiries);
+
+        // Reports and upkeep.
+        let journal = Journal::new(&group);
+        let reporter = StatusReporter::new(
+            &config,
+            &metrics,
+            &findings,
+            &space,
+            &roster,
+            &peers,
+            &group,
+            &members,
+            &detector,
+            &auth,
+            &certificates,
+            &inquiries,
+        );
+        let dashboard = Dashboard::new(
+            &config,
+            &metrics,
+            &clerk_metrics,
+            &space,
+            &peers,
+            &group,
+            &members,
+            &detector,
+            &certificates,
+            &journal,
+            &reporter,
+        );
+        let job_watch = JobWatch::new(&roster, &group, &certificates);
+        let space_watch = SpaceWatch::new(&config, &space, &group, &members, &journal);
+        let storage_check = StorageCheck::new(&config, &space, &group);
+        let backups = Backups::new(&config, &group, &dumper, &journal, &reporter);
+        let consistency =
+            ConsistencyCheck::new(&config, &findings, &space, &roster, &peers, &group, &reporter);
+        let changes = MemberChanges::new(&config, &roster, &peers, &group, &members, &forwarder);
+        let stored_settings = StoredSettings::new(&config, &group, &shards, &barrier);
+
+        // What the listeners serve.
+        let raft = LateRaftService::new(&roster);
+        let api = Api::new(
+            &config,
+            &hazards,
+            &group,
+            &shards,
+            &clients,
+            &members,
+            &detector,
+            &leaders,
+            &forwarder,
+            &reads,
+            &barrier,
+            &dispatcher,
+            &scanner,
+            &clerks,
+            &auth,
+            &topology,
+            &resharder,
+            &reporter,
+            &dashboard,
+            &stored_settings,
+        );
+        let service = KvService::from_parts(
+            &config,
+            &clerk_metrics,
+            &hazards,
+            &peers,
+            &group,
+            &shards,
+            &members,
+            &detector,
+            &leaders,
+            &forwarder,
+            &barrier,
+            &dispatcher,
+            &scanner,
+            &clerks,
+            &auth,
+            &dumper,
+            &journal,
+            &reporter,
+            &changes,
+        );
+        let shards_service = ShardsService::new(
+            &config, &group, &shards, &recovery, &clerks, &topology, &inquiries, &resharder,
+        );
+        let peer_service = PeerService::new(&roster, &group, &members);
+        let host =
+            NodeHost::new(&config, &metrics, &space, &roster, &peers, &group, &members, &space_watch, &raft);
+        Ok(Node {
             id,
-            group: Group::start(
-                group_config,
-                host,
-                Scripts::new(Arc::clone(&monitors), Arc::clone(&hazards)),
-            ),
             config,
-            findings: comparison::Findings::default(),
+            group,
             monitors,
-            applied_at_leader: AtomicU64::new(0),
-            shown_by_leader: AtomicU64::new(0),
-            rests_until_ms: AtomicU64::new(0),
-            roster,
-            raft: OnceLock::new(),
-            space,
-            backups: backups::Backups::default(),
-            tick_clock: TickClock::start(),
-            leader_clock: Spin::default(),
-            clients: clients::Clients::default(),
-            forwards: vanished::Forwards::default(),
-            observations: health::Observations::new(),
-            history: Spin::default(),
-            tls: OnceLock::new(),
-            openings: OnceLock::new(),
-            report: Spin::new(None),
-            misses_leader: AtomicBool::new(false),
-            #[cfg(test)]
-            cut_off_from: Spin::new(None),
-            transport,
-            pool,
-            remotes: shards::Remotes::default(),
-            hearsay: shards::Hearsay::default(),
-            known_scripts: KnownScripts::default(),
-            started: time::now(),
-            clerk_metrics: service::ClerkMetrics::new(&metrics),
-            hazards,
             metrics,
-            forwarded,
-            follower_reads,
-            local_reads,
-            calls,
-            diagnostics,
-            traces: OnceLock::new(),
-        }
+            space,
+            roster,
+            peers,
+            members,
+            detector,
+            leaders,
+            in_flight,
+            shards,
+            auth,
+            certificates,
+            topology,
+            inquiries,
+            auditor,
+            dashboard,
+            job_watch,
+            storage_check,
+            backups,
+            consistency,
+            api,
+            host,
+            raft,
+            peer_service,
+            shards_service,
+            service,
+            #[cfg(test)]
+            barrier,
+            #[cfg(test)]
+            dispatcher,
+            #[cfg(test)]
+            changes,
+        })
     }
 
-    pub(crate) fn api(&self) -> &dyn NodeApi {
-        self
-    }
-
-    /// The figures of the calls between the nodes.
-    pub(crate) fn diagnostics(&self) -> &Diagnostics {
-        &self.diagnostics
-    }
-
-    /// The traces of this node. Nothing without a collector.
-    pub(crate) fn traces(&self) -> Option<&Traces> {
-        self.traces.get()
-    }
-
-    /// A connection to another node for commands: counted, and traced if they are.
-    fn commands_over(&self, channel: Channel) -> impl Caller + Clone + use<> {
-        let counted = Intercepted::new(channel, self.calls.clone());
-        Intercepted::new(counted, self.traces().map(Traces::client))
+    /// Starts the background fibers of the parts. They end after [`Node::begin_stop`].
+    fn start(&self) {
+        self.members.start();
+        self.detector.start();
+        self.in_flight.start();
+        self.job_watch.start();
+        self.storage_check.start();
+        self.backups.start();
+        self.leaders.start();
+        self.shards.start();
+        self.auditor.start();
+        self.inquiries.start();
+        self.topology.start();
     }
 
     /// From now on requests are refused.
-    pub(crate) fn begin_stop(&self) {
+    fn begin_stop(&self) {
         self.group.close();
         self.roster.stop();
-        self.forwards.stop();
+        self.in_flight.stop();
     }
 
-    pub(crate) fn is_stopping(&self) -> bool {
-        self.group.stop.has_begun()
-    }
-
-    /// Waits for so long, or until the node stops.
-    pub(crate) fn pause(&self, length: Duration) {
-        self.group.stop.sleep(length);
-    }
-
-    /// Where the known leader listens for clerks.
-    pub(crate) fn leader_address(&self) -> Option<SocketAddr> {
-        self.address(self.leader_now(self.group.replica.get()?.standing().2)?)
-    }
-
-    /// Bytes that the answers to one call may take.
-    pub(crate) fn reply_bytes(&self) -> usize {
-        self.config.settings.max_frame_bytes - REPLY_OVERHEAD
+    pub(crate) fn api(&self) -> &dyn NodeApi {
+        &*self.api
     }
 }

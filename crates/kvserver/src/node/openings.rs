@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use fiber_runtime::sync::Spin;
-use kv_protocol::command::{Error, Program, ReadMode};
+use kv_protocol::command::{Error, Program};
 use kv_store::acl::{Cache, Directory, record};
 use raft_core::core::Role;
 
-use super::Node;
+use super::execute::Dispatcher;
 use crate::config::{ClusterSecret, Password, Settings, TlsClients};
-use crate::group::{Forwarding, RequestOptions};
+use crate::group::{Group, RequestOptions};
 
 /// What a node knows about its listeners from its start on.
 #[derive(Debug)]
-pub(super) struct Openings {
+pub(crate) struct Openings {
     /// The listener for other nodes, if it needs neither a certificate nor a login.
     rpc: Option<SocketAddr>,
     /// The listener for Redis clients, if it needs at most the password of the user `default`.
@@ -28,7 +28,7 @@ pub(super) struct Openings {
 
 impl Openings {
     /// Makes the openings of a node that listens on these addresses.
-    pub(super) fn new(
+    pub(crate) fn new(
         settings: &Settings,
         password: Password,
         secret: ClusterSecret,
@@ -53,14 +53,25 @@ fn is_elsewhere(address: &SocketAddr) -> bool {
     !address.ip().to_canonical().is_loopback()
 }
 
-impl Node {
+/// The cluster secret and the users.
+pub(crate) struct Auth {
+    group: Arc<Group>,
+    dispatcher: Arc<Dispatcher>,
+    openings: Openings,
+}
+
+impl Auth {
+    pub(crate) fn new(group: &Arc<Group>, dispatcher: &Arc<Dispatcher>, openings: Openings) -> Arc<Auth> {
+        Arc::new(Auth { group: Arc::clone(group), dispatcher: Arc::clone(dispatcher), openings })
+    }
+
     pub(super) fn has_conf_password(&self) -> bool {
-        self.openings().password.lock(|password| password.reveal().is_some())
+        self.openings.password.lock(|password| password.reveal().is_some())
     }
 
     /// Equal for nodes whose configuration files have the same password.
     pub(super) fn password_proof(&self, nonce: &[u8; 32]) -> Vec<u8> {
-        let password = self.openings().password.lock(|password| password.clone());
+        let password = self.openings.password.lock(|password| password.clone());
         let key =
             ring::hmac::Key::new(ring::hmac::HMAC_SHA256, password.reveal().unwrap_or_default().as_bytes());
         ring::hmac::sign(&key, nonce).as_ref().to_vec()
@@ -68,24 +79,18 @@ impl Node {
 
     /// Notes another password of the conf file.
     pub(super) fn note_password(&self, password: &Password) {
-        if let Some(openings) = self.openings.get() {
-            let old = openings.password.lock(|own| std::mem::replace(own, password.clone()));
-            drop(old);
-        }
-    }
-
-    fn openings(&self) -> &Openings {
-        self.openings.get().expect("they are set before the peer port is served")
+        let old = self.openings.password.lock(|own| std::mem::replace(own, password.clone()));
+        drop(old);
     }
 
     /// The secrets that the node has started with.
     pub(crate) fn cluster_secret(&self) -> &ClusterSecret {
-        &self.openings().secret
+        &self.openings.secret
     }
 
     /// The users as this node has applied them.
     pub(crate) fn known_users(&self) -> Arc<Directory> {
-        let Openings { password, users, .. } = self.openings();
+        let Openings { password, users, .. } = &self.openings;
         users.directory(self.group.store.view().users(), &password.lock(|password| password.clone()))
     }
 
@@ -96,23 +101,21 @@ impl Node {
         if leads || !self.group.understands(Program::SINCE) {
             return Ok(self.known_users());
         }
-        let (reply_bytes, read_mode, forwarding) =
-            (usize::MAX, ReadMode::Configured, Forwarding::ThroughOthers);
-        let options = RequestOptions::new(deadline, reply_bytes, read_mode, forwarding);
-        let record = record::read(|program| self.execute_first(&[program], options).remove(0))?;
-        record::parse(record.as_ref(), &self.openings().password.lock(|password| password.clone()))
+        let options = RequestOptions::until(deadline);
+        let record = record::read(|program| self.dispatcher.execute_first(&[program], options).remove(0))?;
+        record::parse(record.as_ref(), &self.openings.password.lock(|password| password.clone()))
             .map(Arc::new)
     }
 
     /// Returns what is unsafe about the peer port.
     pub(super) fn peer_port_warning(&self) -> Option<&'static str> {
-        self.openings.get()?.secret.warning(!self.known_users().default_user().is_open())
+        self.openings.secret.warning(!self.known_users().default_user().is_open())
     }
 
     /// Returns the listeners through which any client that reaches them can read and write. One on
     /// a loopback address counts only if it gets around a password.
     pub(super) fn open_listeners(&self) -> Vec<String> {
-        let Some(Openings { rpc, resp, .. }) = self.openings.get() else { return Vec::new() };
+        let Openings { rpc, resp, .. } = &self.openings;
         let has_password = !self.known_users().default_user().is_open();
         let rpc = rpc.filter(|address| has_password || is_elsewhere(address));
         let rpc = rpc.map(|address| format!("rpc {address}"));

@@ -8,7 +8,8 @@
 //! Whatever cannot be answered in this way goes to the leader: scripts, keys that have expired by
 //! the leader's clock and not yet in the log, and all reads while this node lags.
 
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
@@ -20,10 +21,12 @@ use kv_store::redis::Route;
 use raft_core::core::Role;
 use raft_core::replica::{ReadPoint, Replica};
 
-use super::Node;
+use super::forwarder::Forwarder;
 use super::routes::Routed;
 use crate::api::LocalReads;
-use crate::group::{Answer, Forwarding, Operation, RequestOptions};
+use crate::config::Config;
+use crate::group::{Answer, Forwarding, Group, Operation, RequestOptions};
+use crate::metrics::{Counter, Registry};
 
 /// After a read point has come too late, reads go to the leader for so long.
 const REST: Duration = Duration::from_secs(1);
@@ -33,7 +36,35 @@ fn is_plain_read<T: Operation>(operation: &T) -> bool {
     !needs.writes && !needs.lua
 }
 
-impl Node {
+pub(crate) struct FollowerReads {
+    config: Arc<Config>,
+    group: Arc<Group>,
+    forwarder: Arc<Forwarder>,
+    started: Instant,
+    /// Until this uptime, linearizable reads go to the leader.
+    rests_until_ms: AtomicU64,
+    follower_reads: Arc<Counter>,
+    local_reads: Arc<Counter>,
+}
+
+impl FollowerReads {
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        group: &Arc<Group>,
+        forwarder: &Arc<Forwarder>,
+        metrics: &Registry,
+    ) -> Arc<FollowerReads> {
+        Arc::new(FollowerReads {
+            config: Arc::clone(config),
+            group: Arc::clone(group),
+            forwarder: Arc::clone(forwarder),
+            started: time::now(),
+            rests_until_ms: AtomicU64::new(0),
+            follower_reads: read_counter(metrics, "linearizable"),
+            local_reads: read_counter(metrics, "local"),
+        })
+    }
+
     /// Answers the first operations of a batch linearizably. `None` if the leader must.
     pub(super) fn read_as_follower<T: Routed>(
         &self,
@@ -87,7 +118,7 @@ impl Node {
             .take_while(|it| is_plain_read(*it) && it.check(&limits).is_ok() && is_own(it))
             .count();
         let replica = self.readable().filter(|_| reads > 0)?;
-        let seen = *local.seen.get_or_insert_with(|| self.newest_shown());
+        let seen = *local.seen.get_or_insert_with(|| self.forwarder.newest_shown());
         let point =
             replica.read_point_within(local.staleness, seen, self.read_deadline(options.deadline)).ok()?;
         let mut answers = self.read_at(point, &batch[..reads], options)?;
@@ -95,24 +126,22 @@ impl Node {
         Some(answers).filter(|answers| !answers.is_empty()).inspect(|_| self.local_reads.increment())
     }
 
-    /// An index that no answer of this node has gone beyond so far.
-    pub(super) fn newest_shown(&self) -> u64 {
-        self.shown_by_leader.load(Ordering::Relaxed).max(self.group.store.view().published())
-    }
-
     /// The replica, if clients may see its state.
     fn readable(&self) -> Option<&Replica<KvMachine>> {
-        let is_sound = !self.is_stopping() && !self.findings.differs();
-        self.group.replica.get().filter(|_| is_sound && self.group.understands(FOLLOWER_READS_SINCE))
+        // A node whose state differs has begun to stop.
+        if self.group.is_stopping() || !self.group.understands(FOLLOWER_READS_SINCE) {
+            return None;
+        }
+        self.group.replica.get()
     }
 
     /// Leaves time to ask the leader for the values before `deadline`.
-    fn read_deadline(&self, deadline: Instant) -> Instant {
+    pub(crate) fn read_deadline(&self, deadline: Instant) -> Instant {
         let now = time::now();
         now + self.group.leader_patience().min(deadline.saturating_duration_since(now) / 2)
     }
 
-    fn read_at<T: Operation>(
+    pub(crate) fn read_at<T: Operation>(
         &self,
         point: ReadPoint,
         batch: &[T],
@@ -121,4 +150,9 @@ impl Node {
         // A new leader has no clock yet.
         (point.stamp > 0).then(|| T::read_applied(&self.group, batch, point.stamp, options))?
     }
+}
+
+fn read_counter(metrics: &Registry, kind: &str) -> Arc<Counter> {
+    let help = "Batches of reads answered from this node's state: linearizable as a follower, or local.";
+    metrics.counter("kv_replica_reads_total", help, &[("kind", kind)])
 }

@@ -10,12 +10,13 @@ use kv_protocol::command::random;
 use kv_store::machine::KvMachine;
 use raft_core::core::NodeId;
 
-use super::names::target_at;
-use super::peers::ask_over;
+use super::channels::{channel_config, target_at};
+use super::host::{self, replica_config};
+use super::introduction::ask_over;
 use super::process::{NodeError, Options};
-use super::startup::{channel_config, load_secret, replica_config};
+use super::startup::load_secret;
 use super::volume::Volume;
-use super::{certificates, directory, host};
+use super::{certificates, directory};
 use crate::config::Config;
 use crate::members::{self, Ask, Conf, Question, RecoverError, Recoverable, Survivor, Undone};
 
@@ -39,7 +40,7 @@ impl Recovery {
         Recovery::open_on(Volume::REAL, config, id)
     }
 
-    pub(super) fn open_on(volume: Volume, config: &Config, id: u64) -> Result<Recovery, RecoverError> {
+    pub(crate) fn open_on(volume: Volume, config: &Config, id: u64) -> Result<Recovery, RecoverError> {
         config.nodes.get(&id).ok_or(RecoverError::UnknownNode(id))?;
         let path = directory::path(&config.settings.data, NodeId(id));
         let replica = replica_config(&config.settings, NodeId(id), config, path);

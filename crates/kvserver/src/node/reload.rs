@@ -12,27 +12,27 @@ use crate::config::{Config, Settings};
 use crate::{logging, resp};
 
 /// Reads the configuration again.
-pub(super) type Read = Box<dyn FnMut() -> Result<Config, String> + Send>;
+pub(crate) type Read = Box<dyn FnMut() -> Result<Config, String> + Send>;
 
 /// The parts of a node that reload settings.
-pub(super) struct Reload {
-    pub(super) read: Read,
+pub(crate) struct Reload {
+    pub(crate) read: Read,
     /// The settings of the start, with the password that was read last.
-    pub(super) settings: Settings,
-    pub(super) log: logging::Control,
-    pub(super) node: Arc<Node>,
-    pub(super) resp: Option<resp::ServerHandle>,
+    pub(crate) settings: Settings,
+    pub(crate) log: logging::Control,
+    pub(crate) node: Arc<Node>,
+    pub(crate) resp: Option<resp::ServerHandle>,
 }
 
 impl Reload {
     /// Takes the parts of a node that has started again in this process.
-    pub(super) fn follow(&mut self, running: &Running) {
+    pub(crate) fn follow(&mut self, running: &Running) {
         self.node = Arc::clone(&running.node);
         self.resp = running.resp.as_ref().map(|(handle, _)| handle.clone());
     }
 
     /// Reads everything again. What cannot be read stays as it was. Called in a fiber.
-    pub(super) fn run(&mut self) {
+    pub(crate) fn run(&mut self) {
         self.log.reopen();
         self.node.group.failures.clear(Job::Reload);
         let read = &mut self.read;
@@ -47,16 +47,16 @@ impl Reload {
             Ok(password) => {
                 self.settings.set_password(&settings.password);
                 self.settings.password_file.clone_from(&settings.password_file);
-                self.node.note_password(&password);
+                self.node.auth.note_password(&password);
                 if let Some(resp) = &self.resp {
                     resp.set_password(password);
                 }
             }
             Err(error) => self.fail("the password", error),
         }
-        self.node.reload_certificates();
+        self.node.certificates.reload_certificates();
         tracing::info!("reloaded the log level, the password and the certificates");
-        if offload(|| settings.read_cluster_secret()).ok().as_ref() != Some(self.node.cluster_secret()) {
+        if offload(|| settings.read_cluster_secret()).ok().as_ref() != Some(self.node.auth.cluster_secret()) {
             tracing::warn!("the cluster secret has changed: it takes effect after a restart");
         }
         let mut others = Settings {

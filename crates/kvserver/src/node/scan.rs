@@ -10,41 +10,45 @@
 //!   wait until that is applied here, then answer from here
 //! ```
 
-use std::time::{Duration, Instant};
+use std::sync::Arc;
 
-use fiber_rpc::intercept::Intercepted;
 use fiber_rpc::{CallError, Code};
-use fiber_runtime::time;
-use kv_protocol::command::{Error, KeyPage, NodeStatus, Read, ReadMode, Refusal, Request};
-use kv_protocol::slots::Elsewhere;
-use kv_protocol::wire::proto::{self, KvClient, KvScanClient, PageRequest, StatusRequest};
-use raft_core::core::NodeId;
+use kv_protocol::command::{Error, KeyPage, Read, Refusal};
+use kv_protocol::wire::proto::{self, KvScanClient, PageRequest};
 
-use super::Node;
-use super::execute::Hop;
-use super::routes::Trouble;
-use crate::group::{Forwarding, RequestOptions};
+use super::channels::Peers;
+use super::decision::{Retry, needs_other_leader};
+use super::forwarder::{Destination, Forwarder, LeaderCall, LeaderRequest};
+use super::moment::ReadBarrier;
+use super::vanished::Callee;
+use crate::group::{Group, RequestOptions};
 
-/// Pause between two looks at a state.
-const PAUSE: Duration = Duration::from_millis(2);
+pub(crate) struct Scanner {
+    peers: Arc<Peers>,
+    group: Arc<Group>,
+    forwarder: Arc<Forwarder>,
+    barrier: Arc<ReadBarrier>,
+}
 
-impl Node {
+impl Scanner {
+    pub(crate) fn new(
+        peers: &Arc<Peers>,
+        group: &Arc<Group>,
+        forwarder: &Arc<Forwarder>,
+        barrier: &Arc<ReadBarrier>,
+    ) -> Arc<Scanner> {
+        Arc::new(Scanner {
+            peers: Arc::clone(peers),
+            group: Arc::clone(group),
+            forwarder: Arc::clone(forwarder),
+            barrier: Arc::clone(barrier),
+        })
+    }
+
     /// See [`NodeApi::scan`](crate::api::NodeApi::scan).
-    pub(super) fn scan_keys(&self, from: u64, limit: u32, options: RequestOptions) -> Result<KeyPage, Error> {
+    pub(crate) fn scan_keys(&self, from: u64, limit: u32, options: RequestOptions) -> Result<KeyPage, Error> {
         self.refuse_in_shard()?;
-        let here = |_| {
-            let ready = self.group.prepare_reads(&[&Read::Count], options);
-            Trouble::split(ready.and_then(|()| {
-                let page = self.group.store.view().scan(from, limit);
-                self.refuse_in_shard().map(|()| page)
-            }))
-        };
-        let there = |Hop { to, must_lead }| {
-            let read_mode = proto::ReadMode::from(options.read_mode).into();
-            let request = PageRequest { position: from, limit, forward: !must_lead, read_mode };
-            Trouble::split(self.scan_at(to, request, options.deadline))
-        };
-        self.at_leader(options.deadline, options.forwarding, here, there).map_err(Trouble::error)?
+        self.forwarder.send(Destination::Own, &PageQuery { scanner: self, from, limit }, options)?
     }
 
     /// A shard has only some of the keys. `SCAN` as a program has those of all shards.
@@ -52,73 +56,58 @@ impl Node {
         let message = || "the cluster is sharded: use the command SCAN".to_owned();
         self.group.store.routes().map_or(Ok(()), |_| Err(Error::Rejected { message: message() }))
     }
+}
 
-    /// Asks the leader for a page, or a member that reaches it.
-    fn scan_at(&self, leader: NodeId, request: PageRequest, deadline: Instant) -> Result<KeyPage, Error> {
-        let refuse = |reason| Err(Error::NotExecuted { reason, leader: Some(leader) });
-        let Some(address) = self.target(leader) else {
-            return refuse(Refusal::LeaderUnreachable);
+struct PageQuery<'a> {
+    scanner: &'a Scanner,
+    from: u64,
+    limit: u32,
+}
+
+impl LeaderRequest for PageQuery<'_> {
+    /// An error in it is not retried.
+    type Output = Result<KeyPage, Error>;
+
+    fn retry(&self) -> Retry {
+        Retry::Always
+    }
+
+    fn local(&self, options: RequestOptions) -> Result<Self::Output, Error> {
+        self.read_after(self.scanner.group.prepare_reads(&[&Read::Count], options))
+    }
+
+    fn remote(&self, call: &LeaderCall<'_>) -> Result<Self::Output, Error> {
+        let read_mode = proto::ReadMode::from(call.options.read_mode).into();
+        let request =
+            PageRequest { position: self.from, limit: self.limit, forward: !call.must_lead, read_mode };
+        let client = KvScanClient::new(self.scanner.peers.counted(call.channel.clone()));
+        let code = match client.page(&request, call.read_deadline()) {
+            Ok(page) => {
+                return Ok(Ok(KeyPage { keys: page.keys, next: (page.next > 0).then_some(page.next) }));
+            }
+            Err(CallError::Remote(status)) => status.code(),
+            Err(_) => Code::Unavailable,
         };
-        let client = KvScanClient::new(Intercepted::new(self.pool.channel_to(&address), self.calls.clone()));
-        // What gets no answer may be asked of the next leader.
-        let attempt = deadline.min(time::now() + self.group.leader_patience());
-        match client.page(&request, attempt) {
-            Ok(page) => Ok(KeyPage { keys: page.keys, next: (page.next > 0).then_some(page.next) }),
-            Err(CallError::Remote(status)) => match status.code() {
-                Code::UnknownService => {
-                    self.catch_up_with(leader, deadline)?;
-                    Ok(self.group.store.view().scan(request.position, request.limit))
-                }
-                Code::Overloaded => refuse(Refusal::Overloaded),
-                _ => refuse(Refusal::LeaderUnreachable),
-            },
-            Err(_) => refuse(Refusal::LeaderUnreachable),
-        }
-    }
-
-    /// Waits until this node has applied everything that was acknowledged before the call, as its
-    /// leader of 0.1.0 tells.
-    pub(super) fn catch_up_with(&self, leader: NodeId, deadline: Instant) -> Result<(), Error> {
-        let unreachable = || Error::NotExecuted { reason: Refusal::LeaderUnreachable, leader: Some(leader) };
-        let began = time::now();
-        let options = RequestOptions::new(deadline, 1, ReadMode::Configured, Forwarding::Off);
-        let answers = self.forward(Hop::to_leader(leader), &[Request::Read(Read::Count)], options);
-        let answer = answers.map_err(Trouble::error)?.remove(0);
-        // A shard refuses the read, but only after the barrier.
-        if Elsewhere::of(&answer).is_none() {
-            answer?;
-        }
-        let status = self.status_at(leader, deadline)?;
-        let since = time::now().saturating_duration_since(began);
-        if u128::from(status.uptime_ms) <= since.as_millis() {
-            // It has started since the read, and may not have applied as much again.
-            return Err(unreachable());
-        }
-        while self.group.store.summary().applied_index < status.applied_index {
-            if time::now() >= deadline {
-                return Err(Error::refused(Refusal::DeadlineExceeded));
+        match (code, call.to) {
+            (Code::UnknownService, Callee::Member(leader)) => {
+                self.read_after(self.scanner.barrier.catch_up_with(leader, call.options.deadline))
             }
-            time::sleep(PAUSE);
+            (Code::Overloaded, _) => Ok(Err(call.refusal(Refusal::Overloaded))),
+            _ => Err(call.refusal(Refusal::LeaderUnreachable)),
         }
-        Ok(())
     }
+}
 
-    /// Waits until another node has applied everything up to `index`.
-    pub(super) fn await_applied_at(&self, node: NodeId, index: u64, deadline: Instant) -> Result<(), Error> {
-        while self.status_at(node, deadline)?.applied_index < index {
-            if time::now() >= deadline {
-                return Err(Error::refused(Refusal::DeadlineExceeded));
+impl PageQuery<'_> {
+    /// Reads the page from the own state, if the wait for that state has succeeded.
+    fn read_after(&self, barrier: Result<(), Error>) -> Result<Result<KeyPage, Error>, Error> {
+        match barrier {
+            Err(error) if needs_other_leader(&error) => Err(error),
+            Err(error) => Ok(Err(error)),
+            Ok(()) => {
+                let page = self.scanner.group.store.view().scan(self.from, self.limit);
+                Ok(self.scanner.refuse_in_shard().map(|()| page))
             }
-            time::sleep(PAUSE);
         }
-        Ok(())
-    }
-
-    fn status_at(&self, node: NodeId, deadline: Instant) -> Result<NodeStatus, Error> {
-        let unreachable = || Error::NotExecuted { reason: Refusal::LeaderUnreachable, leader: Some(node) };
-        let address = self.target(node).ok_or_else(unreachable)?;
-        let client = KvClient::new(Intercepted::new(self.pool.channel_to(&address), self.calls.clone()));
-        let status = client.status(&StatusRequest {}, deadline).map_err(|_| unreachable())?;
-        serde_json::from_str(&status.json).map_err(|_| unreachable())
     }
 }

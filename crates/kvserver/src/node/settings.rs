@@ -1,17 +1,40 @@
 //! The settings that `CONFIG SET` changes on all nodes.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
 use kv_protocol::command::since::RESERVED_SINCE;
-use kv_protocol::command::{Call, Error, Program, ReadMode};
+use kv_protocol::command::{Call, Error, Program};
 use kv_store::keyspace::{RESERVED_DATABASE, reserved};
 
-use super::Node;
-use crate::api::NodeApi;
-use crate::group::{MEMORY_SETTING, POLICY_SETTING};
+use super::moment::ReadBarrier;
+use crate::config::Config;
+use crate::group::{Answer, Forwarding, Group, MEMORY_SETTING, POLICY_SETTING, RequestOptions};
+use crate::shards::{Port, Shards};
 
-impl Node {
+pub(crate) struct StoredSettings {
+    config: Arc<Config>,
+    group: Arc<Group>,
+    shards: Arc<Shards>,
+    barrier: Arc<ReadBarrier>,
+}
+
+impl StoredSettings {
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        group: &Arc<Group>,
+        shards: &Arc<Shards>,
+        barrier: &Arc<ReadBarrier>,
+    ) -> Arc<StoredSettings> {
+        Arc::new(StoredSettings {
+            config: Arc::clone(config),
+            group: Arc::clone(group),
+            shards: Arc::clone(shards),
+            barrier: Arc::clone(barrier),
+        })
+    }
+
     /// See [`NodeApi::keep_settings`](crate::api::NodeApi::keep_settings).
     pub(super) fn store_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, Error> {
         if self.group.version() < RESERVED_SINCE {
@@ -30,15 +53,22 @@ impl Node {
         };
         let transaction =
             Program::Transaction { watched: Vec::new(), calls: settings.iter().map(call).collect() };
-        self.api().run_one(transaction, deadline)?;
+        self.run_program(transaction, deadline)?;
         if settings.iter().any(|(name, _)| [MEMORY_SETTING, POLICY_SETTING].contains(name)) {
             // The leader follows them from its next write on. This one changes nothing. If it
             // fails, the executor notices them when it is idle.
             let words = vec![Bytes::from("DEL"), reserved::key(reserved::SETTING, b"")];
             let nothing = Program::Single(Call { database: RESERVED_DATABASE, words });
-            let _ = self.api().run_one(nothing, deadline);
+            let _ = self.run_program(nothing, deadline);
         }
-        self.await_own_state(deadline);
+        self.barrier.await_own_state(deadline);
         Ok(true)
+    }
+
+    fn run_program(&self, program: Program, deadline: Instant) -> Answer<Program> {
+        let forwarding =
+            if self.config.settings.forward { Forwarding::ThroughOthers } else { Forwarding::Off };
+        let options = RequestOptions { forwarding, ..RequestOptions::until(deadline) };
+        self.shards.run(&[program], options, Port::Plain).remove(0)
     }
 }

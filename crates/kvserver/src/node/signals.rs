@@ -16,14 +16,14 @@ pub fn stop_signals() -> Vec<i32> {
 }
 
 /// The terminal that a node ends with. The SIGHUP of a closed terminal looks like any other.
-pub(super) struct Terminal(());
+pub(crate) struct Terminal(());
 
 impl Terminal {
     /// A shell may pass SIGHUP on before its window has closed the terminal.
     const CLOSING: Duration = Duration::from_secs(1);
 
     /// Returns `None` without a terminal, and under `nohup`. Call it before a handler is set.
-    pub(super) fn find() -> Option<Terminal> {
+    pub(crate) fn find() -> Option<Terminal> {
         (has_terminal() && !is_ignored(SIGHUP)).then_some(Terminal(()))
     }
 

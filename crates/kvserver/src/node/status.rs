@@ -1,35 +1,98 @@
-//! Where the node stands: `/status`, `/readyz`, and the node's part of `/metrics`.
+//! Where the node stands: `/status`, `/readyz` and `/metrics`.
 
-use std::sync::atomic::Ordering;
+mod exposition;
 
-use fiber_runtime::{Handle, Metrics, WorkerMetrics, time};
-use kv_protocol::command::{Activity, NodeStatus, Role};
+use std::sync::Arc;
+use std::time::Instant;
+
+use fiber_runtime::sync::Spin;
+use fiber_runtime::time;
+use kv_protocol::command::{Activity, BackupStatus, NodeStatus, Role};
+use kv_protocol::slots::FIRST_SHARD;
+use kv_store::machine::KvMachine;
 use raft_core::core::Role as RaftRole;
-use raft_core::replica::ReplicaStatus;
 
-use super::Node;
-use crate::metrics::text::labels;
-use crate::metrics::{Text, process};
+use super::certificates::Certificates;
+use super::channels::Peers;
+use super::findings::Findings;
+use super::health::FailureDetector;
+use super::openings::Auth;
+use super::shards::inquiries::Inquiries;
+use super::space::Space;
+use super::view::MemberView;
+use crate::config::Config;
+use crate::group::Group;
+use crate::members::Roster;
+use crate::metrics::{Registry, process};
 
-impl Node {
+pub(crate) struct StatusReporter {
+    config: Arc<Config>,
+    metrics: Arc<Registry>,
+    findings: Arc<Findings>,
+    space: Arc<Space>,
+    roster: Arc<Roster<KvMachine>>,
+    peers: Arc<Peers>,
+    group: Arc<Group>,
+    members: Arc<MemberView>,
+    detector: Arc<FailureDetector>,
+    auth: Arc<Auth>,
+    certificates: Arc<Certificates>,
+    inquiries: Arc<Inquiries>,
+    started: Instant,
+    /// What the node knows of the backups in its directory.
+    backup: Spin<BackupStatus>,
+}
+
+impl StatusReporter {
+    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        metrics: &Arc<Registry>,
+        findings: &Arc<Findings>,
+        space: &Arc<Space>,
+        roster: &Arc<Roster<KvMachine>>,
+        peers: &Arc<Peers>,
+        group: &Arc<Group>,
+        members: &Arc<MemberView>,
+        detector: &Arc<FailureDetector>,
+        auth: &Arc<Auth>,
+        certificates: &Arc<Certificates>,
+        inquiries: &Arc<Inquiries>,
+    ) -> Arc<StatusReporter> {
+        Arc::new(StatusReporter {
+            config: Arc::clone(config),
+            metrics: Arc::clone(metrics),
+            findings: Arc::clone(findings),
+            space: Arc::clone(space),
+            roster: Arc::clone(roster),
+            peers: Arc::clone(peers),
+            group: Arc::clone(group),
+            members: Arc::clone(members),
+            detector: Arc::clone(detector),
+            auth: Arc::clone(auth),
+            certificates: Arc::clone(certificates),
+            inquiries: Arc::clone(inquiries),
+            started: time::now(),
+            backup: Spin::default(),
+        })
+    }
+
     pub(crate) fn status_now(&self) -> NodeStatus {
         let summary = self.group.store.summary();
         let mut status = NodeStatus {
-            id: self.id.0,
+            id: self.group.id().0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             pid: process::id(),
             uptime_ms: time::now().saturating_duration_since(self.started).as_millis() as u64,
             applied_index: summary.applied_index,
             revision: summary.revision,
-            keys: summary
-                .keys
-                .saturating_sub(self.group.store.view().hidden_keys() + self.foreign_keys().sum::<u64>()),
+            keys: self.group.key_count(),
             live_bytes: summary.live_bytes,
             sessions: summary.sessions,
             state_hash: format!("{:016x}", summary.state_hash),
-            members: self.members_now(),
+            members: self.members.members_now(),
             disk_full: self.space.is_full(),
-            open_listeners: self.open_listeners(),
+            open_listeners: self.auth.open_listeners(),
             backup: self.backup_status(),
             activity: self.activity(),
             ..NodeStatus::default()
@@ -40,7 +103,7 @@ impl Node {
                 "its earlier data is lost; it gets it back from the others, and votes after that"
                     .clone_into(&mut status.note);
             }
-            if let Some(outside) = self.outside() {
+            if let Some(outside) = self.members.outside() {
                 status.note = outside;
             }
             let raft = replica.status();
@@ -51,7 +114,7 @@ impl Node {
                 RaftRole::Leader => Role::Leader,
             };
             status.term = raft.term;
-            status.leader_id = self.leader_now(raft.leader).map(|leader| leader.0);
+            status.leader_id = self.members.leader_now(raft.leader).map(|leader| leader.0);
             status.commit_index = raft.commit_index;
             status.last_log_index = raft.last_log_index;
             status.snapshot_index = raft.snapshot_index;
@@ -82,26 +145,26 @@ impl Node {
 
     /// Whether clients can be served: the node has caught up once since its start, it leads or
     /// follows a live leader, and its log is current.
-    pub(super) fn readiness(&self) -> Result<(), String> {
+    pub(crate) fn readiness(&self) -> Result<(), String> {
         self.serves().map_err(|reason| self.findings.add_note(reason))
     }
 
-    fn serves(&self) -> Result<(), String> {
+    pub(crate) fn serves(&self) -> Result<(), String> {
         if self.findings.differs() {
             return Err("node does not serve".to_owned());
         }
-        if self.is_stopping() {
+        if self.group.is_stopping() {
             return Err("node is stopping".to_owned());
         }
         let Some(replica) = self.group.replica.get() else {
             let reason = Some(self.roster.note()).filter(|reason| !reason.is_empty());
             return Err(reason.unwrap_or_else(|| "node is starting".to_owned()));
         };
-        if let Some(outside) = self.outside() {
+        if let Some(outside) = self.members.outside() {
             return Err(outside);
         }
         if replica.caught_up() {
-            if !self.has_current_log() {
+            if !self.detector.has_current_log() {
                 return Err("the log of this node is not current".to_owned());
             }
             let replacing = self.roster.is_replacing();
@@ -121,159 +184,24 @@ impl Node {
         })
     }
 
-    pub(super) fn write_metrics(&self, out: &mut String) {
-        self.metrics.encode(out);
-        self.diagnostics.write_prometheus(out);
-        let status = self.status_now();
-        let summary = self.group.store.summary();
-        let mut text = Text::new(out);
-        text.family("kv_build_info", "1, with the version of the program.", "gauge");
-        text.sample("kv_build_info", &labels(&[("version", &status.version)]), 1);
-        if let Some(number) = self.group.replica.get().map(|replica| replica.cluster()).filter(|it| *it != 0)
-        {
-            text.family("kv_cluster_info", "1, with the number of the cluster.", "gauge");
-            text.sample("kv_cluster_info", &labels(&[("number", &format!("{number:016x}"))]), 1);
-        }
-        let reads = kv_store::redis::commands().filter(|spec| spec.is_in("read"));
-        let reads: u64 =
-            reads.map(|spec| self.metrics.count("kv_requests_total", &[("command", spec.name)])).sum();
-        text.counter("kv_reads_total", "Requests of Redis clients in the ACL category @read.", reads);
-        let is_leader = u64::from(status.role == Role::Leader);
-        text.gauge("kv_raft_is_leader", "1 if this node leads.", is_leader);
-        let has_leader = u64::from(status.leader_id.is_some());
-        text.gauge("kv_raft_has_leader", "1 if this node knows a leader.", has_leader);
-        text.gauge(
-            "kv_raft_log_current",
-            "1 if the log of this node is current.",
-            u64::from(self.has_current_log()),
-        );
-        let presence = self.group.presence();
-        text.gauge(
-            "kv_leader_leases",
-            "As a leader: nodes with blocked clients, subscribers or caches.",
-            presence.leases,
-        );
-        text.gauge("kv_leader_waiters", "As a leader: blocked clients of all nodes.", presence.waiters);
-        let kept = self.group.store.view().kept_replies();
-        text.gauge(
-            "kv_kept_replies",
-            "Replies to blocked clients that their nodes have not confirmed.",
-            kept,
-        );
-        text.gauge("kv_raft_term", "Current term.", status.term);
-        text.gauge("kv_raft_commit_index", "Highest index known to be committed.", status.commit_index);
-        text.gauge("kv_raft_applied_index", "Highest applied index.", status.applied_index);
-        text.gauge("kv_raft_last_log_index", "Index of the last entry of the log.", status.last_log_index);
-        text.gauge("kv_raft_snapshot_index", "Last index of the newest snapshot.", status.snapshot_index);
-        text.gauge(
-            "kv_disk_full",
-            "1 if writes that add data would be refused here.",
-            u64::from(status.disk_full),
-        );
-        text.gauge("kv_disk_free_bytes", "Free space on the disk of the data.", self.space.free_bytes());
-        text.gauge("kv_disk_total_bytes", "Size of the disk of the data.", self.space.total_bytes());
-        let used = self.group.store.view().memory_bytes();
-        text.gauge("kv_memory_used_bytes", "Memory of the data, as it counts against max_memory.", used);
-        text.gauge("kv_max_memory_bytes", "The limit max_memory; 0 is none.", self.group.memory_limit());
-        let budget = self.group.current_budget();
-        text.gauge("kv_budget_limit_bytes", "The limit memory_budget.", budget.limit());
-        text.family("kv_budget_bytes", "Memory that counts against memory_budget, by part.", "gauge");
-        budget
-            .parts()
-            .for_each(|(part, bytes)| text.sample("kv_budget_bytes", &labels(&[("part", part)]), bytes));
-        text.counter(
-            "kv_budget_evicted_clients_total",
-            "Clients that were disconnected at memory_budget.",
-            budget.evicted_clients(),
-        );
-        text.counter(
-            "kv_budget_refused_commands_total",
-            "Commands that were refused at memory_budget.",
-            budget.refused_commands(),
-        );
-        let evicted = self.group.evicted.load(Ordering::Relaxed);
-        text.counter("kv_evicted_keys_total", "Keys that this node has evicted as the leader.", evicted);
-        text.counter("kv_expired_keys_total", "Expired keys that were removed.", summary.ended_keys);
-        text.gauge(
-            "kv_clock_offset_seconds",
-            "How far the clock of the cluster is ahead of the date of this node.",
-            self.group.clock_offset_ms() as f64 / 1000.0,
-        );
-        text.gauge("kv_keys", "Keys in the store.", status.keys);
-        text.gauge("kv_live_bytes", "Bytes of keys and values in the store.", status.live_bytes);
-        text.gauge("kv_versions", "Versions in memory, superseded ones included.", summary.versions);
-        text.gauge("kv_sessions", "Client sessions in the table.", status.sessions);
-        if let Some(backup) = &status.backup {
-            let interval = self.config.settings.backup_interval_ms.as_secs();
-            text.gauge("kv_backup_interval_seconds", "Time between two scheduled backups.", interval);
-            text.gauge(
-                "kv_backup_last_timestamp_seconds",
-                "When the newest backup in the directory of this node was written, since 1970.",
-                backup.last_ms / 1000,
-            );
-            let has_failed = u64::from(!backup.problem.is_empty());
-            text.gauge("kv_backup_failed", "1 if the last backup of this node has failed.", has_failed);
-        }
-        self.write_certificates(&mut text);
-        if let Some(replica) = self.group.replica.get() {
-            write_replica(&mut text, &replica.status());
-        }
-        self.write_jobs(&mut text);
-        self.write_health(&mut text);
-        self.write_shard(&mut text);
-        self.findings.write_metrics(&mut text);
-        if let Some(runtime) = Handle::try_current() {
-            write_runtime(&mut text, &runtime.metrics());
-        }
+    /// The states of the members, this node first.
+    pub(super) fn overview(&self) -> Vec<NodeStatus> {
+        [self.status_now()].into_iter().chain(self.members.statuses_of_others()).collect()
     }
-}
 
-fn write_replica(text: &mut Text<'_>, status: &ReplicaStatus) {
-    let (raft, wal) = (&status.counters, &status.wal);
-    text.counter("kv_raft_proposed_total", "Commands proposed here and appended.", raft.proposed);
-    text.counter("kv_raft_proposals_total", "Batches of commands given to the core.", raft.proposals);
-    text.counter("kv_raft_reads_total", "Reads confirmed here.", raft.reads);
-    text.counter("kv_raft_messages_sent_total", "Messages sent to peers.", raft.sent);
-    text.counter("kv_raft_messages_dropped_total", "Messages the transport did not take.", raft.dropped);
-    text.counter("kv_raft_messages_received_total", "Messages received from peers.", raft.received);
-    text.counter("kv_raft_messages_refused_total", "Messages refused because too many waited.", raft.refused);
-    text.counter("kv_raft_role_changes_total", "Changes of role, term or leader.", raft.role_changes);
-    text.counter("kv_raft_snapshots_saved_total", "Own snapshots saved.", raft.snapshots_saved);
-    text.counter("kv_raft_snapshots_sent_total", "Snapshots sent to peers.", raft.snapshots_sent);
-    text.counter("kv_raft_snapshots_installed_total", "Snapshots installed.", raft.snapshots_installed);
-    text.gauge("kv_raft_pending_commands", "Commands that wait for their result.", status.pending_commands);
-    text.gauge(
-        "kv_raft_backlog_bytes",
-        "As a leader: bytes appended and not yet done.",
-        status.backlog_bytes,
-    );
-    text.gauge("kv_raft_waiting_reads", "As a leader: reads that wait.", status.waiting_reads);
-    text.counter("kv_wal_fsyncs_total", "Fsyncs of the write-ahead log.", wal.syncs);
-    text.counter("kv_wal_batches_total", "Batches written to the write-ahead log.", wal.batches);
-    text.counter("kv_wal_entries_total", "Entries written to the write-ahead log.", wal.entries);
-    text.counter("kv_wal_written_bytes_total", "Bytes written to the write-ahead log.", wal.bytes);
-    text.gauge("kv_wal_segments", "Segments of the write-ahead log.", wal.segments);
-    text.gauge("kv_wal_disk_bytes", "Size of the segments and spare files on disk.", wal.disk_bytes);
-}
+    /// The backups in the directory of this node. `None` if it writes none.
+    pub(super) fn backup_status(&self) -> Option<BackupStatus> {
+        if self.config.settings.backup_dir.is_none() || self.is_later_shard() {
+            return None;
+        }
+        Some(self.backup.lock(|status| status.clone()))
+    }
 
-fn write_runtime(text: &mut Text<'_>, metrics: &Metrics) {
-    let sum = |count: fn(&WorkerMetrics) -> u64| metrics.workers.iter().map(count).sum::<u64>();
-    text.gauge("kv_fibers", "Fibers that have not ended.", metrics.alive());
-    text.counter("kv_fiber_switches_total", "Times a worker resumed a fiber.", sum(|worker| worker.switches));
-    text.counter(
-        "kv_fiber_steals_total",
-        "Fibers that began on another worker.",
-        sum(|worker| worker.stolen),
-    );
-    text.counter(
-        "kv_reactor_polls_total",
-        "Times a worker asked the kernel for events.",
-        sum(|worker| worker.polls),
-    );
-    text.counter(
-        "kv_reactor_events_total",
-        "Events the kernel had for workers.",
-        sum(|worker| worker.events),
-    );
-    text.counter("kv_offloads_total", "Calls done by the blocking pool.", metrics.blocking_done);
+    pub(super) fn update_backup(&self, change: impl FnOnce(&mut BackupStatus)) {
+        self.backup.lock(change);
+    }
+
+    pub(super) fn is_later_shard(&self) -> bool {
+        self.group.store.routes().is_some_and(|routes| routes.own.shard != FIRST_SHARD)
+    }
 }

@@ -9,19 +9,19 @@ use fiber_runtime::sync::channel::{Receiver, Sender};
 use fiber_runtime::{FiberBuilder, JoinHandle, time};
 use raft_core::replica::ReplicaError;
 
-use super::comparison::{may_repair, repair};
 use super::process::{NodeError, Options};
 use super::reload::Reload;
+use super::repair::repair;
 use super::running::Running;
-use super::storage::secure_snapshot;
 use super::{Node, manager};
+use crate::config::Config;
 
 /// Events that wait for the supervisor. Further ones are dropped: the node is stopping already.
 pub(super) const MAX_EVENTS: usize = 4;
 
 /// Why a node is to end.
 #[derive(Debug)]
-pub(super) enum Stop {
+pub(crate) enum Stop {
     Signal(i32),
     InputClosed,
     /// It has no place in its cluster.
@@ -30,7 +30,7 @@ pub(super) enum Stop {
 }
 
 /// What the main fiber of a node waits for.
-pub(super) enum Event {
+pub(crate) enum Event {
     Stop(Stop),
     /// The state or the log of the node differs from that of its cluster. The report says how.
     Differs(String),
@@ -56,7 +56,7 @@ pub(super) fn supervise(
             Event::Differs(report) => report,
         };
         let mut reload = reload.map(Mutex::lock);
-        let mut config = running.node.config.clone();
+        let mut config = Config::clone(&running.node.config);
         reload.iter().for_each(|reload| config.settings.clone_from(&reload.settings));
         running = match repair(running, &report, config, options) {
             Ok(running) => running,
@@ -74,7 +74,9 @@ pub(super) fn supervise(
     let deadline =
         time::now() + if matches!(reason, Stop::Failed(_)) { Duration::ZERO } else { stop_timeout };
     let secured = match (&running, &reason) {
-        (Some(running), Stop::Signal(_) | Stop::InputClosed) => secure_snapshot(&running.node, deadline),
+        (Some(running), Stop::Signal(_) | Stop::InputClosed) => {
+            running.node.storage_check.secure_snapshot(deadline)
+        }
         _ => Ok(()),
     };
     if let Some(running) = running {
@@ -114,12 +116,12 @@ fn wait_for_refusal(agent: JoinHandle<Result<(), NodeError>>) -> Option<Stop> {
 
 /// Waits until the replica cannot go on. `None` if the node was asked to stop.
 fn wait_for_failure(node: &Node) -> Option<Event> {
-    while node.group.replica.get().is_none() && !node.is_stopping() {
-        node.pause(Duration::from_millis(100));
+    while node.group.replica.get().is_none() && !node.group.is_stopping() {
+        node.group.stop.sleep(Duration::from_millis(100));
     }
     let error = node.group.replica.get()?.wait_fatal()?;
     Some(match &*error {
-        ReplicaError::Invariant(broken) if broken.is_overruled() && may_repair(node) => {
+        ReplicaError::Invariant(broken) if broken.is_overruled() && node.consistency.may_repair() => {
             Event::Differs(broken.message.clone())
         }
         _ => Event::Stop(Stop::Failed(error)),

@@ -40,11 +40,11 @@ pub(super) fn group_config(settings: &Settings, id: NodeId, options: Options) ->
     }
 }
 
-pub(super) struct Surroundings {
-    pub(super) id: NodeId,
-    pub(super) transport: Arc<RpcTransport>,
-    pub(super) space: Arc<Space>,
-    pub(super) failures: Failures,
+pub(crate) struct Surroundings {
+    pub(crate) id: NodeId,
+    pub(crate) transport: Arc<RpcTransport>,
+    pub(crate) space: Arc<Space>,
+    pub(crate) failures: Failures,
 }
 
 impl Host for Surroundings {
@@ -81,7 +81,7 @@ impl Host for Surroundings {
 }
 
 /// Tells the leader the date of this node.
-pub(super) struct ClockService(pub(super) Arc<Group>);
+pub(crate) struct ClockService(pub(crate) Arc<Group>);
 
 impl KvClock for ClockService {
     fn date(&self, _: &CallContext, request: DateRequest) -> Result<DateResponse, Status> {

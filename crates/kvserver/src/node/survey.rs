@@ -9,7 +9,7 @@ use raft_core::core::{Membership, NodeId};
 use raft_core::replica::RpcTransport;
 
 /// What came of the question to one member.
-pub(super) enum Heard<T> {
+pub(crate) enum Heard<T> {
     Answer(T),
     /// Its release does not know the question.
     Older,
@@ -19,7 +19,7 @@ pub(super) enum Heard<T> {
 
 /// Calls `ask` for each of the other `members`, on fibers of their own. Returns the results as
 /// they come, until `deadline`. The caller may stop early.
-pub(super) fn survey<T: Send + 'static, F>(
+pub(crate) fn survey<T: Send + 'static, F>(
     transport: &RpcTransport,
     own: NodeId,
     members: &Membership,

@@ -1,102 +1,149 @@
-//! Forwarded requests whose leader has vanished.
+//! The calls that are in flight to leaders, and the end of those whose leader is unresponsive.
 //!
-//! A write that was sent to the leader waits for its answer, because it may have been executed. If
-//! the machine or the network of the leader is gone, the connection ends only after several pings.
-//! So a node that hears another leader, or none, asks the former one for a sign of life. Without it
-//! the connection is closed, and the log of the next leader shows what has become of its writes.
+//! A write waits for its answer, because it may have been executed. If the leader is frozen or its
+//! network is gone, the connection ends only after several pings. So a node that does not lead any
+//! more gets one ping. Without an answer its connections are closed, and the forwarder goes on.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fiber_rpc::Channel;
 use fiber_runtime::sync::{Notify, Spin};
 use fiber_runtime::time;
-use raft_core::core::NodeId;
+use kv_protocol::slots::ShardId;
+use raft_core::core::{NodeId, Term};
 
-use super::Node;
+use super::channels::Peers;
+use super::shards::leaders::LeaderCache;
+use super::view::MemberView;
+use crate::group::Group;
+use crate::runtime::{at_once, spawn_for};
 
-/// Pause between two looks at the requests under way.
+/// Pause between two looks at the calls.
 const PERIOD: Duration = Duration::from_millis(200);
 
-/// The requests that other nodes execute for this one.
-#[derive(Default)]
-pub(super) struct Forwards {
-    next: AtomicU64,
-    /// Told of the first request under way.
-    first: Notify,
-    under_way: Spin<BTreeMap<u64, (NodeId, Channel)>>,
+/// The node that a call goes to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Callee {
+    /// A member of the own shard.
+    Member(NodeId),
+    /// The leader of a term in another shard.
+    Shard { shard: ShardId, term: Term },
 }
 
-/// A request under way. Dropping it ends that.
-pub(super) struct Forward<'a> {
-    forwards: &'a Forwards,
+struct Entry {
+    to: Callee,
+    channel: Channel,
+    sent: Instant,
+}
+
+/// Lists a call until it is dropped.
+pub(crate) struct ListedCall<'a> {
+    in_flight: &'a InFlight,
     number: u64,
 }
 
-impl Forwards {
-    /// Notes a request that is about to be sent to a node.
-    pub(super) fn begin(&self, to: NodeId, channel: &Channel) -> Forward<'_> {
-        let number = self.next.fetch_add(1, Ordering::Relaxed);
-        let is_first = self.under_way.lock(|under_way| {
-            under_way.insert(number, (to, channel.clone()));
-            under_way.len() == 1
-        });
-        if is_first {
-            self.first.notify_one();
-        }
-        Forward { forwards: self, number }
+impl Drop for ListedCall<'_> {
+    fn drop(&mut self) {
+        let removed = self.in_flight.entries.lock(|entries| entries.remove(&self.number));
+        assert!(removed.is_some(), "call {} is not listed", self.number);
+    }
+}
+
+pub(crate) struct InFlight {
+    peers: Arc<Peers>,
+    group: Arc<Group>,
+    members: Arc<MemberView>,
+    leaders: Arc<LeaderCache>,
+    entries: Spin<BTreeMap<u64, Entry>>,
+    next: AtomicU64,
+    /// Notified when the list gets its first entry.
+    first: Notify,
+}
+
+impl InFlight {
+    pub(crate) fn new(
+        peers: &Arc<Peers>,
+        group: &Arc<Group>,
+        members: &Arc<MemberView>,
+        leaders: &Arc<LeaderCache>,
+    ) -> Arc<InFlight> {
+        Arc::new(InFlight {
+            peers: Arc::clone(peers),
+            group: Arc::clone(group),
+            members: Arc::clone(members),
+            leaders: Arc::clone(leaders),
+            entries: Spin::default(),
+            next: AtomicU64::new(0),
+            first: Notify::new(),
+        })
     }
 
-    /// Waits until requests are under way, or the node stops.
-    fn wait(&self) {
-        if self.under_way.lock(|under_way| under_way.is_empty()) {
-            self.first.wait();
-        }
+    pub(crate) fn start(self: &Arc<Self>) {
+        spawn_for(self, "watch-calls", |it| it.watch_calls());
     }
 
-    /// The node stops: nothing more is looked at.
-    pub(super) fn stop(&self) {
+    /// Ends the fiber, once the group is closed.
+    pub(crate) fn stop(&self) {
         self.first.notify_one();
     }
 
-    /// The connections with requests under way, by node, except those to `leader`.
-    fn elsewhere(&self, leader: Option<NodeId>) -> BTreeMap<NodeId, Vec<Channel>> {
-        let mut found: BTreeMap<NodeId, Vec<Channel>> = BTreeMap::new();
-        self.under_way.lock(|under_way| {
-            for (to, channel) in under_way.values().filter(|(to, _)| Some(*to) != leader) {
-                found.entry(*to).or_default().push(channel.clone());
+    /// Lists a call that is about to be sent.
+    pub(crate) fn list(&self, to: Callee, channel: &Channel, sent: Instant) -> ListedCall<'_> {
+        let number = self.next.fetch_add(1, Ordering::Relaxed);
+        let count = self.entries.lock(|entries| {
+            entries.insert(number, Entry { to, channel: channel.clone(), sent });
+            entries.len()
+        });
+        if count == 1 {
+            self.first.notify_one();
+        }
+        ListedCall { in_flight: self, number }
+    }
+
+    fn watch_calls(&self) {
+        while !self.group.is_stopping() {
+            if self.entries.lock(|entries| entries.is_empty()) {
+                self.first.wait();
+            }
+            self.group.stop.sleep(PERIOD);
+            at_once(self.suspects(), |(to, channels)| self.abandon_if_unresponsive(to, &channels));
+        }
+    }
+
+    /// The connections to nodes that may have lost their leadership. Nothing reports an election in
+    /// another shard, so there a call is suspect after an election timeout.
+    fn suspects(&self) -> BTreeMap<Callee, Vec<Channel>> {
+        let leader = self.members.known_leader();
+        let now = time::now();
+        let is_suspect = |entry: &&Entry| match entry.to {
+            Callee::Member(id) => Some(id) != leader,
+            Callee::Shard { .. } => now >= entry.sent + self.group.config.election_timeout,
+        };
+        let mut suspects: BTreeMap<Callee, Vec<Channel>> = BTreeMap::new();
+        self.entries.lock(|entries| {
+            for entry in entries.values().filter(is_suspect) {
+                suspects.entry(entry.to).or_default().push(entry.channel.clone());
             }
         });
-        found
+        suspects
     }
-}
 
-impl Drop for Forward<'_> {
-    fn drop(&mut self) {
-        let ended = self.forwards.under_way.lock(|under_way| under_way.remove(&self.number));
-        drop(ended); // outside of the lock
-    }
-}
-
-/// Closes connections to nodes that do not lead any more and do not answer. Returns when the node
-/// stops.
-pub(super) fn leave_vanished_leaders(node: &Node) {
-    while !node.is_stopping() {
-        node.forwards.wait();
-        node.pause(PERIOD);
-        let Some(replica) = node.group.replica.get() else { continue };
-        let leader = node.leader_now(replica.standing().2);
-        for (id, channels) in node.forwards.elsewhere(leader) {
-            if channels[0]
-                .ping(time::now() + node.config.settings.election_ms + node.group.round_trip())
-                .is_ok()
-            {
-                continue;
-            }
-            tracing::warn!(node = %id, "requests in flight are abandoned: the node does not lead any more, and does not answer");
-            channels.iter().for_each(Channel::close);
-            node.pool.remove_target(&channels[0].target());
+    fn abandon_if_unresponsive(&self, to: Callee, channels: &[Channel]) {
+        let deadline = time::now() + self.group.config.election_timeout + self.group.round_trip();
+        if channels[0].ping(deadline).is_ok() {
+            return;
         }
+        if let Callee::Shard { shard, term } = to
+            && !self.leaders.has_leader_after(shard, term, PERIOD / 4)
+        {
+            return;
+        }
+        let target = channels[0].target();
+        tracing::warn!(node = %target, "requests in flight are abandoned: the node does not lead any more, and does not answer");
+        channels.iter().for_each(Channel::close);
+        self.peers.forget(&target);
     }
 }

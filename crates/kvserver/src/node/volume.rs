@@ -98,7 +98,7 @@ impl Volume {
     }
 
     /// Makes a file that takes `bytes` of the disk, if twice as many fit.
-    pub(super) fn reserve(&self, path: &Path, bytes: u64) -> io::Result<()> {
+    pub(crate) fn reserve(&self, path: &Path, bytes: u64) -> io::Result<()> {
         #[cfg(feature = "sim")]
         if let Volume::Simulated(disk) = self {
             return [2 * bytes, bytes].into_iter().try_for_each(|bytes| {

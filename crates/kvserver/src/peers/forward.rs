@@ -22,13 +22,13 @@ const LOG_PERIOD: Duration = Duration::from_millis(20);
 const MAX_SENDS: usize = 3;
 
 /// What a node needs to forward a batch with a write.
-pub(crate) struct Writing<'a, A> {
+pub(crate) struct Writing<'a> {
     /// The newest reading of the receiver's clock.
     pub(crate) clock: &'a Spin<Option<Reading>>,
     /// If no answer has begun by then, the outcome is unknown.
     pub(crate) give_up: Instant,
     /// Returns the answers if a log has them. There may be none: then nothing was executed.
-    pub(crate) logged: &'a dyn Fn() -> Option<Vec<A>>,
+    pub(crate) logged: &'a dyn Fn() -> Option<Vec<ProgramAnswer>>,
 }
 
 /// What a call returns.
@@ -64,7 +64,7 @@ pub(crate) fn forward<C: Caller + Clone>(
     options: Options,
     budget: &Arc<Budget>,
     origin: Origin,
-    writing: Option<&Writing<'_, ProgramAnswer>>,
+    writing: Option<&Writing<'_>>,
 ) -> Result<(Vec<ProgramAnswer>, u64), Failure> {
     let send = |start_by| {
         let caller = Intercepted::new(caller.clone(), AsNode { origin, start_by });
@@ -102,7 +102,7 @@ fn call<C: Caller + Clone>(
     programs: &[Program],
     options: Options,
     budget: &Arc<Budget>,
-    writing: Option<&Writing<'_, ProgramAnswer>>,
+    writing: Option<&Writing<'_>>,
 ) -> Result<Answered, Failure> {
     let mut parts = programs::send(caller, programs, options)?;
     let mut answers = Vec::new();

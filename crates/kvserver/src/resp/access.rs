@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fiber_runtime::sync::{Mutex, Spin};
 use fiber_runtime::time;
-use kv_protocol::command::{Error, Program, ReadMode, Reply};
+use kv_protocol::command::{Error, Program};
 use kv_store::acl::{Cache, DEFAULT, Denied, Directory, User, record};
 use kv_store::redis::{self, AsWords};
 

@@ -21,7 +21,7 @@ use super::server::Door;
 use crate::api::not_replicated;
 use crate::background::Job;
 use crate::group::Group;
-use crate::shards::at_once;
+use crate::runtime::at_once;
 use crate::stop::Stop;
 
 /// Pause between two renewals. A failover is noticed by the next one.

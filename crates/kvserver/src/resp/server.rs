@@ -12,7 +12,7 @@ use fiber_runtime::net::TcpListener;
 use fiber_runtime::sync::Spin;
 use fiber_runtime::{FiberBuilder, time};
 use kv_protocol::command::Error;
-use kv_protocol::slots::{Elsewhere, Routes};
+use kv_protocol::slots::Routes;
 use kv_store::budget::Budget;
 use kv_store::redis;
 use kv_store::redis::monitor::Monitors;

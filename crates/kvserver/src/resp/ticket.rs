@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::time;
-use kv_protocol::command::{Call, Error, Program, ReadMode, Refusal, Reply};
+use kv_protocol::command::{Call, Error, Program, Refusal, Reply};
 use kv_protocol::slots::{Elsewhere, ShardId};
 use kv_store::redis::blocking::{self, AWAIT, GIVE_BACK, decode_reply, encode_reply};
 use kv_store::redis::{Needs, give_back};

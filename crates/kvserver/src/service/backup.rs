@@ -8,7 +8,8 @@ use kv_protocol::wire::shards::{PARTIAL, SHARD};
 use kv_protocol::wire::{Extent, tag};
 use kv_store::keyspace::Dump;
 
-use super::server::{DEFAULT_DEADLINE, KvService};
+use super::kv::KvService;
+use super::server::DEFAULT_DEADLINE;
 use super::{gate, proto};
 
 fn unavailable(reason: impl ToString) -> Status {
@@ -25,10 +26,10 @@ impl proto::KvBackup for KvService {
         let deadline = time::now() + DEFAULT_DEADLINE;
         let extent = if tag(cx, PARTIAL) == Some(true) { Extent::Partial } else { Extent::Whole };
         let dump = match tag(cx, SHARD) {
-            None => self.node.dump(extent, DEFAULT_DEADLINE).map_err(unavailable)?,
+            None => self.dumper.dump_all(extent, DEFAULT_DEADLINE).map_err(unavailable)?,
             Some(identity) => {
-                let state = self.node.current_state(deadline).map_err(unavailable)?;
-                let routes = state.routes().filter(|_| self.node.is_shard(identity));
+                let state = self.barrier.state_now(deadline).map_err(unavailable)?;
+                let routes = state.routes().filter(|_| self.is_shard(identity));
                 let own = routes.ok_or_else(|| unavailable("this node is not of that shard"))?.own;
                 parts.send(&DumpPart { commands: own.served().to_string().into() })?;
                 Dump::of_shard(state, &own).into_parts()

@@ -23,10 +23,10 @@ use kv_store::acl::clerks::Rights;
 use kv_store::keyspace::USERS;
 use kv_store::redis;
 
-use super::Host;
 use super::login::{Caller, Claim, Identity, identity};
 use super::server::DEFAULT_DEADLINE;
 use crate::metrics::{Counter, Registry};
+use crate::node::openings::Auth;
 
 /// What a user needs for a method.
 enum Needs {
@@ -59,16 +59,16 @@ const FOR_USERS: &[(&str, &str, Needs)] = &[
 
 /// The first interceptor of the peer port. It counts and logs all refusals, also those of methods.
 pub(crate) struct Gate {
-    node: Arc<dyn Host>,
+    auth: Arc<Auth>,
     refusals: Arc<Counter>,
     log: Throttle,
 }
 
 impl Gate {
-    pub(crate) fn new(node: Arc<dyn Host>, metrics: &Registry) -> Gate {
+    pub(crate) fn new(auth: Arc<Auth>, metrics: &Registry) -> Gate {
         let help = "Calls on the peer port that were refused for a missing login or permission.";
         let refusals = metrics.counter("kv_peer_port_refusals_total", help, &[]);
-        Gate { node, refusals, log: Throttle::default() }
+        Gate { auth, refusals, log: Throttle::default() }
     }
 
     fn check(&self, call: &IncomingCall<'_>) -> Result<(), Status> {
@@ -76,7 +76,7 @@ impl Gate {
         let claim = match identity(cx) {
             Some(Identity::User(claim)) => claim,
             Some(Identity::Secret { .. }) => return Ok(()),
-            None if service == login::SERVICE || !self.node.secret().is_required() => return Ok(()),
+            None if service == login::SERVICE || !self.auth.cluster_secret().is_required() => return Ok(()),
             None => {
                 let reason = "this node has a cluster secret: prove it, or log in as a user (kvctl --user)";
                 return Err(Status::not_executed(Code::Unauthenticated, reason));
@@ -84,9 +84,9 @@ impl Gate {
         };
         match FOR_USERS.iter().find(|row| (row.0, row.1) == (service, method)) {
             None => Err(denied("this method needs the cluster secret".to_owned())),
-            Some((.., Needs::Password)) => known_rights(&*self.node, cx).map(drop),
+            Some((.., Needs::Password)) => known_rights(&self.auth, cx).map(drop),
             Some((.., Needs::Rights(check))) => {
-                check(&current_rights(&*self.node, cx, claim)?).map_err(denied)
+                check(&current_rights(&self.auth, cx, claim)?).map_err(denied)
             }
             Some((.., Needs::Arguments)) => Ok(()),
         }
@@ -121,34 +121,34 @@ pub(super) fn denied(reason: String) -> Status {
 
 /// Returns the rights of the user that makes a call, after all acknowledged changes of the users.
 /// `None` if the caller is no user: the gate lets it do everything.
-pub(super) fn rights(node: &dyn Host, cx: &CallContext) -> Result<Option<Rights>, Status> {
+pub(super) fn rights(auth: &Auth, cx: &CallContext) -> Result<Option<Rights>, Status> {
     let Some(Identity::User(claim)) = identity(cx) else { return Ok(None) };
-    current_rights(node, cx, claim).map(Some)
+    current_rights(auth, cx, claim).map(Some)
 }
 
 /// As [`rights`], by the users that this node knows. It does not wait.
-pub(super) fn known_rights(node: &dyn Host, cx: &CallContext) -> Result<Option<Rights>, Status> {
+pub(super) fn known_rights(auth: &Auth, cx: &CallContext) -> Result<Option<Rights>, Status> {
     let Some(Identity::User(claim)) = identity(cx) else { return Ok(None) };
-    let known = node.applied_users();
+    let known = auth.known_users();
     let newer = claim.newer_users.as_ref().filter(|newer| !known.is_since(newer));
-    admit(node, newer.unwrap_or(&known), claim).map(Some)
+    admit(auth, newer.unwrap_or(&known), claim).map(Some)
 }
 
-fn current_rights(node: &dyn Host, cx: &CallContext, claim: &Claim) -> Result<Rights, Status> {
+fn current_rights(auth: &Auth, cx: &CallContext, claim: &Claim) -> Result<Rights, Status> {
     let limit = time::now() + DEFAULT_DEADLINE;
-    let users = node.newest_users(cx.deadline().map_or(limit, |deadline| deadline.min(limit)));
+    let users = auth.current_users(cx.deadline().map_or(limit, |deadline| deadline.min(limit)));
     let users = users.map_err(|error| {
         Status::not_executed(Code::Unavailable, format!("cannot check the user: {error}"))
     })?;
-    admit(node, &users, claim)
+    admit(auth, &users, claim)
 }
 
-fn admit(node: &dyn Host, users: &Directory, claim: &Claim) -> Result<Rights, Status> {
+fn admit(auth: &Auth, users: &Directory, claim: &Claim) -> Result<Rights, Status> {
     let refused = |reason| Err(Status::not_executed(Code::Unauthenticated, reason));
     match Rights::of(users, &claim.name, &claim.password_hash) {
         None => refused("wrong user name or password, or the user is turned off"),
         // Otherwise a new cluster would be open to `default` until it gets a password.
-        Some(rights) if rights.needs_no_password() && node.secret().is_required() => {
+        Some(rights) if rights.needs_no_password() && auth.cluster_secret().is_required() => {
             refused("a user without a password cannot log in on the peer port")
         }
         Some(rights) => Ok(rights),

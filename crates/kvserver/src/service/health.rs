@@ -9,10 +9,10 @@ use super::KvService;
 impl KvHealth for KvService {
     fn report(&self, _: &CallContext, _: HealthRequest) -> Result<HealthReport, Status> {
         // Nodes without a leader must not take each other's word for one.
-        if self.node.group().replica.get().is_none_or(|replica| replica.standing().2.is_none()) {
+        if self.group.replica.get().is_none_or(|replica| replica.standing().2.is_none()) {
             return Err(Status::new(Code::Unavailable, "no leader is known"));
         }
-        let Health { members, mut zones, .. } = self.node.health();
+        let Health { members, mut zones, .. } = self.detector.health_now();
         let entry = |MemberHealth { id, votes, is_up, match_index, lag, round_trip_us, .. }| {
             let zone = zones.remove(&id).unwrap_or_default();
             HealthEntry { id, votes, is_up, match_index, lag, round_trip_us, zone }

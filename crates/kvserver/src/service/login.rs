@@ -15,7 +15,8 @@ use kv_protocol::wire::proto::{
 };
 use kv_store::acl::{Directory, hash};
 
-use super::Host;
+use crate::group::Group;
+use crate::node::openings::Auth;
 
 /// Most bytes of a user's name, which a connection keeps.
 const MAX_NAME_BYTES: usize = 16 << 10;
@@ -81,12 +82,13 @@ impl fmt::Display for Caller<'_> {
 
 /// Serves `KvLogin` for a node.
 pub(crate) struct LoginService {
-    node: Arc<dyn Host>,
+    auth: Arc<Auth>,
+    group: Arc<Group>,
 }
 
 impl LoginService {
-    pub(crate) fn new(node: Arc<dyn Host>) -> KvLoginServer<LoginService> {
-        KvLoginServer::new(LoginService { node })
+    pub(crate) fn new(auth: Arc<Auth>, group: Arc<Group>) -> KvLoginServer<LoginService> {
+        KvLoginServer::new(LoginService { auth, group })
     }
 }
 
@@ -101,7 +103,8 @@ impl KvLogin for LoginService {
         let nonces = cx.connection_state::<Connection>().nonces.lock(Option::take);
         let (client, server) =
             nonces.ok_or_else(|| Status::invalid_argument("Challenge comes before Prove"))?;
-        let (transcript, own) = (Transcript { client, server, node: request.node }, self.node.secret());
+        let (transcript, own) =
+            (Transcript { client, server, node: request.node }, self.auth.cluster_secret());
         let is_proved = |secret: &&String| {
             request
                 .proofs
@@ -126,9 +129,9 @@ impl KvLogin for LoginService {
             return Err(Status::invalid_argument("the name of the user is too long"));
         }
         // The user may be new, and this node may be behind.
-        let newer_users = match self.node.applied_users().log_in(&request.user, &request.password) {
+        let newer_users = match self.auth.known_users().log_in(&request.user, &request.password) {
             Some(_) => None,
-            None => self.node.newest_users(self.node.group().call_deadline(LEADER_TIMEOUT)).ok(),
+            None => self.auth.current_users(self.group.call_deadline(LEADER_TIMEOUT)).ok(),
         };
         let (name, password_hash) = (Bytes::copy_from_slice(&request.user), hash(&request.password));
         identify(cx, Identity::User(Claim { name, password_hash, newer_users }))?;

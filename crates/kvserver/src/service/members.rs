@@ -5,6 +5,7 @@ use fiber_runtime::time;
 use kv_protocol::wire::proto::{
     ChangeMemberRequest, KvMembers, ListMembersRequest, MemberList, TransferRequest, TransferResponse,
 };
+use raft_core::core::NodeId;
 
 use super::server::DEFAULT_DEADLINE;
 use super::{KvService, gate};
@@ -16,7 +17,7 @@ impl KvMembers for KvService {
     }
 
     fn list(&self, _: &CallContext, _: ListMembersRequest) -> Result<MemberList, Status> {
-        Ok(MemberList { members: self.node.list_members() })
+        Ok(MemberList { members: self.members.member_entries() })
     }
 
     fn change(&self, cx: &CallContext, request: ChangeMemberRequest) -> Result<MemberList, Status> {
@@ -24,14 +25,16 @@ impl KvMembers for KvService {
         // Before the change, because a caller that goes away interrupts this method.
         let id = request.member.as_ref().map_or(0, |member| member.id);
         gate::audit(cx, format_args!("member change requested: {:?} node {id}", request.change()));
-        self.node.change(&request, deadline)?;
-        Ok(MemberList { members: self.node.list_members() })
+        self.changes.change_member(&request, deadline)?;
+        self.barrier.await_own_state(deadline);
+        Ok(MemberList { members: self.members.member_entries() })
     }
 
     fn transfer(&self, cx: &CallContext, request: TransferRequest) -> Result<TransferResponse, Status> {
         let deadline = cx.deadline().unwrap_or_else(|| time::now() + DEFAULT_DEADLINE);
         gate::audit(cx, format_args!("leadership transfer to node {} requested", request.to));
-        self.node.transfer(&request, deadline)?;
+        self.changes.move_leadership(&request, deadline)?;
+        self.barrier.await_own_leader(NodeId(request.to), deadline);
         Ok(TransferResponse {})
     }
 }

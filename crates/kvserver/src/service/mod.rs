@@ -2,7 +2,7 @@
 
 mod backup;
 mod health;
-mod host;
+mod kv;
 mod members;
 mod programs;
 mod server;
@@ -13,6 +13,5 @@ pub(crate) mod login;
 
 pub use kv_protocol::wire::proto;
 
-pub(crate) use host::Host;
-pub use server::KvService;
+pub use kv::KvService;
 pub(crate) use server::options;

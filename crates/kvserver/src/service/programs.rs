@@ -11,7 +11,8 @@ use kv_protocol::wire::tag;
 use kv_store::budget::Part;
 use kv_store::redis;
 
-use super::server::{KvService, options, origin};
+use super::kv::KvService;
+use super::server::{options, origin};
 use super::{gate, proto};
 use crate::group::RequestOptions;
 
@@ -25,30 +26,30 @@ impl proto::KvProgram for KvService {
         request: ExecuteRequest,
         replies: TypedOutgoing<ExecuteResponse>,
     ) -> Result<(), Status> {
-        let account = self.node.group().store.budget.client();
+        let account = self.group.store.budget.client();
         let _request = account.charge(Part::Requests).of(request.batch.len());
         let mut programs = decode_programs(request.batch.clone())
             .map_err(|error| Status::invalid_argument(format!("the programs cannot be decoded: {error}")))?;
-        if let Some(rights) = gate::rights(&*self.node, cx)? {
+        if let Some(rights) = gate::rights(&self.auth, cx)? {
             let limited = programs.into_iter().map(|program| rights.limit(program));
             programs = limited.collect::<Result<_, _>>().map_err(gate::denied)?;
         }
         programs.iter().for_each(|program| gate::audit_users(cx, program.calls()));
         let origin = origin(cx);
-        let clock = self.node.tick_clock();
+        let clock = &self.tick_clock;
         let start_by: Option<u64> = tag(cx, START_BY);
         let deadline = start_by.and_then(|ticks| clock.future(ticks));
         let options = RequestOptions {
             origin: Origin { deadline, ..origin.unwrap_or_default() },
-            ..options(&*self.node, cx, &request)
+            ..options(&self.config.settings, cx, &request)
         };
         let answers = self.traced(&request, programs.iter().map(redis::name_of_program), || match origin {
             Some(_) if start_by.is_some() && deadline.is_none() => {
                 tracing::debug!("a forwarded write may be late, and is refused");
                 vec![Err(Error::refused(Refusal::DeadlineExceeded))]
             }
-            Some(_) => self.node.execute_programs(&programs, options),
-            None => self.node.route_programs(&programs, options),
+            Some(_) => self.execute_programs(&programs, options),
+            None => self.route_programs(&programs, options),
         });
         let types = if cx.metadata().get(TYPED).is_some() { Types::All } else { Types::Flat };
         let mut encoded = encode_answers(&answers, types);
@@ -57,8 +58,8 @@ impl proto::KvProgram for KvService {
         while !encoded.is_empty() {
             let part = encoded.split_to(encoded.len().min(PART_BYTES));
             let trailer = origin.filter(|_| encoded.is_empty()).map(|_| match start_by {
-                Some(_) => format!("{} {}", self.node.shown_index(), clock.now()),
-                None => self.node.shown_index().to_string(),
+                Some(_) => format!("{} {}", self.forwarder.newest_shown(), clock.now()),
+                None => self.forwarder.newest_shown().to_string(),
             });
             replies.send(&ExecuteResponse { answers: part, leader: trailer.unwrap_or_default() })?;
         }

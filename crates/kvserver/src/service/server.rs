@@ -3,7 +3,6 @@
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_rpc::typed::TypedOutgoing;
@@ -21,7 +20,9 @@ use kv_protocol::wire::shards::SHARD;
 use kv_protocol::wire::tag;
 use kv_store::budget::Part;
 
-use super::{Host, gate, proto};
+use super::kv::KvService;
+use super::{gate, proto};
+use crate::config::Settings;
 use crate::group::{Forwarding, RequestOptions};
 use crate::traces::{Traces, names};
 
@@ -30,12 +31,6 @@ pub(super) const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Bytes of answers in one message of a stream.
 const PART_BYTES: usize = 512 << 10;
-
-/// Serves the services of `kv.proto` for a node.
-#[derive(Clone, Debug)]
-pub struct KvService {
-    pub(crate) node: Arc<dyn Host>,
-}
 
 impl KvService {
     /// Executes commands of a clerk in a span that names them, if the call is traced. Those of
@@ -46,7 +41,7 @@ impl KvService {
         names: impl IntoIterator<Item = &'static str>,
         execute: impl FnOnce() -> R,
     ) -> R {
-        let traces = self.node.traces().filter(|_| !request.no_forward);
+        let traces = self.peers.traces().filter(|_| !request.no_forward);
         let Some(mut span) = traces.and_then(Traces::begin_in_call) else { return execute() };
         names::describe(&mut span, names, 0);
         span.context().clone().in_scope(execute)
@@ -55,7 +50,7 @@ impl KvService {
     /// Decodes the batch of a call. If its caller may not make one of the requests, refuses all.
     fn permitted(&self, cx: &CallContext, request: &ExecuteRequest) -> Result<Vec<Request>, Status> {
         let batch = decoded(request)?;
-        if let Some(rights) = gate::rights(&*self.node, cx)? {
+        if let Some(rights) = gate::rights(&self.auth, cx)? {
             batch.iter().try_for_each(|request| rights.check_request(request)).map_err(gate::denied)?;
         }
         for request in &batch {
@@ -68,13 +63,13 @@ impl KvService {
 
     /// Executes the first requests of a batch: those of another node in this shard, and those of a
     /// clerk wherever they belong.
-    fn execute_first(&self, cx: &CallContext, batch: &[Request], options: RequestOptions) -> Vec<Answer> {
+    fn execute_some(&self, cx: &CallContext, batch: &[Request], options: RequestOptions) -> Vec<Answer> {
         match origin(cx) {
             Some(Origin { shard, .. }) => {
                 let origin = Origin { shard, ..Origin::default() };
-                self.node.execute_requests(batch, RequestOptions { origin, ..options })
+                self.execute_for_node(batch, RequestOptions { origin, ..options })
             }
-            None => self.node.route_requests(batch, tag(cx, SHARD).unwrap_or(FIRST_SHARD), options),
+            None => self.route_counted(batch, tag(cx, SHARD).unwrap_or(FIRST_SHARD), options),
         }
     }
 
@@ -93,7 +88,7 @@ impl KvService {
             let rest = &batch[answers.len()..];
             let expected = match &rest[0] {
                 Request::Write(command) => {
-                    command.write.returned_key().map_or(0, |key| self.node.group().store.view().length(key))
+                    command.write.returned_key().map_or(0, |key| self.group.store.view().length(key))
                 }
                 Request::Read(_) => 0,
             };
@@ -101,7 +96,7 @@ impl KvService {
                 answers.push(Err(too_long()));
                 continue;
             }
-            let some = self.execute_first(cx, rest, RequestOptions { reply_bytes: left, ..options });
+            let some = self.execute_some(cx, rest, RequestOptions { reply_bytes: left, ..options });
             answers.extend(some.into_iter().map(|answer| {
                 let is_read = matches!(answer, Ok(Response::Read(_)));
                 let bytes = answer_bytes(&answer);
@@ -122,7 +117,7 @@ pub(super) fn origin(cx: &CallContext) -> Option<Origin> {
 }
 
 /// How the batch of a call is executed.
-pub(crate) fn options(node: &dyn Host, cx: &CallContext, request: &ExecuteRequest) -> RequestOptions {
+pub(crate) fn options(settings: &Settings, cx: &CallContext, request: &ExecuteRequest) -> RequestOptions {
     let mut deadline = cx.deadline().unwrap_or_else(|| time::now() + DEFAULT_DEADLINE);
     if request.timeout_ms > 0 {
         deadline = deadline.min(time::now() + Duration::from_millis(request.timeout_ms));
@@ -131,7 +126,7 @@ pub(crate) fn options(node: &dyn Host, cx: &CallContext, request: &ExecuteReques
         deadline,
         usize::try_from(request.reply_bytes).unwrap_or(usize::MAX),
         read_mode(request.read_mode),
-        forwarding(node, request.no_forward),
+        forwarding(settings, request.no_forward),
     )
 }
 
@@ -145,8 +140,8 @@ fn read_mode(value: i32) -> ReadMode {
 }
 
 /// Whether a request of a clerk or of another node may be sent on.
-pub(super) fn forwarding(node: &dyn Host, no_forward: bool) -> Forwarding {
-    if node.forwards() && !no_forward { Forwarding::ToLeader } else { Forwarding::Off }
+pub(super) fn forwarding(settings: &Settings, no_forward: bool) -> Forwarding {
+    if settings.forward && !no_forward { Forwarding::ToLeader } else { Forwarding::Off }
 }
 
 fn decoded(request: &ExecuteRequest) -> Result<Vec<Request>, Status> {
@@ -161,21 +156,18 @@ fn too_long() -> Error {
 impl proto::Kv for KvService {
     fn execute(&self, cx: &CallContext, request: ExecuteRequest) -> Result<ExecuteResponse, Status> {
         let batch = self.permitted(cx, &request)?;
-        let options = options(&*self.node, cx, &request);
-        let room = self.node.reply_bytes();
+        let options = options(&self.config.settings, cx, &request);
+        let room = self.config.settings.reply_bytes();
         let answers = self.traced(&request, batch.iter().map(names::of_request), || {
             if request.reply_bytes == 0 {
                 return self.answer_all(cx, &batch, options, room);
             }
             let reply_bytes = options.reply_bytes.min(room);
-            let mut answers = self.execute_first(cx, &batch, RequestOptions { reply_bytes, ..options });
+            let mut answers = self.execute_some(cx, &batch, RequestOptions { reply_bytes, ..options });
             cut(&mut answers, room);
             answers
         });
-        Ok(ExecuteResponse {
-            answers: encode_answers(&answers),
-            leader: self.node.leader_text(tag(cx, SHARD)),
-        })
+        Ok(ExecuteResponse { answers: encode_answers(&answers), leader: self.leader_text(tag(cx, SHARD)) })
     }
 
     fn status(
@@ -183,7 +175,7 @@ impl proto::Kv for KvService {
         _cx: &CallContext,
         _request: proto::StatusRequest,
     ) -> Result<proto::StatusResponse, Status> {
-        Ok(proto::StatusResponse { json: self.node.status_text() })
+        Ok(proto::StatusResponse { json: self.status_text() })
     }
 
     fn dispatch(&self, method: &str) -> Dispatch {
@@ -194,9 +186,9 @@ impl proto::Kv for KvService {
 impl proto::KvScan for KvService {
     fn page(&self, cx: &CallContext, request: proto::PageRequest) -> Result<proto::PageResponse, Status> {
         let deadline = cx.deadline().unwrap_or_else(|| time::now() + DEFAULT_DEADLINE);
-        let forwarding = forwarding(&*self.node, !request.forward);
+        let forwarding = forwarding(&self.config.settings, !request.forward);
         let options = RequestOptions::new(deadline, 1, read_mode(request.read_mode), forwarding);
-        match self.node.page(request.position, request.limit, options) {
+        match self.scanner.scan_keys(request.position, request.limit, options) {
             Ok(page) => Ok(proto::PageResponse { keys: page.keys, next: page.next.unwrap_or(0) }),
             Err(error) => Err(Status::new(Code::Unavailable, error.to_string())),
         }
@@ -211,15 +203,14 @@ impl proto::KvStream for KvService {
         replies: TypedOutgoing<ExecuteResponse>,
     ) -> Result<(), Status> {
         let batch = self.permitted(cx, &request)?;
-        let options = options(&*self.node, cx, &request);
-        let answers = self.traced(&request, batch.iter().map(names::of_request), || {
-            self.execute_first(cx, &batch, options)
-        });
-        let account = self.node.group().store.budget.client();
+        let options = options(&self.config.settings, cx, &request);
+        let answers = self
+            .traced(&request, batch.iter().map(names::of_request), || self.execute_some(cx, &batch, options));
+        let account = self.group.store.budget.client();
         let _reply = account.charge(Part::Replies).of(answers.iter().map(answer_bytes).sum());
-        let part_bytes = PART_BYTES.min(self.node.reply_bytes() / 2);
+        let part_bytes = PART_BYTES.min(self.config.settings.reply_bytes() / 2);
         encode_answers_in_parts(&answers, part_bytes, |part| {
-            replies.send(&ExecuteResponse { answers: part, leader: self.node.leader_text(tag(cx, SHARD)) })
+            replies.send(&ExecuteResponse { answers: part, leader: self.leader_text(tag(cx, SHARD)) })
         })
     }
 }

@@ -24,7 +24,8 @@ use kv_protocol::wire::{SIGN_OF_LIFE, tag};
 use kv_store::acl::clerks::Rights;
 use kv_store::keyspace::{Compacted, Place};
 
-use super::server::{DEFAULT_DEADLINE, KvService};
+use super::kv::KvService;
+use super::server::DEFAULT_DEADLINE;
 use super::{gate, proto};
 
 /// Most watches of a node.
@@ -44,7 +45,7 @@ impl KvService {
     /// Returns where a watch begins in the log of this shard, and the shard's id as revisions have
     /// it.
     fn first_place(&self, cx: &CallContext, request: &WatchRequest) -> Result<(Place, u64), Status> {
-        let store = &self.node.group().store;
+        let store = &self.group.store;
         let own = store.routes().map(|routes| routes.own.shard);
         let shard = own.unwrap_or(FIRST_SHARD);
         let bits = u64::from(shard) << SHARD_BIT;
@@ -54,7 +55,7 @@ impl KvService {
             return Err(Status::invalid_argument(format!("the watch is for another shard than {shard}")));
         }
         let applied = || {
-            let now = self.node.current_state(time::now() + DEFAULT_DEADLINE);
+            let now = self.barrier.state_now(time::now() + DEFAULT_DEADLINE);
             now.map(|now| now.revision()).map_err(unavailable)
         };
         let place = match (request.from, tag(cx, AFTER_MOVE)) {
@@ -89,14 +90,14 @@ impl proto::KvWatch for KvService {
         request: WatchRequest,
         parts: TypedOutgoing<WatchPart>,
     ) -> Result<(), Status> {
-        let changes = self.node.group().store.changes();
+        let changes = self.group.store.changes();
         let too_many =
             || Status::new(Code::Overloaded, format!("this node has {MAX_WATCHES} watches already"));
         let _watching = changes.begin_watch(MAX_WATCHES).ok_or_else(too_many)?;
         let scope = Scope { key: request.key.clone(), is_prefix: request.is_prefix };
         let check =
             |rights: Option<Rights>| rights.map_or(Ok(()), |it| it.check_watch(&scope).map_err(gate::denied));
-        check(gate::rights(&*self.node, cx)?)?;
+        check(gate::rights(&self.auth, cx)?)?;
         let (mut place, shard_bits) = self.first_place(cx, &request)?;
         let part = |changes, place: Place| WatchPart {
             changes,
@@ -136,7 +137,7 @@ impl proto::KvWatch for KvService {
             }
             let has_moved = next != place;
             place = next;
-            if self.node.group().stop.has_begun() {
+            if self.group.stop.has_begun() {
                 return Err(unavailable("the node is stopping"));
             }
             if found.is_empty() && time::now() < next_sign {
@@ -148,24 +149,24 @@ impl proto::KvWatch for KvService {
                 }
                 continue;
             }
-            if self.node.group().store.routes().is_some_and(|routes| !routes.own.is_active()) {
+            if self.group.store.routes().is_some_and(|routes| !routes.own.is_active()) {
                 return Err(unavailable("the shard waits for a repair, or is fenced"));
             }
             match found.last() {
-                Some(change) => self.node.await_visible(change.revision).map_err(unavailable)?,
+                Some(change) => self.barrier.await_leader(change.revision).map_err(unavailable)?,
                 // A node that hears from no leader may be far behind.
-                None => self.node.ready().map_err(unavailable)?,
+                None => self.reporter.readiness().map_err(unavailable)?,
             }
             // The user may have lost its right. This node may be behind, so the leader decides.
-            if gate::known_rights(&*self.node, cx).and_then(check).is_err() {
-                check(gate::rights(&*self.node, cx)?)?;
+            if gate::known_rights(&self.auth, cx).and_then(check).is_err() {
+                check(gate::rights(&self.auth, cx)?)?;
             }
             found.iter_mut().for_each(|change| change.revision |= shard_bits);
             let changes: Vec<KeyChange> = found.into_iter().map(KeyChange::from).collect();
             let is_large = changes.iter().any(|change| change.value.len() > PART_BYTES);
             let part = part(changes, place);
             if is_large {
-                let _room = self.node.group().store.changes().large_parts.acquire();
+                let _room = self.group.store.changes().large_parts.acquire();
                 with_timeout(LARGE_PATIENCE, || parts.send(&part))
                     .unwrap_or_else(|_| Err(unavailable("the client does not take a large value")))?;
             } else {

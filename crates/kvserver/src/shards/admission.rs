@@ -22,13 +22,13 @@ struct Party {
     clock: Option<RangeInclusive<i64>>,
 }
 
-impl Shards<'_> {
+impl Shards {
     /// Returns the portion of a move that may start now. All of the move must fit, once the target
     /// has given away what it is to give: some portions of it would only fill the target.
     ///
     /// # Errors
     /// Why it is not admitted.
-    pub(super) fn admit(self, wanted: &Move, map: &Map) -> Result<Move, String> {
+    pub(super) fn admit(&self, wanted: &Move, map: &Map) -> Result<Move, String> {
         let began = time::now();
         let target = self.party(wanted.to, began)?;
         let source = self.party(wanted.from, began)?;
@@ -49,7 +49,7 @@ impl Shards<'_> {
         Ok(Move { slots, ..*wanted })
     }
 
-    fn party(self, shard: ShardId, began: Instant) -> Result<Party, String> {
+    fn party(&self, shard: ShardId, began: Instant) -> Result<Party, String> {
         let elapsed_ms = || time::now().saturating_duration_since(began).as_millis() as i64;
         let asked_ms = elapsed_ms();
         let answer: Option<Vitals> = self.inquire(shard, command("shardvitals", []), self.deadline())?;
@@ -60,7 +60,7 @@ impl Shards<'_> {
 
     /// Returns the memory that some slots take in a shard. `None` if its node runs 0.3.0.
     pub(crate) fn sizes(
-        self,
+        &self,
         shard: ShardId,
         slots: &Slots,
         deadline: Instant,
@@ -69,7 +69,7 @@ impl Shards<'_> {
     }
 
     fn inquire<T: DeserializeOwned>(
-        self,
+        &self,
         shard: ShardId,
         question: Program,
         deadline: Instant,

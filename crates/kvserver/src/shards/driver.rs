@@ -13,8 +13,9 @@ use kv_protocol::slots::{
     self, Decision, FIRST_SHARD, Map, Move, Ownership, Phase, Routes, ShardId, Standing, Step, Task,
 };
 
-use super::{Chore, Shards, at_once, command, unexpected};
+use super::{Chore, Shards, command, unexpected};
 use crate::background::Job;
+use crate::runtime::at_once;
 
 /// Pause between two looks for work.
 const PERIOD: Duration = Duration::from_millis(50);
@@ -31,11 +32,11 @@ const COPY_TIME: Duration = Duration::from_secs(2);
 /// A source that is frozen for so long asks the target for the decision itself.
 const FROZEN_TIME: Duration = Duration::from_secs(1);
 
-impl Shards<'_> {
+impl Shards {
     /// Calls `work` while this node leads a shard, until it stops. `work` returns whether there is
     /// more to do at once, and reports the failures of `job`.
-    fn as_leader(self, job: Job, mut work: impl FnMut(&Arc<Routes>) -> bool) {
-        let group = self.0.group();
+    fn as_leader(&self, job: Job, mut work: impl FnMut(&Arc<Routes>) -> bool) {
+        let group = &*self.group;
         while !group.stop.has_begun() {
             match self.routes() {
                 None => group.stop.sleep(IDLE_PERIOD),
@@ -50,17 +51,17 @@ impl Shards<'_> {
     }
 
     /// Moves slots until the node stops.
-    pub(crate) fn drive(self) {
+    pub(crate) fn drive(&self) {
         // The version of the map at the last failure, the pause after it, and its end.
         let mut failed: Option<(u64, Duration, Instant)> = None;
         let mut failures = 0;
         self.as_leader(Job::SlotMove, |routes| {
             let may_drive = routes.own.shard == FIRST_SHARD
                 && routes.own.is_active()
-                && self.0.group().permits.is_newest(&routes.map);
+                && self.group.permits.is_newest(&routes.map);
             let task = may_drive.then(|| routes.map.task_after(failures)).flatten();
             let Some(task) = task else {
-                self.0.group().failures.clear(Job::SlotMove);
+                self.group.failures.clear(Job::SlotMove);
                 return false;
             };
             // Only a new move is expensive, and the others may hold up clients.
@@ -73,12 +74,12 @@ impl Shards<'_> {
             let Err(problem) = self.do_task(&task, &routes.map, failures) else {
                 failed = failed.filter(|_| !is_start);
                 if failed.is_none() {
-                    self.0.group().failures.clear(Job::SlotMove);
+                    self.group.failures.clear(Job::SlotMove);
                 }
                 return true;
             };
             failures += usize::from(self.routes().is_some_and(|now| now.map.finished == routes.map.finished));
-            self.0.group().failures.set(Job::SlotMove, Some(problem.clone()));
+            self.group.failures.set(Job::SlotMove, Some(problem.clone()));
             if problem != routes.map.problem {
                 tracing::warn!(problem, "slots cannot be moved now; it is retried");
             }
@@ -94,7 +95,7 @@ impl Shards<'_> {
         });
     }
 
-    fn do_task(self, task: &Task, known: &Map, failures: usize) -> Result<(), String> {
+    fn do_task(&self, task: &Task, known: &Map, failures: usize) -> Result<(), String> {
         match task {
             Task::Start(wanted) => {
                 let new = &self.admit(wanted, known)?;
@@ -145,7 +146,7 @@ impl Shards<'_> {
             Task::Retire(shard) => {
                 // The others must not send anything to it when its operator sees that it is gone.
                 at_once(self.ids(false), |shard| {
-                    self.copy_shared(shard, self.0.group().call_deadline(COPY_TIME))
+                    self.copy_shared(shard, self.group.call_deadline(COPY_TIME))
                 });
                 let retire = |map: &mut Map| {
                     if map.task().as_ref() == Some(task) {
@@ -159,12 +160,12 @@ impl Shards<'_> {
         }
     }
 
-    pub(crate) fn perform_in(self, shard: ShardId, chore: &Chore) -> Result<(), String> {
-        if self.is_own(shard) { self.perform(chore) } else { self.0.perform_there(shard, chore) }
+    pub(crate) fn perform_in(&self, shard: ShardId, chore: &Chore) -> Result<(), String> {
+        if self.is_own(shard) { self.perform(chore) } else { self.leaders.perform_there(shard, chore) }
     }
 
     /// Ends a move, and records how.
-    fn finish(self, ended: &Move) -> Result<Decision, String> {
+    fn finish(&self, ended: &Move) -> Result<Decision, String> {
         let decision = match self.step(ended.to, &Step::Abort(ended.clone())) {
             Ok(target) => self.end(ended, &target)?,
             Err(problem) => return self.withdraw(ended).ok_or(problem),
@@ -180,8 +181,8 @@ impl Shards<'_> {
     }
 
     /// Has the source abort a move without its target. `None` if it is frozen or does not answer.
-    fn withdraw(self, open: &Move) -> Option<Decision> {
-        if !self.0.group().understands(REPAIRS_SINCE) {
+    fn withdraw(&self, open: &Move) -> Option<Decision> {
+        if !self.group.understands(REPAIRS_SINCE) {
             return None;
         }
         self.step(open.from, &Step::Withdraw(open.clone())).ok()?;
@@ -193,20 +194,20 @@ impl Shards<'_> {
     }
 
     /// Aborts a move unless its target owns the slots, and tells the source which it is.
-    pub(super) fn settle(self, open: &Move) -> Result<Decision, String> {
+    pub(super) fn settle(&self, open: &Move) -> Result<Decision, String> {
         let target = self.step(open.to, &Step::Abort(open.clone()))?;
         self.end(open, &target)
     }
 
     /// Has a shard commit a step. Returns its ownership after that.
-    pub(super) fn step(self, shard: ShardId, step: &Step) -> Result<Ownership, String> {
+    pub(super) fn step(&self, shard: ShardId, step: &Step) -> Result<Ownership, String> {
         record(&self.call(shard, command("shardstep", [slots::encode(step)]), self.deadline())?)
     }
 
     /// Changes the map in shard 0, and returns it. `change` is called again if another change has
     /// come between, or if its own has an unknown outcome.
     pub(crate) fn change_map(
-        self,
+        &self,
         mut change: impl FnMut(&mut Map) -> Result<(), String>,
     ) -> Result<Map, String> {
         let deadline = self.deadline();
@@ -228,8 +229,8 @@ impl Shards<'_> {
 
     /// Until the node stops: as the leader of shard 0, brings all copies up to date. Whoever has
     /// changed the original may have died before it has done so.
-    pub(crate) fn keep_copies(self) {
-        let (group, mut copied) = (self.0.group(), BTreeMap::<ShardId, u64>::new());
+    pub(crate) fn keep_copies(&self) {
+        let (group, mut copied) = (&*self.group, BTreeMap::<ShardId, u64>::new());
         let copy = |shard| self.copy_shared(shard, group.call_deadline(COPY_TIME)).map(|()| shard);
         self.as_leader(Job::ShardCopy, |routes| {
             let own = routes.own.shard;
@@ -255,11 +256,11 @@ impl Shards<'_> {
 
     /// Until the node stops: ends a move whose export has died after the freeze, also without shard
     /// 0.
-    pub(crate) fn watch_freezes(self) {
+    pub(crate) fn watch_freezes(&self) {
         let mut since: Option<(u64, Instant)> = None;
         self.as_leader(Job::SlotThaw, |routes| {
             let Some(frozen) = routes.own.moving(Phase::Frozen).filter(|_| routes.own.is_active()) else {
-                self.0.group().failures.clear(Job::SlotThaw);
+                self.group.failures.clear(Job::SlotThaw);
                 return false;
             };
             since.take_if(|(number, _)| *number != frozen.number);
@@ -268,7 +269,7 @@ impl Shards<'_> {
             if super::tests::THAWS_BY_TIMER.get() {
                 return self.step(frozen.from, &Step::End(frozen.clone(), Decision::Aborted)).is_ok();
             }
-            let group = self.0.group();
+            let group = &*self.group;
             if time::now() < since + FROZEN_TIME + group.round_trip() * 12 || group.store.tap.is_open() {
                 return false;
             }

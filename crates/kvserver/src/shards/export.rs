@@ -32,9 +32,9 @@ const BRAKES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(3
 /// Pause between two looks at the applied state.
 const PAUSE: Duration = Duration::from_micros(500);
 
-impl Shards<'_> {
+impl Shards {
     /// Does a chore in this node's shard.
-    pub(crate) fn perform(self, chore: &Chore) -> Result<(), String> {
+    pub(crate) fn perform(&self, chore: &Chore) -> Result<(), String> {
         match chore {
             Chore::Clean(number) => self.clean(*number),
             Chore::Export(open) => match self.export(open) {
@@ -46,8 +46,8 @@ impl Shards<'_> {
     }
 
     /// Returns the ownership of the target after `Own`.
-    fn export(self, open: &Move) -> Result<Ownership, String> {
-        let tap = self.0.group().store.tap.open(&open.slots).ok_or("an earlier export has not ended")?;
+    fn export(&self, open: &Move) -> Result<Ownership, String> {
+        let tap = self.group.store.tap.open(&open.slots).ok_or("an earlier export has not ended")?;
         self.step(open.from, &Step::Offer(open.clone()))?;
         self.step(open.to, &Step::Begin(open.clone()))?;
         let import = Purpose::Import { parts: 0, checksum: 0 };
@@ -79,7 +79,7 @@ impl Shards<'_> {
 
     /// Sends the changes in rounds, until those of one round are few. These stay in the outbox:
     /// while they travelled, many more could come.
-    fn catch_up(self, tap: &Listener<'_>, mirror: &mut Mirror<'_>) -> Result<(), String> {
+    fn catch_up(&self, tap: &Listener<'_>, mirror: &mut Mirror<'_>) -> Result<(), String> {
         let mut former = mirror.outbox.take_added();
         let mut brake = Duration::ZERO;
         for _ in 0..MAX_ROUNDS {
@@ -100,7 +100,7 @@ impl Shards<'_> {
     }
 
     /// Tells the source what `target` has decided, and at which time.
-    pub(super) fn end(self, open: &Move, target: &Ownership) -> Result<Decision, String> {
+    pub(super) fn end(&self, open: &Move, target: &Ownership) -> Result<Decision, String> {
         let decision = target.decision().ok_or("the target has not decided")?;
         let end = Step::End(open.clone(), decision.clone());
         if decision != Decision::Aborted {
@@ -114,7 +114,7 @@ impl Shards<'_> {
         self.step(open.from, &end).map(|_| decision)
     }
 
-    fn take(self, tap: &Listener<'_>, deadline: Instant) -> Result<(Pin, Changed), String> {
+    fn take(&self, tap: &Listener<'_>, deadline: Instant) -> Result<(Pin, Changed), String> {
         loop {
             match tap.take()? {
                 Some(taken) => return Ok(taken),
@@ -123,8 +123,8 @@ impl Shards<'_> {
         }
     }
 
-    fn wait(self, deadline: Instant) -> Result<(), String> {
-        if time::now() >= deadline || self.0.group().stop.has_begun() {
+    fn wait(&self, deadline: Instant) -> Result<(), String> {
+        if time::now() >= deadline || self.group.stop.has_begun() {
             return Err("a node has not applied the steps of a move in time".to_owned());
         }
         time::sleep(PAUSE);
@@ -132,10 +132,10 @@ impl Shards<'_> {
     }
 
     /// Removes the foreign keys that a move has left.
-    fn clean(self, number: u64) -> Result<(), String> {
+    fn clean(&self, number: u64) -> Result<(), String> {
         let deadline = self.deadline();
         let (pin, own) = loop {
-            let pin = self.0.group().store.view().pin_one();
+            let pin = self.group.store.view().pin_one();
             match pin
                 .routes()
                 .map(|routes| routes.own)
@@ -165,8 +165,8 @@ impl Shards<'_> {
         outbox.close(time).map(drop)
     }
 
-    fn await_clock(self, time: u64, deadline: Instant) {
-        while self.0.group().stamp() < time && self.wait(deadline).is_ok() {}
+    fn await_clock(&self, time: u64, deadline: Instant) {
+        while self.group.stamp() < time && self.wait(deadline).is_ok() {}
     }
 }
 

@@ -28,20 +28,25 @@ mod spread;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use driver::record;
+pub(crate) use router::{Backoff, Port};
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::time;
-use kv_protocol::command::{Call, Error, Origin, Program, ReadMode, Reply};
+use kv_protocol::command::{Call, Error, Program, Reply};
 use kv_protocol::slots::{Move, Routes, ShardId};
 use kv_store::keyspace::RESERVED_DATABASE;
 use serde::{Deserialize, Serialize};
 
 use crate::group::{Answer, Group, RequestOptions};
-pub(crate) use driver::record;
-pub(crate) use router::{Backoff, Port};
-pub(crate) use shared::{KnownScripts, copy_between};
+use crate::node::execute::Dispatcher;
+use crate::runtime::spawn_for;
+use shared::KnownScripts;
+
+pub(crate) use shared::copy_between;
 
 /// Time for one command between shards, with its retries. It covers an election.
 const CALL_TIME: Duration = Duration::from_secs(5);
@@ -55,12 +60,8 @@ const OPTIONAL_TIME: Duration = Duration::from_millis(500);
 /// Most bytes of effects in one word.
 const WORD_BYTES: usize = 1 << 20;
 
-/// What the shards need of a node.
-pub(crate) trait Host: Sync {
-    fn group(&self) -> &Group;
-
-    fn known_scripts(&self) -> &KnownScripts;
-
+/// The way to the leaders of all shards. It is a trait so that tests can lose and repeat calls.
+pub(crate) trait Leaders: Send + Sync {
     /// Has the node's own shard execute the first programs of a batch, at least one.
     fn run_here(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>>;
 
@@ -94,40 +95,58 @@ pub(crate) enum Chore {
 }
 
 /// All shards, as one node reaches them.
-#[derive(Clone, Copy)]
-pub(crate) struct Shards<'a>(pub(crate) &'a dyn Host);
+pub(crate) struct Shards {
+    group: Arc<Group>,
+    leaders: Arc<dyn Leaders>,
+    known_scripts: KnownScripts,
+}
 
-impl Shards<'_> {
-    fn routes(self) -> Option<Arc<Routes>> {
-        self.0.group().store.routes()
+impl Shards {
+    pub(crate) fn new(group: &Arc<Group>, leaders: Arc<dyn Leaders>) -> Arc<Shards> {
+        Arc::new(Shards { group: Arc::clone(group), leaders, known_scripts: KnownScripts::default() })
     }
 
-    fn is_own(self, shard: ShardId) -> bool {
+    pub(crate) fn start(self: &Arc<Self>) {
+        spawn_for(self, "move-slots", |shards| shards.drive());
+        spawn_for(self, "keep-copies", |shards| shards.keep_copies());
+        spawn_for(self, "watch-freezes", |shards| shards.watch_freezes());
+    }
+
+    /// Has the node's own shard execute one program, whatever its keys are.
+    pub(crate) fn run_here(&self, program: Program, deadline: Instant) -> Answer<Program> {
+        self.leaders.run_here(&[program], RequestOptions::until(deadline)).remove(0)
+    }
+
+    fn routes(&self) -> Option<Arc<Routes>> {
+        self.group.store.routes()
+    }
+
+    fn is_own(&self, shard: ShardId) -> bool {
         self.routes().is_none_or(|routes| routes.own.shard == shard)
     }
 
     /// Has a shard execute the first programs of a batch, at least one.
     pub(crate) fn run_in(
-        self,
+        &self,
         shard: ShardId,
         batch: &[Program],
         options: RequestOptions,
     ) -> Vec<Answer<Program>> {
         if self.is_own(shard) {
-            self.0.run_here(batch, options)
+            self.leaders.run_here(batch, options)
         } else {
-            self.0.run_there(shard, batch, options)
+            self.leaders.run_there(shard, batch, options)
         }
     }
 
     /// The same for one program that can do without that shard: it does not wait for an election.
-    fn try_in(self, shard: ShardId, program: &Program, options: RequestOptions) -> Answer<Program> {
-        self.await_leader(shard, options.deadline.min(self.0.group().call_deadline(OPTIONAL_TIME)))?;
+    fn try_in(&self, shard: ShardId, program: &Program, options: RequestOptions) -> Answer<Program> {
+        self.await_leader(shard, options.deadline.min(self.group.call_deadline(OPTIONAL_TIME)))?;
         self.run_in(shard, std::slice::from_ref(program), options).remove(0)
     }
 
-    fn await_leader(self, shard: ShardId, deadline: Instant) -> Result<(), Error> {
-        if self.is_own(shard) { Ok(()) } else { self.0.await_leader(shard, deadline) }
+    fn await_leader(&self, shard: ShardId, deadline: Instant) -> Result<(), Error> {
+        if self.is_own(shard) { Ok(()) } else { self.leaders.await_leader(shard, deadline) }
     }
 
     /// Has a shard execute [commands that may be repeated](kv_store::redis::is_between_shards),
@@ -135,7 +154,7 @@ impl Shards<'_> {
     ///
     /// # Errors
     /// One of them has failed, or there is no answer until `deadline`.
-    fn call_all(self, shard: ShardId, mut batch: &[Program], deadline: Instant) -> Result<Reply, String> {
+    fn call_all(&self, shard: ShardId, mut batch: &[Program], deadline: Instant) -> Result<Reply, String> {
         loop {
             for answer in self.run_in(shard, batch, RequestOptions::until(deadline)) {
                 match answer {
@@ -145,7 +164,7 @@ impl Shards<'_> {
                     Err(error)
                         if !error.is_transient()
                             || time::now() + RETRY_PAUSE >= deadline
-                            || self.0.group().stop.has_begun() =>
+                            || self.group.stop.has_begun() =>
                     {
                         return Err(format!("shard {shard}: {error}"));
                     }
@@ -157,12 +176,12 @@ impl Shards<'_> {
     }
 
     /// The same for one command.
-    fn call(self, shard: ShardId, command: Program, deadline: Instant) -> Result<Reply, String> {
+    fn call(&self, shard: ShardId, command: Program, deadline: Instant) -> Result<Reply, String> {
         self.call_all(shard, &[command], deadline)
     }
 
-    fn deadline(self) -> Instant {
-        self.0.group().call_deadline(CALL_TIME)
+    fn deadline(&self) -> Instant {
+        self.group.call_deadline(CALL_TIME)
     }
 }
 
@@ -192,17 +211,24 @@ fn unexpected(reply: &Reply) -> String {
     format!("a shard has given an unexpected reply of {} bytes", reply.bytes())
 }
 
-/// Calls `work` for all items at the same time, on fibers of this worker.
-pub(crate) fn at_once<T, R>(items: impl IntoIterator<Item = T>, work: impl Fn(T) -> R) -> Vec<R> {
-    let (mut items, work) = (items.into_iter().peekable(), &work);
-    let Some(first) = items.next() else { return Vec::new() };
-    if items.peek().is_none() {
-        return vec![work(first)];
+impl Leaders for Dispatcher {
+    fn run_here(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
+        self.execute_routed(batch, options)
     }
-    fiber_runtime::scope(|scope| {
-        let others: Vec<_> = items.map(|item| scope.spawn_local(move || work(item))).collect();
-        let first = work(first);
-        let others = others.into_iter().map(|fiber| fiber.join().expect("only its scope cancels it"));
-        [first].into_iter().chain(others).collect()
-    })
+
+    fn run_there(&self, shard: ShardId, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
+        self.execute_in(shard, batch, options)
+    }
+
+    fn await_leader(&self, shard: ShardId, deadline: Instant) -> Result<(), Error> {
+        self.await_leader_of(shard, deadline)
+    }
+
+    fn has_client_left(&self, client: u64, since: Instant) -> bool {
+        self.clients().has_left(client, since)
+    }
+
+    fn perform_there(&self, shard: ShardId, chore: &Chore) -> Result<(), String> {
+        self.perform_in(shard, kv_protocol::slots::encode(chore))
+    }
 }

@@ -35,7 +35,7 @@ pub(super) enum Purpose {
 }
 
 pub(super) struct Outbox<'a> {
-    shards: Shards<'a>,
+    shards: &'a Shards,
     to: ShardId,
     /// That of the move.
     number: u64,
@@ -56,7 +56,7 @@ pub(super) struct Outbox<'a> {
 impl<'a> Outbox<'a> {
     /// Sends an empty part, which measures the round trip.
     pub(super) fn open(
-        shards: Shards<'a>,
+        shards: &'a Shards,
         to: ShardId,
         number: u64,
         purpose: Purpose,

@@ -14,8 +14,9 @@ use kv_protocol::slots::{Elsewhere, Routes, ShardId};
 use kv_store::budget::{Part, Scratch};
 use kv_store::redis::{CROSS_SLOT, Route};
 
-use super::{Shards, at_once};
+use super::Shards;
 use crate::group::{Answer, Operation, RequestOptions};
+use crate::runtime::at_once;
 
 /// The first and the longest pause while a slot is frozen.
 const PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(16)];
@@ -55,23 +56,23 @@ impl Backoff {
     }
 
     /// As [`Backoff::pause`]. It also fails if the client has left.
-    pub(super) fn pause_for_client(&mut self, shards: Shards<'_>) -> Result<(), Error> {
+    pub(super) fn pause_for_client(&mut self, shards: &Shards) -> Result<(), Error> {
         let since = *self.first_pause.get_or_insert_with(time::now);
         self.pause()?;
-        if shards.0.has_client_left(self.options.origin.client, since) {
+        if shards.leaders.has_client_left(self.options.origin.client, since) {
             return Err(Error::refused(Refusal::DeadlineExceeded));
         }
         Ok(())
     }
 }
 
-impl Shards<'_> {
+impl Shards {
     /// Executes the first programs of a batch, at least one: see
     /// [`NodeApi::run`](crate::api::NodeApi::run).
-    pub(crate) fn run(self, batch: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>> {
+    pub(crate) fn run(&self, batch: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>> {
         let mut backoff = Backoff::new(options);
         while self.routes().is_none() {
-            let mut answers = self.0.run_here(batch, options);
+            let mut answers = self.leaders.run_here(batch, options);
             // The leader is in a shard already, and this node has yet to apply that entry.
             if answers.pop_if(|last| Elsewhere::of(last).is_some()).is_none() || !answers.is_empty() {
                 return answers;
@@ -102,7 +103,7 @@ impl Shards<'_> {
     /// Executes programs at the owners of their slots. Returns all answers, or those up to a place
     /// after which nothing has had an effect.
     pub(super) fn scatter(
-        self,
+        &self,
         batch: &[Program],
         slots: Vec<Option<u16>>,
         options: RequestOptions,
@@ -133,7 +134,7 @@ impl Shards<'_> {
             };
             let mut must_wait = false;
             for (shard, places, answers) in at_once(groups, run) {
-                self.0.known_scripts().note_misses(shard, &answers);
+                self.known_scripts.note_misses(shard, &answers);
                 if let Some(Elsewhere { owner, .. }) = work.note(&routes, shard, &places, answers) {
                     redirections += 1;
                     must_wait |= owner.is_none()
@@ -143,12 +144,12 @@ impl Shards<'_> {
             if work.bytes >= options.reply_bytes {
                 work.shorten();
             }
-            let limit = self.0.group().config.bounds.reply_bytes;
+            let limit = self.group.config.bounds.reply_bytes;
             if work.bytes > limit {
                 let message =
                     format!("the replies exceed max_client_backlog_bytes ({limit}): ask for less at a time");
                 work.fail(&Error::Rejected { message });
-            } else if !scratch.set(&self.0.group().store.budget, Part::Replies, 2 * work.bytes) {
+            } else if !scratch.set(&self.group.store.budget, Part::Replies, 2 * work.bytes) {
                 work.fail(&Error::Rejected { message: format!("the command {OVER_BUDGET}") });
             } else if must_wait && let Err(error) = backoff.pause_for_client(self) {
                 work.fail(&error);

@@ -8,12 +8,12 @@ use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 use kv_protocol::command::{Call, Error, Program, Reply};
 use kv_protocol::slots::{FIRST_SHARD, ShardId};
-use kv_store::redis;
-use kv_store::script;
+use kv_store::{redis, script};
 
 use super::spread::in_part;
-use super::{Port, Shards, at_once, command, unexpected, word, words};
+use super::{Port, Shards, command, unexpected, word, words};
 use crate::group::{Answer, Operation, RequestOptions};
+use crate::runtime::at_once;
 
 /// Beyond so many, all of [`KnownScripts`] are forgotten.
 const MAX_KNOWN: usize = 16 << 10;
@@ -40,10 +40,10 @@ fn argument<'a>(call: &'a Call, names: [&str; 2]) -> Option<&'a Bytes> {
     names.iter().any(|it| name.eq_ignore_ascii_case(it.as_bytes())).then_some(argument)
 }
 
-impl Shards<'_> {
+impl Shards {
     /// Executes a program in shard 0, and answers when all shards have what it has changed.
     pub(super) fn change_shared(
-        self,
+        &self,
         program: &Program,
         options: RequestOptions,
         port: Port,
@@ -54,7 +54,7 @@ impl Shards<'_> {
         if !program.calls().is_empty() && program.calls().iter().all(|it| name(it) == "script|load") {
             return match self.try_in(FIRST_SHARD, program, options) {
                 Err(Error::NotExecuted { .. }) if !self.is_own(FIRST_SHARD) => {
-                    self.0.run_here(batch, options).remove(0)
+                    self.leaders.run_here(batch, options).remove(0)
                 }
                 answer => answer,
             };
@@ -87,7 +87,7 @@ impl Shards<'_> {
     }
 
     /// Brings the copy of a shard up to date.
-    pub(crate) fn copy_shared(self, shard: ShardId, deadline: Instant) -> Result<(), String> {
+    pub(crate) fn copy_shared(&self, shard: ShardId, deadline: Instant) -> Result<(), String> {
         if shard == FIRST_SHARD {
             return Ok(());
         }
@@ -97,13 +97,13 @@ impl Shards<'_> {
     /// Gives a shard the texts for the `EVALSHA` at some places of a batch. A client sends a text
     /// once, whatever the slots of its keys are.
     pub(super) fn bring_scripts(
-        self,
+        &self,
         shard: ShardId,
         batch: &[Program],
         places: &[usize],
         options: RequestOptions,
     ) {
-        let known = &self.0.known_scripts().0;
+        let known = &self.known_scripts.0;
         for call in places.iter().flat_map(|place| batch[*place].calls()) {
             let digest =
                 argument(call, ["evalsha", "evalsha_ro"]).and_then(|it| <[u8; 40]>::try_from(&it[..]).ok());
@@ -123,7 +123,13 @@ impl Shards<'_> {
     }
 
     /// Returns whether the shard has the text now. If not, the client gets `NOSCRIPT`.
-    fn bring_script(self, shard: ShardId, digest: &[u8], batch: &[Program], options: RequestOptions) -> bool {
+    fn bring_script(
+        &self,
+        shard: ShardId,
+        digest: &[u8],
+        batch: &[Program],
+        options: RequestOptions,
+    ) -> bool {
         let name = Bytes::copy_from_slice(digest);
         let question = [command("shardscript", [name.clone()])];
         match self.run_in(shard, &question, options).remove(0) {

@@ -11,8 +11,9 @@ use kv_store::redis::spec::LUA;
 use kv_store::redis::{self, Spec};
 
 use super::router::Backoff;
-use super::{Port, Shards, at_once, command};
+use super::{Port, Shards, command};
 use crate::group::{Answer, RequestOptions};
+use crate::runtime::at_once;
 
 fn row(program: &Program) -> (&Call, &'static Spec) {
     let call = &program.calls()[0];
@@ -24,9 +25,9 @@ pub(super) fn in_part(problem: impl std::fmt::Display) -> Error {
     Error::OutcomeUnknown { reason: format!("not all shards have executed the command: {problem}") }
 }
 
-impl Shards<'_> {
+impl Shards {
     /// Executes `MGET`, `MSET`, `DEL` or one of their relatives as one command for each slot.
-    pub(super) fn cut(self, program: &Program, options: RequestOptions) -> Answer<Program> {
+    pub(super) fn cut(&self, program: &Program, options: RequestOptions) -> Answer<Program> {
         let (Call { database, words }, spec) = row(program);
         let width = if spec.name == "mset" { 2 } else { 1 };
         if !(words.len() - 1).is_multiple_of(width) {
@@ -69,7 +70,7 @@ impl Shards<'_> {
     }
 
     /// Executes a command about all keys, or about all scripts, in every shard.
-    pub(super) fn everywhere(self, program: &Program, options: RequestOptions) -> Answer<Program> {
+    pub(super) fn everywhere(&self, program: &Program, options: RequestOptions) -> Answer<Program> {
         let (call, spec) = row(program);
         let replies = if spec.has(LUA) {
             // A shard that is down runs no script, and `EVALSHA` does not find its texts.
@@ -107,7 +108,7 @@ impl Shards<'_> {
     }
 
     /// The ids of the shards; with `has_slots`, of those that may have slots.
-    pub(crate) fn ids(self, has_slots: bool) -> Vec<ShardId> {
+    pub(crate) fn ids(&self, has_slots: bool) -> Vec<ShardId> {
         let routes = self.routes().into_iter().flat_map(|routes| {
             let shards = routes.map.shards.iter();
             let shards = shards.filter(|(_, it)| !has_slots || !it.slots.is_empty() || !it.goal.is_empty());
@@ -120,7 +121,7 @@ impl Shards<'_> {
 
     /// Executes a command in all shards until it has met each slot: a read exactly once, a flush at
     /// least once. A slot that moves meanwhile may be met twice or never.
-    fn for_all_slots(self, call: &Call, writes: bool, options: RequestOptions) -> Result<Vec<Reply>, Error> {
+    fn for_all_slots(&self, call: &Call, writes: bool, options: RequestOptions) -> Result<Vec<Reply>, Error> {
         let calls = vec![command("shardslots", []).calls()[0].clone(), call.clone()];
         let program = [Program::Transaction { watched: Vec::new(), calls }];
         let (mut backoff, mut met, mut shards) = (Backoff::new(options), Slots::default(), self.ids(true));

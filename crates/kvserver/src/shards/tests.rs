@@ -15,7 +15,7 @@ use fiber_runtime::{spawn, time};
 use kv_protocol::command::{APPLICATION_VERSION, Call, Error, Program, Refusal, Reply};
 use kv_protocol::slots::{self, Map, ShardId, Slots, slot};
 
-use super::{Chore, Host, KnownScripts, Port, Shards, command, word};
+use super::{Chore, Leaders, Port, Shards, command, word};
 use crate::group::testing::{Network, Record, below, check, millis, numbers};
 use crate::group::{Answer, Group, RequestOptions};
 
@@ -47,21 +47,16 @@ struct Node {
     world: Arc<World>,
     shard: ShardId,
     group: Arc<Group>,
-    scripts: Arc<KnownScripts>,
 }
 
 impl World {
     fn node(self: &Arc<Self>, shard: ShardId, group: Arc<Group>) -> Node {
-        Node { world: Arc::clone(self), shard, group, scripts: Arc::default() }
+        Node { world: Arc::clone(self), shard, group }
     }
 
     /// Starts the fibers that each node has.
     fn serve(self: &Arc<Self>, shard: ShardId, group: Arc<Group>) {
-        let fibers: [fn(Shards<'_>); 3] = [|it| it.drive(), |it| it.keep_copies(), |it| it.watch_freezes()];
-        for run in fibers {
-            let node = self.node(shard, Arc::clone(&group));
-            spawn(move || run(Shards(&node))).detach();
-        }
+        self.node(shard, group).shards().start();
     }
 
     /// A node that takes itself for the leader of a shard.
@@ -154,15 +149,13 @@ fn step_of(program: &Program) -> Option<String> {
     }
 }
 
-impl Host for Node {
-    fn group(&self) -> &Group {
-        &self.group
+impl Node {
+    fn shards(&self) -> Arc<Shards> {
+        Shards::new(&self.group, Arc::new(self.clone()))
     }
+}
 
-    fn known_scripts(&self) -> &KnownScripts {
-        &self.scripts
-    }
-
+impl Leaders for Node {
     fn run_here(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
         self.run_there(self.shard, batch, options)
     }
@@ -201,7 +194,7 @@ impl Host for Node {
         let (node, chore) =
             (self.world.node(shard, self.world.leader(shard).ok_or("no leader")?), chore.clone());
         // It goes on if its caller dies.
-        spawn(move || Shards(&node).perform(&chore)).join().unwrap()
+        spawn(move || node.shards().perform(&chore)).join().unwrap()
     }
 }
 
@@ -218,7 +211,7 @@ fn insist(world: &Arc<World>, program: &Program) -> Reply {
     let end = time::now() + Duration::from_secs(60);
     loop {
         let options = RequestOptions::until(time::now() + Duration::from_secs(2));
-        match Shards(&world.any_node()).run(std::slice::from_ref(program), options, Port::Plain).remove(0) {
+        match world.any_node().shards().run(std::slice::from_ref(program), options, Port::Plain).remove(0) {
             Ok(reply) => return reply,
             Err(error) => assert!(time::now() < end, "{error}"),
         }
@@ -245,7 +238,7 @@ fn send(world: &Arc<World>) {
         is_refused: true,
     };
     world.history.lock().unwrap().extend(plans.iter().map(record));
-    let answers = Shards(&world.any_node()).run(
+    let answers = world.any_node().shards().run(
         &batch,
         RequestOptions::until(began + Duration::from_secs(4)),
         Port::Plain,
@@ -312,7 +305,7 @@ fn run(seed: u64) -> Result<Covered, String> {
         let moved: Slots = KEYS.iter().filter(|_| below(2) == 0).map(|key| slot(key.as_bytes())).collect();
         let (node, to) = (world.any_node(), below(3) as ShardId);
         // It may fail or not: the next one follows.
-        let _ = node.group.store.routes().map(|_| Shards(&node).change_map(|map| map.assign(&moved, to)));
+        let _ = node.group.store.routes().map(|_| node.shards().change_map(|map| map.assign(&moved, to)));
     };
     let mut fibers = vec![repeat((200, 600), operate), repeat((10, 11), |world| world.watch())];
     fibers.extend((0..4).map(|_| repeat((0, 400), send)));

@@ -13,22 +13,28 @@ mod history;
 
 mod events;
 
+pub(crate) mod journal;
 mod recorder;
 
 use std::sync::Arc;
 
 use fiber_rpc::{CallContext, Status};
 use kv_protocol::command::MemberHealth;
-use kv_protocol::wire::proto::{HistoryRequest, HistoryResponse, KvHistory, KvHistoryServer};
-use kv_store::date::unix_time;
+use kv_protocol::wire::proto::{HistoryRequest, HistoryResponse, KvHistory};
 use serde_json::{Value, json};
 
-use super::Node;
-use events::Event;
+use super::certificates::Certificates;
+use super::channels::Peers;
+use super::health::FailureDetector;
+use super::space::Space;
+use super::status::StatusReporter;
+use super::view::MemberView;
+use crate::config::Config;
+use crate::group::Group;
+use crate::metrics::Registry;
+use crate::metrics::clerks::ClerkMetrics;
 use history::Timeline;
-
-pub(super) use history::History;
-pub(super) use recorder::record_history;
+use journal::Journal;
 
 /// Samples in one answer. Raft's messages use the same connection, and wait behind it.
 const MAX_SAMPLES: usize = 512;
@@ -36,32 +42,55 @@ const MAX_SAMPLES: usize = 512;
 /// More than the JSON of any sample.
 const SAMPLE_BYTES: usize = 4096;
 
-impl Node {
-    /// Milliseconds since 1970 by the clock of the cluster, on which the members agree.
-    pub(super) fn cluster_time_ms(&self) -> u64 {
-        let date_ms = unix_time().as_millis() as u64;
-        date_ms.saturating_add_signed(self.group.clock_offset_ms())
-    }
-
-    /// Adds a sentence to the events of the dashboard.
-    pub(super) fn note_event(&self, text: String) {
-        let event = Event::info(self.cluster_time_ms(), self.id.0, text);
-        self.history.lock(|history| history.add_event(event));
-    }
-
-    /// As [`Node::note_event`], for something that went wrong.
-    pub(super) fn note_warning(&self, text: String) {
-        let event = Event { is_warning: true, ..Event::info(self.cluster_time_ms(), self.id.0, text) };
-        self.history.lock(|history| history.add_event(event));
-    }
+pub(crate) struct Dashboard {
+    config: Arc<Config>,
+    metrics: Arc<Registry>,
+    clerk_metrics: Arc<ClerkMetrics>,
+    space: Arc<Space>,
+    peers: Arc<Peers>,
+    group: Arc<Group>,
+    members: Arc<MemberView>,
+    detector: Arc<FailureDetector>,
+    certificates: Arc<Certificates>,
+    journal: Arc<Journal>,
+    reporter: Arc<StatusReporter>,
 }
 
-impl Node {
+impl Dashboard {
+    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        metrics: &Arc<Registry>,
+        clerk_metrics: &Arc<ClerkMetrics>,
+        space: &Arc<Space>,
+        peers: &Arc<Peers>,
+        group: &Arc<Group>,
+        members: &Arc<MemberView>,
+        detector: &Arc<FailureDetector>,
+        certificates: &Arc<Certificates>,
+        journal: &Arc<Journal>,
+        reporter: &Arc<StatusReporter>,
+    ) -> Arc<Dashboard> {
+        Arc::new(Dashboard {
+            config: Arc::clone(config),
+            metrics: Arc::clone(metrics),
+            clerk_metrics: Arc::clone(clerk_metrics),
+            space: Arc::clone(space),
+            peers: Arc::clone(peers),
+            group: Arc::clone(group),
+            members: Arc::clone(members),
+            detector: Arc::clone(detector),
+            certificates: Arc::clone(certificates),
+            journal: Arc::clone(journal),
+            reporter: Arc::clone(reporter),
+        })
+    }
+
     pub(super) fn overview_json(&self) -> Value {
-        let (statuses, health) = (self.overview(), self.health_now());
+        let (statuses, health) = (self.reporter.overview(), self.detector.health_now());
         let (reports, events, history_ms) = self
-            .history
-            .lock(|history| (history.reports.clone(), history.events.clone(), history.complete_ms));
+            .journal
+            .with_history(|history| (history.reports.clone(), history.events.clone(), history.complete_ms));
         let member = |&MemberHealth { id, votes, is_up, lag, round_trip_us, .. }: &MemberHealth| {
             json!({
                 "id": id,
@@ -76,7 +105,7 @@ impl Node {
         };
         json!({
             "cluster": self.config.settings.cluster,
-            "time_ms": self.cluster_time_ms(),
+            "time_ms": self.journal.cluster_time_ms(),
             "history_ms": history_ms,
             "own": statuses[0],
             "is_sharded": self.group.store.routes().is_some(),
@@ -89,25 +118,20 @@ impl Node {
     }
 
     pub(super) fn history_json(&self) -> Value {
-        json!(Timeline::new(&self.history.lock(|history| history.complete())))
+        json!(Timeline::new(&self.journal.with_history(|history| history.complete())))
     }
 }
 
 /// Serves `KvHistory` for a node.
-pub(super) struct HistoryService(Arc<Node>);
-
-impl HistoryService {
-    pub(super) fn new(node: Arc<Node>) -> KvHistoryServer<HistoryService> {
-        KvHistoryServer::new(HistoryService(node))
-    }
-}
+pub(crate) struct HistoryService(pub(crate) Arc<Dashboard>);
 
 impl KvHistory for HistoryService {
     fn fetch(&self, _: &CallContext, request: HistoryRequest) -> Result<HistoryResponse, Status> {
         let known = serde_json::from_str(&request.known)
             .map_err(|error| Status::invalid_argument(format!("known cannot be decoded: {error}")))?;
-        let limit = (self.0.reply_bytes() / SAMPLE_BYTES).clamp(1, MAX_SAMPLES);
-        let update = self.0.history.lock(|history| history.update_for(&known, self.0.id.0, limit));
+        let limit = (self.0.config.settings.reply_bytes() / SAMPLE_BYTES).clamp(1, MAX_SAMPLES);
+        let update =
+            self.0.journal.with_history(|history| history.update_for(&known, self.0.group.id().0, limit));
         Ok(HistoryResponse { json: json!(update).to_string() })
     }
 }

@@ -10,10 +10,10 @@ use kv_protocol::wire::proto::{HistoryRequest, KvHistoryClient};
 use raft_core::core::Role;
 use raft_core::replica::Replica;
 
+use super::Dashboard;
 use super::events::{self, Look, Standing};
 use super::history::{PERIOD_MS, Report, Sample, Update};
 use crate::metrics::process;
-use crate::node::Node;
 use crate::node::survey::{Heard, survey};
 use crate::resp::{CommandTotals, ServerHandle};
 
@@ -28,41 +28,64 @@ const PATIENCE: Duration = Duration::from_millis(800);
 /// Entries of the slow log in a report.
 const SLOW_COMMANDS: usize = 10;
 
-/// Returns when the node stops. `listener` is the one for Redis clients.
-pub(in crate::node) fn record_history(node: &Node, listener: Option<ServerHandle>) {
-    node.note_event(format!("Node {} started with version {}.", node.id, env!("CARGO_PKG_VERSION")));
-    let now_ms = node.cluster_time_ms();
-    let mut recorder = Recorder {
-        node,
-        listener,
-        look: Look::default(),
-        counted: Sample { time_ms: now_ms - now_ms % PERIOD_MS, ..Sample::default() },
-        counted_at: time::now(),
-        lacked_leader: false,
-        commands: VecDeque::from([CommandTotals::new()]),
-    };
-    recorder.report();
-    let mut fetched_ms = 0;
-    loop {
-        node.group.stop.tick(TICK);
-        if node.is_stopping() {
-            return;
+impl Dashboard {
+    /// Returns when the node stops. `listener` is the one for Redis clients.
+    pub(crate) fn record_history(&self, listener: Option<ServerHandle>) {
+        self.journal.note_event(format!(
+            "Node {} started with version {}.",
+            self.group.id(),
+            env!("CARGO_PKG_VERSION")
+        ));
+        let now_ms = self.journal.cluster_time_ms();
+        let mut recorder = Recorder {
+            dashboard: self,
+            listener,
+            look: Look::default(),
+            counted: Sample { time_ms: now_ms - now_ms % PERIOD_MS, ..Sample::default() },
+            counted_at: time::now(),
+            lacked_leader: false,
+            commands: VecDeque::from([CommandTotals::new()]),
+        };
+        recorder.report();
+        let mut fetched_ms = 0;
+        loop {
+            self.group.stop.tick(TICK);
+            if self.group.is_stopping() {
+                return;
+            }
+            recorder.look();
+            let now_ms = self.journal.cluster_time_ms();
+            let ended_ms = now_ms - now_ms % PERIOD_MS;
+            if ended_ms != recorder.counted.time_ms {
+                recorder.sample(ended_ms);
+                recorder.report();
+            }
+            if ended_ms != fetched_ms && now_ms >= ended_ms + SETTLED_MS && self.fetch_samples(ended_ms) {
+                fetched_ms = ended_ms;
+            }
         }
-        recorder.look();
-        let now_ms = node.cluster_time_ms();
-        let ended_ms = now_ms - now_ms % PERIOD_MS;
-        if ended_ms != recorder.counted.time_ms {
-            recorder.sample(ended_ms);
-            recorder.report();
-        }
-        if ended_ms != fetched_ms && now_ms >= ended_ms + SETTLED_MS && fetch(node, ended_ms) {
-            fetched_ms = ended_ms;
-        }
+    }
+
+    /// Asks the other members for what this node lacks. Returns false if there is more.
+    fn fetch_samples(&self, ended_ms: u64) -> bool {
+        let members = self.group.replica.get().map(Replica::members).unwrap_or_default();
+        let known = self.journal.with_history(|history| history.known.clone());
+        let request = HistoryRequest { known: serde_json::json!(known).to_string() };
+        let deadline = self.group.call_deadline(PATIENCE);
+        let ask = move |channel: Channel| KvHistoryClient::new(channel).fetch(&request, deadline);
+        let updates = survey(self.peers.transport(), self.group.id(), &members, deadline, ask).filter_map(
+            |(id, heard)| {
+                let Heard::Answer(answer) = heard else { return None };
+                Some((id.0, serde_json::from_str::<Update>(&answer.json).ok()?))
+            },
+        );
+        let updates = updates.collect();
+        self.journal.with_history(|history| history.apply_round(updates, ended_ms))
     }
 }
 
 struct Recorder<'a> {
-    node: &'a Node,
+    dashboard: &'a Dashboard,
     listener: Option<ServerHandle>,
     look: Look,
     /// The counts from the start to the last sample.
@@ -76,12 +99,12 @@ struct Recorder<'a> {
 
 impl Recorder<'_> {
     fn look(&mut self) {
-        let (node, health) = (self.node, self.node.health_now());
-        let Some(raft) = node.group.replica.get().map(Replica::status) else {
+        let (dashboard, health) = (self.dashboard, self.dashboard.detector.health_now());
+        let Some(raft) = dashboard.group.replica.get().map(Replica::status) else {
             self.lacked_leader = true;
             return;
         };
-        self.lacked_leader |= node.leader_now(raft.leader).is_none();
+        self.lacked_leader |= dashboard.members.leader_now(raft.leader).is_none();
         let members = health.members.iter().map(|it| (it.id, Standing { votes: it.votes, is_up: it.is_up }));
         let knows_members = !health.is_cut_off && raft.leader.is_some();
         let look = Look {
@@ -90,17 +113,20 @@ impl Recorder<'_> {
             members: if knows_members { members.collect() } else { self.look.members.clone() },
             snapshots_installed: raft.counters.snapshots_installed,
         };
-        let events = events::between(&self.look, &look, node.cluster_time_ms(), node.id.0);
-        node.history.lock(|history| events.into_iter().for_each(|event| history.add_event(event)));
+        let events =
+            events::between(&self.look, &look, dashboard.journal.cluster_time_ms(), dashboard.group.id().0);
+        dashboard
+            .journal
+            .with_history(|history| events.into_iter().for_each(|event| history.add_event(event)));
         self.look = look;
     }
 
     fn sample(&mut self, time_ms: u64) {
-        let (node, metrics, now) = (self.node, &self.node.metrics, time::now());
-        let clerks = &node.clerk_metrics;
+        let (dashboard, metrics, now) = (self.dashboard, &self.dashboard.metrics, time::now());
+        let clerks = &dashboard.clerk_metrics;
         let counted = Sample {
             time_ms,
-            node: node.id.0,
+            node: dashboard.group.id().0,
             requests: metrics.sum("kv_requests_total") + clerks.duration.count(),
             failed: metrics.sum("kv_request_errors_total") + clerks.errors.get(),
             errors: metrics.sum("kv_error_replies_total") + clerks.errors.get(),
@@ -118,15 +144,15 @@ impl Recorder<'_> {
             ..counted
         };
         (self.counted, self.counted_at) = (counted, now);
-        let members = node.member_entries();
-        node.history.lock(|history| {
+        let members = dashboard.members.member_entries();
+        dashboard.journal.with_history(|history| {
             history.add(sample);
             history.trim(time_ms, |id| members.iter().any(|member| member.id == id));
         });
     }
 
     fn report(&mut self) {
-        let (node, listener) = (self.node, self.listener.as_ref());
+        let (dashboard, listener) = (self.dashboard, self.listener.as_ref());
         let totals = listener.map(ServerHandle::command_totals).unwrap_or_default();
         let mut commands = totals.clone();
         commands.retain(|name, (requests, time_us)| {
@@ -139,35 +165,23 @@ impl Recorder<'_> {
             self.commands.pop_front();
         }
         let report = Report {
-            time_ms: node.cluster_time_ms(),
-            used_memory: node.group.store.view().memory_bytes(),
-            max_memory: node.group.memory_limit(),
-            evicts: node.group.evicts(),
+            time_ms: dashboard.journal.cluster_time_ms(),
+            used_memory: dashboard.group.store.view().memory_bytes(),
+            max_memory: dashboard.group.memory_limit(),
+            evicts: dashboard.group.evicts(),
             usable_memory: process::usable_memory_bytes(),
-            disk_free: node.space.free_bytes(),
-            disk_total: node.space.total_bytes(),
+            disk_free: dashboard.space.free_bytes(),
+            disk_total: dashboard.space.total_bytes(),
             redis_clients: listener.map_or(0, ServerHandle::clients),
-            certificate_expiry_ms: node.certificate_expiry().map(|it| it.as_millis() as u64),
-            backup: node.backup_status(),
-            backup_interval_ms: node.config.settings.backup_interval_ms.as_millis() as u64,
+            certificate_expiry_ms: dashboard
+                .certificates
+                .certificate_expiry()
+                .map(|it| it.as_millis() as u64),
+            backup: dashboard.reporter.backup_status(),
+            backup_interval_ms: dashboard.config.settings.backup_interval_ms.as_millis() as u64,
             slow: listener.map(|it| it.slow_commands(SLOW_COMMANDS)).unwrap_or_default(),
             commands,
         };
-        node.history.lock(|history| history.reports.insert(node.id.0, report));
+        dashboard.journal.with_history(|history| history.reports.insert(dashboard.group.id().0, report));
     }
-}
-
-/// Asks the other members for what this node lacks. Returns false if there is more.
-fn fetch(node: &Node, ended_ms: u64) -> bool {
-    let members = node.group.replica.get().map(Replica::members).unwrap_or_default();
-    let known = node.history.lock(|history| history.known.clone());
-    let request = HistoryRequest { known: serde_json::json!(known).to_string() };
-    let deadline = node.group.call_deadline(PATIENCE);
-    let ask = move |channel: Channel| KvHistoryClient::new(channel).fetch(&request, deadline);
-    let updates = survey(&node.transport, node.id, &members, deadline, ask).filter_map(|(id, heard)| {
-        let Heard::Answer(answer) = heard else { return None };
-        Some((id.0, serde_json::from_str::<Update>(&answer.json).ok()?))
-    });
-    let updates = updates.collect();
-    node.history.lock(|history| history.apply_round(updates, ended_ms))
 }

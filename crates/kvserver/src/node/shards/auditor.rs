@@ -6,26 +6,25 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
-use kv_protocol::command::{Error, Origin, Program, ReadMode, Reply, random};
 use kv_protocol::slots::{
     self, Action, Breach, BreachKind, Correction, FIRST_SHARD, Facts, Map, Ownership, PERMIT_TIME, Routes,
     ShardId, Slots, Standing, Step, Witness,
 };
-use kv_protocol::wire::requests::Options;
 
+use super::corrections::Corrector;
+use super::inquiries::Inquiries;
 use crate::background::Job;
-use crate::node::Node;
-use crate::peers::forward::forward;
+use crate::group::Group;
 use crate::peers::owners::Inquiry;
-use crate::shards::{Chore, at_once, command, copy_between, record, word};
+use crate::runtime::{at_once, spawn_for};
+use crate::shards::{Chore, Shards, command};
 
 /// Pause between two audits, and the same while there is something to do.
 const PERIOD: Duration = Duration::from_secs(1);
 const BUSY_PERIOD: Duration = Duration::from_millis(250);
 
-/// Time for an answer to an inquiry, and for a command.
+/// Time for an answer to an inquiry.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
-const COMMAND_TIME: Duration = Duration::from_secs(3);
 
 /// A breach must last so long before a repair begins. The shards answer at different moments, and
 /// one that a recovered shard 0 has never heard of needs time to call.
@@ -51,8 +50,8 @@ impl<K: Ord> Sightings<K> {
     }
 }
 
-struct Auditor<'a> {
-    node: &'a Node,
+struct Audits<'a> {
+    auditor: &'a Auditor,
     breaches: Sightings<(BreachKind, ShardId)>,
     /// By their numbers.
     repairs: Sightings<u64>,
@@ -60,29 +59,10 @@ struct Auditor<'a> {
     logged: Vec<Breach>,
 }
 
-/// Audits the shards whenever this node leads shard 0, until it stops.
-pub(in crate::node) fn audit_shards(node: &Arc<Node>) {
-    let mut auditor = Auditor::new(node);
-    while !node.is_stopping() {
-        let result = match node.group.store.routes().filter(|_| node.group.leads()) {
-            Some(routes) if routes.own.keeps_map() => auditor.audit(&routes),
-            Some(routes) if routes.own.standing == Standing::Recovered => {
-                node.align_alone(&routes).map(|()| PERIOD)
-            }
-            _ => {
-                auditor = Auditor::new(node);
-                Ok(PERIOD)
-            }
-        };
-        node.group.failures.note(Job::ShardRepair, &result);
-        node.pause(result.unwrap_or(PERIOD));
-    }
-}
-
-impl<'a> Auditor<'a> {
-    fn new(node: &'a Node) -> Auditor<'a> {
-        Auditor {
-            node,
+impl<'a> Audits<'a> {
+    fn new(auditor: &'a Auditor) -> Audits<'a> {
+        Audits {
+            auditor,
             breaches: Sightings(BTreeMap::new()),
             repairs: Sightings(BTreeMap::new()),
             logged: Vec::new(),
@@ -91,10 +71,10 @@ impl<'a> Auditor<'a> {
 
     /// Does one audit, and returns the pause before the next.
     fn audit(&mut self, routes: &Routes) -> Result<Duration, String> {
-        let node = self.node;
-        let Some(facts) = node.gather_facts(routes) else { return Ok(BUSY_PERIOD) };
+        let auditor = self.auditor;
+        let Some(facts) = auditor.gather_facts(routes) else { return Ok(BUSY_PERIOD) };
         if let Some(donor) = facts.donor() {
-            node.copy_at(&donor.leader, &facts.witnesses[0].leader)?;
+            auditor.corrector.copy_at(&donor.leader, &facts.witnesses[0].leader)?;
         }
         let verdict = facts.judge();
         self.breaches.update(verdict.breaches.iter().map(|it| (it.kind, it.shard)));
@@ -112,7 +92,7 @@ impl<'a> Auditor<'a> {
                 repair.is_some_and(|repair| self.repairs.has_lasted(&repair.number, FENCE_TIME))
             }
         };
-        let results = at_once(verdict.actions.iter().filter(is_due), |action| node.act(action, &facts));
+        let results = at_once(verdict.actions.iter().filter(is_due), |action| auditor.act(action, &facts));
         results.into_iter().collect::<Result<(), _>>()?;
         Ok(if verdict.actions.is_empty() { PERIOD } else { BUSY_PERIOD })
     }
@@ -122,24 +102,50 @@ impl<'a> Auditor<'a> {
         let lasts = |it: &&Breach| {
             it.kind == BreachKind::Recovered || self.breaches.has_lasted(&(it.kind, it.shard), BUSY_PERIOD)
         };
-        self.node.hearsay.set_breaches(found.iter().filter(lasts).cloned().collect());
-        let all = self.node.breaches(map);
+        self.auditor.inquiries.set_breaches(found.iter().filter(lasts).cloned().collect());
+        let all = self.auditor.inquiries.breaches(map);
         all.iter().filter(|it| !self.logged.contains(it)).for_each(|it| tracing::warn!("{}", it.message));
         self.logged = all;
     }
 }
 
-impl Node {
+pub(crate) struct Auditor {
+    group: Arc<Group>,
+    shards: Arc<Shards>,
+    corrector: Arc<Corrector>,
+    inquiries: Arc<Inquiries>,
+}
+
+impl Auditor {
+    pub(crate) fn new(
+        group: &Arc<Group>,
+        shards: &Arc<Shards>,
+        corrector: &Arc<Corrector>,
+        inquiries: &Arc<Inquiries>,
+    ) -> Arc<Auditor> {
+        Arc::new(Auditor {
+            group: Arc::clone(group),
+            shards: Arc::clone(shards),
+            corrector: Arc::clone(corrector),
+            inquiries: Arc::clone(inquiries),
+        })
+    }
+
+    pub(crate) fn start(self: &Arc<Self>) {
+        spawn_for(self, "audit-shards", Self::audit_shards);
+    }
+
     /// `None` if the map has changed meanwhile, or this node does not lead any more.
     fn gather_facts(&self, Routes { own, map }: &Routes) -> Option<Facts> {
         let inquiry = || Inquiry { is_linearizable: true, ..Inquiry::default() };
         let deadline = self.group.call_deadline(ANSWER_TIME);
-        let answers = self.inquire_at(&self.hearsay.places(map), own, inquiry(), deadline);
-        let auditor = self.testimony(&inquiry()).into_witness().filter(|it| it.rank == map.rank())?;
+        let answers = self.inquiries.inquire_at(&self.inquiries.places(map), own, inquiry(), deadline);
+        let auditor =
+            self.inquiries.testimony(&inquiry()).into_witness().filter(|it| it.rank == map.rank())?;
         let mut facts = Facts { map: Map::clone(map), witnesses: vec![auditor], ..Facts::default() };
         for (expected, answer) in answers.into_iter().filter(|(_, answer)| answer.leader.is_some()) {
             if answer.own.as_ref().is_some_and(|it| it.shard != FIRST_SHARD) {
-                answer.visitors.iter().for_each(|visitor| self.hearsay.note_visit(visitor.clone()));
+                answer.visitors.iter().for_each(|visitor| self.inquiries.note_visit(visitor.clone()));
             }
             match answer.into_witness() {
                 Some(new) if facts.witnesses.iter().any(|it| it.is_same(&new)) => {}
@@ -150,16 +156,16 @@ impl Node {
         Some(facts)
     }
 
-    fn act(&self, action: &Action<'_>, facts: &Facts) -> Result<(), String> {
+    pub(crate) fn act(&self, action: &Action<'_>, facts: &Facts) -> Result<(), String> {
         match action {
-            Action::Suspend(it) => self.suspend(&it.leader, &it.own),
-            Action::Fence(it) => self.correct(&it.leader, &it.own, &Correction::Fence).map(drop),
-            Action::Relocate(it) => self.relocate(it.own.shard, &it.nodes),
+            Action::Suspend(it) => self.corrector.suspend(&it.leader, &it.own),
+            Action::Fence(it) => self.corrector.correct(&it.leader, &it.own, &Correction::Fence).map(drop),
+            Action::Relocate(it) => self.corrector.relocate(it.own.shard, &it.nodes),
             Action::Decide(target, open) => {
                 let abort = command("shardstep", [slots::encode(&Step::Abort(open.clone()))]);
-                self.call_at(&target.leader, abort).map(drop)
+                self.corrector.call_at(&target.leader, abort).map(drop)
             }
-            Action::Revise(revised) => self.edit_map(|map| {
+            Action::Revise(revised) => self.corrector.edit_map(|map| {
                 if *map == facts.map {
                     map.clone_from(revised);
                 }
@@ -169,37 +175,26 @@ impl Node {
                 let repair = shard.repair.as_ref().expect("only such a shard is aligned");
                 self.align(it, &facts.witnesses[0].leader, repair.number, &shard.slots)?;
                 let take = Correction::Take { number: repair.number, slots: repair.empty.clone() };
-                let own = self.correct(&it.leader, &it.own, &take)?;
+                let own = self.corrector.correct(&it.leader, &it.own, &take)?;
                 let dropped = it.own.slots.without(&own.slots);
                 tracing::warn!(shard = own.shard, %dropped, emptied = %repair.empty, "a shard is repaired");
-                self.edit_map(|map| map.finish_repair(repair, &own))
+                self.corrector.edit_map(|map| map.finish_repair(repair, &own))
             }
         }
-    }
-
-    pub(super) fn relocate(&self, id: ShardId, places: &[String]) -> Result<(), String> {
-        self.edit_map(|map| {
-            map.shards.entry(id).and_modify(|shard| shard.nodes = places.to_vec());
-        })
-    }
-
-    fn edit_map(&self, edit: impl Fn(&mut Map)) -> Result<(), String> {
-        let change = |map: &mut Map| {
-            edit(map);
-            Ok(())
-        };
-        self.with_shards(|shards| shards.change_map(change)).map(drop)
     }
 
     /// Gives a shard the shared keys of the leader of shard 0 at `original`, makes it active with
     /// no other slots than `slots`, and removes the keys of the others.
     fn align(&self, shard: &Witness, original: &str, number: u64, slots: &Slots) -> Result<(), String> {
         if shard.own.shard != FIRST_SHARD {
-            self.copy_at(original, &shard.leader)?;
+            self.corrector.copy_at(original, &shard.leader)?;
         }
-        let own =
-            self.correct(&shard.leader, &shard.own, &Correction::Align { number, slots: slots.clone() })?;
-        own.foreign.map_or(Ok(()), |_| self.with_shards(|it| it.perform_in(own.shard, &Chore::Clean(number))))
+        let own = self.corrector.correct(
+            &shard.leader,
+            &shard.own,
+            &Correction::Align { number, slots: slots.clone() },
+        )?;
+        own.foreign.map_or(Ok(()), |_| self.shards.perform_in(own.shard, &Chore::Clean(number)))
     }
 
     /// A shard 0 with nodes of 0.3.0 repairs nothing. Then a recovered shard aligns itself with the
@@ -207,10 +202,10 @@ impl Node {
     fn align_alone(&self, Routes { own, map }: &Routes) -> Result<(), String> {
         let inquiry =
             Inquiry { is_linearizable: true, map_after: Some(Default::default()), ..Inquiry::default() };
-        let Some(witness) = self.testimony(&inquiry).into_witness() else { return Ok(()) };
-        let places = self.hearsay.places(map);
+        let Some(witness) = self.inquiries.testimony(&inquiry).into_witness() else { return Ok(()) };
+        let places = self.inquiries.places(map);
         let places = places.iter().filter(|(id, _)| *id == FIRST_SHARD);
-        let answers = self.inquire_at(places, own, inquiry, self.group.call_deadline(ANSWER_TIME));
+        let answers = self.inquiries.inquire_at(places, own, inquiry, self.group.call_deadline(ANSWER_TIME));
         let mut older = answers
             .into_iter()
             .filter(|(_, it)| !it.is_upgraded && it.own.as_ref().is_some_and(Ownership::keeps_map));
@@ -222,50 +217,22 @@ impl Node {
         }
     }
 
-    /// Makes the shard at `place` a new incarnation, which waits for the audit.
-    pub(super) fn suspend(&self, place: &str, own: &Ownership) -> Result<(), String> {
-        self.correct(place, own, &Correction::Suspend { incarnation: random::nonzero() }).map(drop)
-    }
-
-    /// Has the incarnation of `own` commit a correction, and returns its ownership after that.
-    pub(super) fn correct(
-        &self,
-        place: &str,
-        own: &Ownership,
-        correction: &Correction,
-    ) -> Result<Ownership, String> {
-        let words = [word(own.cluster), word(own.shard), word(own.incarnation), slots::encode(correction)];
-        record(&self.call_at(place, command("shardcorrect", words))?)
-    }
-
-    /// Copies the shared keys from the shard at one peer port to that at another.
-    pub(super) fn copy_at(&self, from: &str, to: &str) -> Result<(), String> {
-        copy_between(|program| self.call_at(from, program), |program| self.call_at(to, program))
-    }
-
-    /// As [`Node::run_at`], but an error reply is an error.
-    pub(super) fn call_at(&self, place: &str, program: Program) -> Result<Reply, String> {
-        match self.run_at(place, program)? {
-            Reply::Error(error) => Err(error.trim_start_matches("ERR ").to_owned()),
-            reply => Ok(reply),
-        }
-    }
-
-    /// Has the cluster at a peer port execute a command, once. A final refusal is an error reply.
-    pub(super) fn run_at(&self, place: &str, program: Program) -> Result<Reply, String> {
-        let channel = self.pooled_channel(place).ok_or_else(|| format!("{place} is no host:port"))?;
-        let options = Options {
-            no_forward: false,
-            read_mode: ReadMode::Configured,
-            reply_bytes: usize::MAX,
-            frame_bytes: self.config.settings.max_frame_bytes,
-            deadline: self.group.call_deadline(COMMAND_TIME),
-        };
-        let answers =
-            forward(&channel, &[program], options, &self.group.store.budget, Origin::default(), None);
-        match answers.map_err(|failure| format!("{place} does not answer: {failure}"))?.0.remove(0) {
-            Err(error) if !error.is_transient() => Ok(Reply::Error(error.to_string().into())),
-            answer => answer.map_err(|error| format!("{place}: {error}")),
+    /// Audits the shards whenever this node leads shard 0, until it stops.
+    fn audit_shards(self: &Arc<Self>) {
+        let mut audits = Audits::new(self);
+        while !self.group.is_stopping() {
+            let result = match self.group.store.routes().filter(|_| self.group.leads()) {
+                Some(routes) if routes.own.keeps_map() => audits.audit(&routes),
+                Some(routes) if routes.own.standing == Standing::Recovered => {
+                    self.align_alone(&routes).map(|()| PERIOD)
+                }
+                _ => {
+                    audits = Audits::new(self);
+                    Ok(PERIOD)
+                }
+            };
+            self.group.failures.note(Job::ShardRepair, &result);
+            self.group.stop.sleep(result.unwrap_or(PERIOD));
         }
     }
 }

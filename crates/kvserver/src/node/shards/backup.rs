@@ -4,25 +4,26 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fiber_rpc::{Pool, PoolConfig};
 use fiber_runtime::sync::channel;
 use fiber_runtime::{FiberBuilder, time, with_timeout};
 use kv_protocol::slots::{FIRST_SHARD, Routes, ShardId, Slots};
-use kv_protocol::wire::Extent;
-use kv_protocol::wire::login::Credentials;
 use kv_protocol::wire::proto::{DumpRequest, KvBackupClient};
 use kv_protocol::wire::shards::SHARD;
-use kv_protocol::wire::{DUMP_TIME, Tagged};
+use kv_protocol::wire::{DUMP_TIME, Extent, Tagged};
 use kv_store::keyspace::Pin;
 use kv_store::keyspace::dump::{Dump, Joined, Parts};
 
-use super::identity;
-use crate::node::Node;
-use crate::node::names::target_at;
-use crate::node::startup::channel_config;
-use crate::shards::at_once;
+use super::inquiries::Inquiries;
+use super::leaders::identity;
+use super::lineups::Topology;
+use crate::group::Group;
+use crate::node::channels::{Peers, target_at};
+use crate::node::moment::ReadBarrier;
+use crate::runtime::at_once;
+use crate::shards::Shards;
 
 /// Pause before the states are pinned again.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -33,18 +34,45 @@ const GAP_TIME: Duration = Duration::from_secs(1);
 /// The slots that a shard serves and their keys, or why it does not send them.
 type Begun = Result<(Slots, Parts), String>;
 
-impl Node {
+pub(crate) struct Dumper {
+    peers: Arc<Peers>,
+    group: Arc<Group>,
+    shards: Arc<Shards>,
+    barrier: Arc<ReadBarrier>,
+    topology: Arc<Topology>,
+    inquiries: Arc<Inquiries>,
+}
+
+impl Dumper {
+    pub(crate) fn new(
+        peers: &Arc<Peers>,
+        group: &Arc<Group>,
+        shards: &Arc<Shards>,
+        barrier: &Arc<ReadBarrier>,
+        topology: &Arc<Topology>,
+        inquiries: &Arc<Inquiries>,
+    ) -> Arc<Dumper> {
+        Arc::new(Dumper {
+            peers: Arc::clone(peers),
+            group: Arc::clone(group),
+            shards: Arc::clone(shards),
+            barrier: Arc::clone(barrier),
+            topology: Arc::clone(topology),
+            inquiries: Arc::clone(inquiries),
+        })
+    }
+
     /// Returns a backup with every write that was acknowledged before the call. Each attempt may
     /// take `patience`, and the first that begins after that time is the last.
     ///
     /// # Errors
     /// Why it cannot begin.
-    pub(in crate::node) fn dump_all(&self, extent: Extent, patience: Duration) -> Result<Parts, String> {
+    pub(crate) fn dump_all(&self, extent: Extent, patience: Duration) -> Result<Parts, String> {
         let end = time::now() + patience;
         let mut gap: Option<(Slots, Instant)> = None;
         loop {
             let began = time::now();
-            let pin = self.state_now(began + patience).map_err(|error| error.to_string())?;
+            let pin = self.barrier.state_now(began + patience).map_err(|error| error.to_string())?;
             let Some(routes) = pin.routes() else { return Ok(Dump::new(pin).into_parts()) };
             let dumps = self.begin_dumps(pin, &routes, began + patience);
             let served = || dumps.iter().flatten().map(|(slots, _)| slots);
@@ -59,8 +87,9 @@ impl Node {
                 )));
             }
             let problem = dumps.into_iter().find_map(Result::err);
-            if began >= end || self.is_stopping() {
-                let breach = || self.breaches(&routes.map).into_iter().next().map(|breach| breach.message);
+            if began >= end || self.group.is_stopping() {
+                let breach =
+                    || self.inquiries.breaches(&routes.map).into_iter().next().map(|breach| breach.message);
                 let problem =
                     problem.or_else(breach).unwrap_or_else(|| "a move of slots does not end".to_owned());
                 return Err(match extent {
@@ -77,7 +106,7 @@ impl Node {
     /// Has all shards with slots begin their dumps. The first that succeeds has the users and the
     /// functions: that of shard 0, or else the own one.
     fn begin_dumps(&self, pin: Pin, Routes { own, .. }: &Routes, deadline: Instant) -> Vec<Begun> {
-        let mut ids = BTreeSet::from_iter(self.with_shards(|shards| shards.ids(true)));
+        let mut ids = BTreeSet::from_iter(self.shards.ids(true));
         ids.insert(FIRST_SHARD);
         ids.remove(&own.shard);
         let mut dumps = at_once(ids, |shard| self.dump_remote(own.cluster, shard, deadline));
@@ -93,7 +122,7 @@ impl Node {
     /// Has a member of another shard begin its dump, a follower if possible.
     fn dump_remote(&self, cluster: u64, shard: ShardId, deadline: Instant) -> Begun {
         let mut result = Err("no node answers".to_owned());
-        if let Some(description) = self.describe_shard(shard, PAUSE) {
+        if let Some(description) = self.topology.describe_shard(shard, PAUSE) {
             let mut members: Vec<_> =
                 description.members.iter().filter(|it| !description.down.contains(&it.id)).collect();
             members.sort_by_key(|member| Some(member.id) == description.leader);
@@ -108,9 +137,7 @@ impl Node {
 
     fn dump_at(&self, place: &str, identity: u64, shard: ShardId, deadline: Instant) -> Begun {
         // A dump that waits for its turn fills its connection, so it shares that with nothing.
-        let channel = channel_config(&self.config.settings, self.tls.get());
-        let pool = Pool::new(PoolConfig { channel, ..PoolConfig::default() })
-            .with_login(Credentials::Secret(self.cluster_secret().clone()).into_login(Some(self.id.0)));
+        let pool = self.peers.private_pool();
         let channel = pool.channel_to(&target_at(place).ok_or("a member has no address")?);
         let client = KvBackupClient::new(Tagged::on(channel, SHARD, Some(identity)));
         let begin = || {

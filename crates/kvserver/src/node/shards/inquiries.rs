@@ -6,22 +6,24 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fiber_rpc::{CallContext, Status};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kv_protocol::command::since::REPAIRS_SINCE;
 use kv_protocol::command::{ReadMode, random};
 use kv_protocol::slots::{
-    self, Breach, BreachKind, Correction, FIRST_SHARD, Map, Ownership, PERMIT_TIME, Permit, Routes, ShardId,
-    Slots, Standing,
+    Breach, BreachKind, Correction, FIRST_SHARD, Map, Ownership, PERMIT_TIME, Permit, Routes, ShardId, Slots,
+    Standing,
 };
-use kv_protocol::wire::proto::{KvOwners, ShardsRequest, ShardsResponse};
 use raft_core::replica::Replica;
 
-use super::ShardsService;
-use crate::node::Node;
+use super::corrections::Corrector;
+use crate::config::Config;
+use crate::group::Group;
+use crate::node::channels::Peers;
+use crate::node::openings::Auth;
+use crate::node::view::MemberView;
 use crate::peers::owners::{Inquiry, Testimony, Visitor, inquire};
-use crate::shards::at_once;
+use crate::runtime::{at_once, spawn_for};
 
 /// From the beginning of one round to that of the next.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -40,15 +42,44 @@ const VISIT_TIME: Duration = Duration::from_secs(5);
 const MAX_VISITORS: usize = 1024;
 
 /// What a node has heard from other shards.
-#[derive(Default)]
-pub(in crate::node) struct Hearsay {
+pub(crate) struct Inquiries {
+    config: Arc<Config>,
+    peers: Arc<Peers>,
+    group: Arc<Group>,
+    members: Arc<MemberView>,
+    auth: Arc<Auth>,
+    corrector: Arc<Corrector>,
     /// The leaders that have called from an address that the map lacks, and when.
     visitors: Spin<BTreeMap<Visitor, Instant>>,
     /// What the last audit has found.
     breaches: Spin<Vec<Breach>>,
 }
 
-impl Hearsay {
+impl Inquiries {
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        peers: &Arc<Peers>,
+        group: &Arc<Group>,
+        members: &Arc<MemberView>,
+        auth: &Arc<Auth>,
+        corrector: &Arc<Corrector>,
+    ) -> Arc<Inquiries> {
+        Arc::new(Inquiries {
+            config: Arc::clone(config),
+            peers: Arc::clone(peers),
+            group: Arc::clone(group),
+            members: Arc::clone(members),
+            auth: Arc::clone(auth),
+            corrector: Arc::clone(corrector),
+            visitors: Spin::default(),
+            breaches: Spin::default(),
+        })
+    }
+
+    pub(crate) fn start(self: &Arc<Self>) {
+        spawn_for(self, "renew-permit", Self::renew_permit);
+    }
+
     pub(super) fn set_breaches(&self, breaches: Vec<Breach>) {
         drop(self.breaches.lock(|own| std::mem::replace(own, breaches)));
     }
@@ -64,7 +95,7 @@ impl Hearsay {
     }
 
     /// The peer ports at which shards may answer: first those of `map`, then those of visitors.
-    pub(super) fn places(&self, map: &Map) -> Vec<(ShardId, String)> {
+    pub(crate) fn places(&self, map: &Map) -> Vec<(ShardId, String)> {
         let listed = map.shards.iter().flat_map(|(id, it)| it.nodes.iter().map(|place| (*id, place.clone())));
         listed.chain(self.recent_visitors().map(|it| (it.shard, it.place))).collect()
     }
@@ -73,22 +104,18 @@ impl Hearsay {
         let all = self.visitors.lock(|all| all.clone());
         all.into_iter().filter(|(_, at)| time::now() < *at + VISIT_TIME).map(|(visitor, _)| visitor)
     }
-}
 
-impl KvOwners for ShardsService {
-    fn inquire(&self, _: &CallContext, request: ShardsRequest) -> Result<ShardsResponse, Status> {
-        let inquiry: Inquiry = slots::decode(&request.json).map_err(Status::invalid_argument)?;
-        if let Some((caller, routes)) = inquiry.caller.as_ref().zip(self.0.group.store.routes())
+    /// Answers another node, and notes its address if the map lacks it.
+    pub(super) fn answer_inquiry(&self, inquiry: &Inquiry) -> Testimony {
+        if let Some((caller, routes)) = inquiry.caller.as_ref().zip(self.group.store.routes())
             && caller.cluster == routes.own.cluster
             && routes.map.shards.get(&caller.shard).is_none_or(|it| !it.nodes.contains(&caller.place))
         {
-            self.0.hearsay.note_visit(caller.clone());
+            self.note_visit(caller.clone());
         }
-        Ok(ShardsResponse { json: slots::encode(&self.0.testimony(&inquiry)) })
+        self.testimony(inquiry)
     }
-}
 
-impl Node {
     pub(super) fn testimony(&self, inquiry: &Inquiry) -> Testimony {
         let confirm = || self.group.confirm(self.group.call_deadline(ANSWER_TIME), ReadMode::Quorum);
         let leader = self.place_as_leader().filter(|_| !inquiry.is_linearizable || confirm().is_ok());
@@ -104,18 +131,25 @@ impl Node {
             is_upgraded: self.group.understands(REPAIRS_SINCE),
             name: self.config.settings.cluster.clone(),
             leader,
-            nodes: self.members_now().into_iter().map(|it| it.rpc).filter(|it| !it.is_empty()).collect(),
+            nodes: self
+                .members
+                .members_now()
+                .into_iter()
+                .map(|it| it.rpc)
+                .filter(|it| !it.is_empty())
+                .collect(),
             map: routes.as_deref().filter(has_news).map(|it| Map::clone(&it.map)),
-            breaches: self.hearsay.breaches.lock(|all| all.clone()),
-            visitors: self.hearsay.recent_visitors().collect(),
-            password_proof: inquiry.nonce.map(|nonce| self.password_proof(&nonce)),
+            breaches: self.breaches.lock(|all| all.clone()),
+            visitors: self.recent_visitors().collect(),
+            password_proof: inquiry.nonce.map(|nonce| self.auth.password_proof(&nonce)),
         }
     }
 
     /// This node's peer port, if it leads and has applied its log.
     fn place_as_leader(&self) -> Option<String> {
-        let members = (self.group.leads() && self.group.replica().caught_up()).then(|| self.members_now())?;
-        members.into_iter().find(|member| member.id == self.id.0).map(|member| member.rpc)
+        let members =
+            (self.group.leads() && self.group.replica().caught_up()).then(|| self.members.members_now())?;
+        members.into_iter().find(|member| member.id == self.group.id().0).map(|member| member.rpc)
     }
 
     /// Asks nodes at the same time. Returns each answer with the shard that was expected there, and
@@ -131,7 +165,7 @@ impl Node {
             self.place_as_leader().map(|place| Visitor { cluster: own.cluster, shard: own.shard, place });
         let inquiry = Inquiry { caller, ..inquiry };
         let answers = at_once(places, |(shard, place)| {
-            let answer = inquire(self.pooled_channel(place)?, &inquiry, deadline).ok()?;
+            let answer = inquire(self.peers.pooled_channel(place)?, &inquiry, deadline).ok()?;
             answer.own.as_ref().is_none_or(|it| it.cluster == own.cluster).then_some((*shard, answer))
         });
         answers.into_iter().flatten().collect()
@@ -143,8 +177,7 @@ impl Node {
         let target = newest.moving.as_ref().filter(|open| open.from == own.shard).map(|open| &open.to);
         let usual: Vec<_> = others.take(USUAL_SHARDS).chain([&FIRST_SHARD]).chain(target).collect();
         // The followers of shard 0 get the breaches from their own leader.
-        let places =
-            self.hearsay.places(map).into_iter().filter(|(id, _)| *id != own.shard || *id == FIRST_SHARD);
+        let places = self.places(map).into_iter().filter(|(id, _)| *id != own.shard || *id == FIRST_SHARD);
         let (first, mut rest): (Vec<_>, Vec<_>) = places.partition(|(id, _)| asks_all || usual.contains(&id));
         let ask = |places: &[(ShardId, String)]| {
             let inquiry = Inquiry { map_after: Some(map.rank()), ..Inquiry::default() };
@@ -176,7 +209,7 @@ impl Node {
             let auditors = answers
                 .iter()
                 .filter(|it| it.leader.is_some() && it.own.as_ref().is_some_and(Ownership::keeps_map));
-            self.hearsay.set_breaches(auditors.flat_map(|it| it.breaches.clone()).collect());
+            self.set_breaches(auditors.flat_map(|it| it.breaches.clone()).collect());
         }
         let heard = answers.into_iter().filter_map(|answer| answer.map).map(Arc::new);
         let earlier = others.is_empty().then(|| Arc::clone(newest));
@@ -191,15 +224,15 @@ impl Node {
             && routes.own.standing != Standing::Fenced
             && map.disowns(&routes.own)
             && let Some(place) = self.place_as_leader()
-            && self.correct(&place, &routes.own, &Correction::Fence).is_ok()
+            && self.corrector.correct(&place, &routes.own, &Correction::Fence).is_ok()
         {
             tracing::error!("this shard was given up or superseded, and serves no slot any more");
         }
     }
 
     /// All breaches that this node knows of, the most urgent first.
-    pub(super) fn breaches(&self, map: &Map) -> Vec<Breach> {
-        let mut all = self.hearsay.breaches.lock(|all| all.clone());
+    pub(crate) fn breaches(&self, map: &Map) -> Vec<Breach> {
+        let mut all = self.breaches.lock(|all| all.clone());
         all.extend(map.breaches());
         if let Some(routes) = self.group.store.routes().filter(|it| !it.own.is_active()) {
             let kind = if routes.own.is_suspended() { BreachKind::Recovered } else { BreachKind::Fenced };
@@ -209,38 +242,38 @@ impl Node {
         all.dedup_by_key(|breach| (breach.kind, breach.shard));
         all
     }
+
+    /// Renews the node's permit until it stops. A node without shards has one, too, so that its clients
+    /// do not pause at `shard enable`.
+    fn renew_permit(self: &Arc<Self>) {
+        let is_caught_up = || self.group.replica.get().is_some_and(Replica::caught_up);
+        let mut newest = Arc::<Map>::default();
+        let mut expiry = time::now();
+        let mut has_caught_up = false;
+        while !self.group.is_stopping() {
+            let began = time::now();
+            // Before that, the node may not know whom to ask.
+            has_caught_up |= is_caught_up();
+            let routes = self.group.store.routes();
+            let others =
+                routes.as_ref().map_or_else(Vec::new, |it| self.hear_news(it, began >= expiry, &mut newest));
+            if !others.is_empty() || has_caught_up {
+                expiry = began + PERMIT_TIME;
+                let shard = routes.map_or(FIRST_SHARD, |routes| routes.own.shard);
+                let others = others.iter().filter(|other| newest.recognises(other));
+                self.group.permits.set(others.fold(Permit::new(&newest, shard), Permit::yielding_to), expiry);
+                self.fence_if_disowned(&newest);
+                self.group.stop.sleep((began + PERIOD).saturating_duration_since(time::now()));
+            } else {
+                while time::now() < began + PERIOD && !is_caught_up() && !self.group.is_stopping() {
+                    self.group.stop.sleep(START_PAUSE);
+                }
+            }
+        }
+    }
 }
 
 /// Whether an answer is that of the leader of another active shard.
 fn is_informed(answer: &Testimony, asker: &Ownership) -> bool {
     answer.leader.is_some() && answer.own.as_ref().is_some_and(|it| it.is_active() && it.shard != asker.shard)
-}
-
-/// Renews the node's permit until it stops. A node without shards has one, too, so that its clients
-/// do not pause at `shard enable`.
-pub(in crate::node) fn renew_permit(node: &Arc<Node>) {
-    let is_caught_up = || node.group.replica.get().is_some_and(Replica::caught_up);
-    let mut newest = Arc::<Map>::default();
-    let mut expiry = time::now();
-    let mut has_caught_up = false;
-    while !node.is_stopping() {
-        let began = time::now();
-        // Before that, the node may not know whom to ask.
-        has_caught_up |= is_caught_up();
-        let routes = node.group.store.routes();
-        let others =
-            routes.as_ref().map_or_else(Vec::new, |it| node.hear_news(it, began >= expiry, &mut newest));
-        if !others.is_empty() || has_caught_up {
-            expiry = began + PERMIT_TIME;
-            let shard = routes.map_or(FIRST_SHARD, |routes| routes.own.shard);
-            let others = others.iter().filter(|other| newest.recognises(other));
-            node.group.permits.set(others.fold(Permit::new(&newest, shard), Permit::yielding_to), expiry);
-            node.fence_if_disowned(&newest);
-            node.pause((began + PERIOD).saturating_duration_since(time::now()));
-        } else {
-            while time::now() < began + PERIOD && !is_caught_up() && !node.is_stopping() {
-                node.pause(START_PAUSE);
-            }
-        }
-    }
 }

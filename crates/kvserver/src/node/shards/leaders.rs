@@ -9,26 +9,23 @@
 //!    └────────────────────────┴──── a leader answers a survey ───────┘
 //! ```
 //!
-//! [`probe_shards`] surveys each shard that is not up, so no request has to.
+//! A fiber surveys each shard that is not up, so no request has to.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fiber_rpc::{Channel, Target};
+use fiber_rpc::Target;
 use fiber_runtime::sync::{Mutex, Spin, channel};
 use fiber_runtime::{FiberBuilder, time};
 use kv_protocol::command::{Error, Refusal};
-use kv_protocol::slots::{Map, Routes, ShardId, Slots};
+use kv_protocol::slots::{Routes, ShardId, Slots};
 use kv_protocol::wire::shards::{Description, describe};
 
-use crate::node::Node;
-use crate::node::names::target_at;
+use crate::group::Group;
+use crate::node::channels::{DESCRIBE_TIME, Peers, target_at};
 use crate::peers::ticks::Reading;
-use crate::shards::at_once;
-
-/// How long the nodes of a shard may take to describe it.
-const DESCRIBE_TIME: Duration = Duration::from_millis(500);
+use crate::runtime::spawn_for;
 
 /// While a request waits for a leader, the nodes of its shard are asked at this interval.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -42,26 +39,23 @@ const LONG_OUTAGE: Duration = Duration::from_secs(30);
 const SLOW_PROBE_PERIOD: Duration = Duration::from_millis(400);
 
 #[derive(Default)]
-pub(in crate::node) struct Remotes(Spin<BTreeMap<ShardId, Arc<Remote>>>);
-
-#[derive(Default)]
-pub(super) struct Remote {
+pub(crate) struct Remote {
     known: Spin<Known>,
     /// One fiber at a time asks.
     asking: Mutex<()>,
-    pub(super) leader_clock: Spin<Option<Reading>>,
+    pub(crate) leader_clock: Spin<Option<Reading>>,
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Known {
+pub(crate) struct Known {
     /// When the last survey has ended.
     asked: Option<Instant>,
     /// Its result.
     description: Option<Arc<Description>>,
     /// The last description that the shard has ever given.
-    pub(super) former: Option<Arc<Description>>,
+    pub(crate) former: Option<Arc<Description>>,
     /// The leader with its term, until it refuses or fails.
-    pub(super) leader: Option<(Target, u64)>,
+    pub(crate) leader: Option<(Target, u64)>,
     /// When a leader has last answered a survey.
     led: Option<Instant>,
     breaker: Breaker,
@@ -79,7 +73,7 @@ enum Breaker {
 }
 
 impl Remote {
-    pub(super) fn known(&self) -> Known {
+    pub(crate) fn known(&self) -> Known {
         self.known.lock(|known| known.clone())
     }
 
@@ -94,7 +88,7 @@ impl Known {
         self.asked.is_some_and(|at| time::now() < at + age)
     }
 
-    pub(super) fn is_down(&self) -> bool {
+    pub(crate) fn is_down(&self) -> bool {
         matches!(self.breaker, Breaker::Down(_))
     }
 
@@ -135,7 +129,22 @@ impl Known {
     }
 }
 
-impl Node {
+/// The leader and the term of each other shard.
+pub(crate) struct LeaderCache {
+    peers: Arc<Peers>,
+    group: Arc<Group>,
+    remotes: Spin<BTreeMap<ShardId, Arc<Remote>>>,
+}
+
+impl LeaderCache {
+    pub(crate) fn new(peers: &Arc<Peers>, group: &Arc<Group>) -> Arc<LeaderCache> {
+        Arc::new(LeaderCache { peers: Arc::clone(peers), group: Arc::clone(group), remotes: Spin::default() })
+    }
+
+    pub(crate) fn start(self: &Arc<Self>) {
+        spawn_for(self, "probe-shards", Self::probe_shards);
+    }
+
     /// Asks some nodes at the same time. Returns the answer of their leader, or else of the newest
     /// term.
     pub(super) fn describe_nodes(
@@ -146,7 +155,7 @@ impl Node {
         let (deadline, (tell, answers)) =
             (self.group.call_deadline(DESCRIBE_TIME), channel::bounded(places.len().max(1)));
         for place in places {
-            let (channel, place, tell) = (self.pooled_channel(place), place.clone(), tell.clone());
+            let (channel, place, tell) = (self.peers.pooled_channel(place), place.clone(), tell.clone());
             let ask = move || {
                 let channel = channel.ok_or("it is no host:port".to_owned());
                 let answer =
@@ -171,16 +180,12 @@ impl Node {
         best
     }
 
-    pub(super) fn pooled_channel(&self, place: &str) -> Option<Channel> {
-        Some(self.pool.channel_to(&target_at(place)?))
-    }
-
-    pub(super) fn remote(&self, shard: ShardId) -> Arc<Remote> {
-        self.remotes.0.lock(|all| Arc::clone(all.entry(shard).or_default()))
+    pub(crate) fn remote(&self, shard: ShardId) -> Arc<Remote> {
+        self.remotes.lock(|all| Arc::clone(all.entry(shard).or_default()))
     }
 
     /// What the nodes of another shard have said less than `age` ago.
-    pub(super) fn known(&self, shard: ShardId, age: Duration) -> Known {
+    pub(crate) fn known(&self, shard: ShardId, age: Duration) -> Known {
         let Some(routes) = self.group.store.routes() else { return Known::default() };
         let remote = self.remote(shard);
         let is_old = || !remote.known.lock(|known| known.is_younger(age));
@@ -210,26 +215,8 @@ impl Node {
         remote.known.lock(|known| known.note_survey(began, description));
     }
 
-    /// Describes a shard, with an answer that is less than `age` old. If none of its nodes answers,
-    /// it is the last one with all members down.
-    pub(in crate::node) fn describe_shard(&self, shard: ShardId, age: Duration) -> Option<Arc<Description>> {
-        if self.group.store.routes().is_none_or(|routes| routes.own.shard == shard) {
-            return Some(Arc::new(self.description()));
-        }
-        self.known(shard, age).into_description()
-    }
-
-    /// The same for all shards of a map.
-    pub(in crate::node) fn describe_all(
-        &self,
-        map: &Map,
-        age: Duration,
-    ) -> Vec<(ShardId, Option<Arc<Description>>)> {
-        at_once(map.shards.keys(), |shard| (*shard, self.describe_shard(*shard, age)))
-    }
-
     /// See [`NodeApi::unreached_slots`](crate::api::NodeApi::unreached_slots).
-    pub(in crate::node) fn slots_of_silent_shards(&self) -> Slots {
+    pub(crate) fn slots_of_silent_shards(&self) -> Slots {
         let Some(routes) = self.group.store.routes() else { return Slots::default() };
         let is_silent = |shard| self.remote(shard).known.lock(|known| known.breaker != Breaker::Up);
         let silent = routes.map.shards.iter().filter(|(id, _)| is_silent(**id));
@@ -237,18 +224,18 @@ impl Node {
     }
 
     /// The known leader of another shard.
-    pub(in crate::node) fn remote_leader(&self, shard: ShardId) -> Option<Target> {
-        let remote = self.remotes.0.lock(|all| all.get(&shard).cloned())?;
+    pub(crate) fn remote_leader(&self, shard: ShardId) -> Option<Target> {
+        let remote = self.remotes.lock(|all| all.get(&shard).cloned())?;
         remote.known.lock(|known| known.leader.clone()).map(|(target, _)| target)
     }
 
     /// The leader of a term has failed, so the shard's nodes are asked again.
-    pub(super) fn forget_leader(&self, shard: ShardId, term: u64) {
+    pub(crate) fn forget_leader(&self, shard: ShardId, term: u64) {
         drop(self.remote(shard).known.lock(|known| known.leader.take_if(|(_, known)| *known == term)));
     }
 
     /// Notes that a call has failed which has begun at `sent`.
-    pub(super) fn suspect(&self, shard: ShardId, sent: Instant) {
+    pub(crate) fn suspect(&self, shard: ShardId, sent: Instant) {
         self.remote(shard).known.lock(|known| {
             // A leader may have answered a survey during the call.
             let since = known.led.map_or(sent, |led| led.max(sent));
@@ -260,75 +247,57 @@ impl Node {
         });
     }
 
-    /// See [`Host::await_leader`](crate::shards::Host::await_leader).
-    pub(super) fn await_remote_leader(&self, shard: ShardId, deadline: Instant) -> Result<(), Error> {
-        self.at_remote_leader(shard, deadline, |channel, _| {
-            match describe(channel, deadline.min(self.group.call_deadline(DESCRIBE_TIME))) {
-                Ok(answer) if answer.leader == Some(answer.node) => Ok(()),
-                Ok(_) => Err(Refusal::NoLeader),
-                Err(_) => Err(Refusal::LeaderUnreachable),
-            }
-        })
-    }
-
-    /// Calls `attempt` with the leader of another shard and its term, until it returns a result.
-    pub(super) fn at_remote_leader<T>(
+    /// Returns the leader of a shard with its term, and asks the shard if none is known.
+    ///
+    /// # Errors
+    /// The shard has been without a leader for `timeout`.
+    pub(crate) fn find_leader(
         &self,
         shard: ShardId,
-        deadline: Instant,
-        mut attempt: impl FnMut(Channel, u64) -> Result<T, Refusal>,
-    ) -> Result<T, Error> {
-        let remote = self.remote(shard);
-        let began = time::now();
-        let timeout = deadline.saturating_duration_since(began).min(self.group.leader_patience() * 2);
-        let has_timed_out = |since| time::now() + PAUSE >= since + timeout;
-        loop {
-            let (breaker, leader) = remote.known.lock(|known| (known.breaker, known.leader.clone()));
-            if matches!(breaker, Breaker::Down(since) if has_timed_out(since)) {
-                return Err(Error::refused(Refusal::NoLeader));
+        timeout: Duration,
+    ) -> Result<Option<(Target, u64)>, Error> {
+        let (breaker, leader) = self.remote(shard).known.lock(|known| (known.breaker, known.leader.clone()));
+        if matches!(breaker, Breaker::Down(since) if time::now() + PAUSE >= since + timeout) {
+            return Err(Error::refused(Refusal::NoLeader));
+        }
+        Ok(leader.or_else(|| self.known(shard, PAUSE).leader))
+    }
+
+    /// Whether a shard has named a leader of a later term, less than `age` ago.
+    pub(crate) fn has_leader_after(&self, shard: ShardId, term: u64, age: Duration) -> bool {
+        self.known(shard, age).leader.is_some_and(|(_, new)| new > term)
+    }
+
+    /// Surveys the shards that are not up, until the node stops.
+    fn probe_shards(self: &Arc<Self>) {
+        while !self.group.is_stopping() {
+            let Some(routes) = self.group.store.routes() else {
+                self.group.stop.tick(IDLE_PERIOD);
+                continue;
+            };
+            let mut due = Vec::new();
+            self.remotes.lock(|all| {
+                for (shard, remote) in all {
+                    if remote.known.lock(|known| known.needs_probe()) {
+                        due.push((*shard, Arc::clone(remote)));
+                    }
+                }
+            });
+            for (shard, remote) in due {
+                if !routes.map.shards.contains_key(&shard) {
+                    drop(self.remotes.lock(|all| all.remove(&shard)));
+                } else if remote.asking.try_lock().is_some() {
+                    // A shard that is silent must not delay the probes of one that is back.
+                    let this = Arc::clone(self);
+                    FiberBuilder::new().name("probe").spawn(move || drop(this.known(shard, PAUSE))).detach();
+                }
             }
-            let mut reason = Refusal::NoLeader;
-            if let Some((target, term)) = leader.or_else(|| self.known(shard, PAUSE).leader) {
-                let sent = time::now();
-                reason = match attempt(self.pool.channel_to(&target), term) {
-                    Ok(result) => return Ok(result),
-                    Err(reason) => reason,
-                };
-                self.forget_leader(shard, term);
-                self.suspect(shard, sent);
-            }
-            if self.is_stopping() || has_timed_out(began) {
-                return Err(Error::refused(reason));
-            }
-            time::sleep(PAUSE);
+            self.group.stop.tick(PROBE_PERIOD);
         }
     }
 }
 
-/// Surveys the shards that are not up, until the node stops.
-pub(in crate::node) fn probe_shards(node: &Arc<Node>) {
-    while !node.is_stopping() {
-        let Some(routes) = node.group.store.routes() else {
-            node.group.stop.tick(IDLE_PERIOD);
-            continue;
-        };
-        let mut due = Vec::new();
-        node.remotes.0.lock(|all| {
-            for (shard, remote) in all {
-                if remote.known.lock(|known| known.needs_probe()) {
-                    due.push((*shard, Arc::clone(remote)));
-                }
-            }
-        });
-        for (shard, remote) in due {
-            if !routes.map.shards.contains_key(&shard) {
-                drop(node.remotes.0.lock(|all| all.remove(&shard)));
-            } else if remote.asking.try_lock().is_some() {
-                // A shard that is silent must not delay the probes of one that is back.
-                let node = Arc::clone(node);
-                FiberBuilder::new().name("probe").spawn(move || drop(node.known(shard, PAUSE))).detach();
-            }
-        }
-        node.group.stop.tick(PROBE_PERIOD);
-    }
+/// What a node of another shard names in its calls. It is not 0.
+pub(crate) fn identity(cluster: u64, shard: ShardId) -> u64 {
+    (cluster << 16 | u64::from(shard)) | 1 << 63
 }

@@ -7,11 +7,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kv_protocol::slots::{FIRST_SHARD, Lineup, Map, Routes, ShardId};
+use kv_protocol::command::NodeStatus;
+use kv_protocol::slots::{FIRST_SHARD, Lineup, Map, Ownership, Routes, ShardId};
 use kv_protocol::wire::shards::Description;
+use raft_core::replica::Replica;
 
+use super::leaders::LeaderCache;
 use crate::background::Job;
-use crate::node::Node;
+use crate::config::Config;
+use crate::group::Group;
+use crate::hazards::Hazards;
+use crate::node::findings::Findings;
+use crate::node::health::FailureDetector;
+use crate::node::openings::Auth;
+use crate::node::view::MemberView;
+use crate::runtime::{at_once, spawn_for};
+use crate::shards::Shards;
 
 /// Pause between two looks of a leader whether the map names it.
 const REPORT_PERIOD: Duration = Duration::from_millis(50);
@@ -22,15 +33,103 @@ const SURVEY_PERIOD: Duration = Duration::from_secs(1);
 /// The result of a survey is used for so long.
 const AGE: Duration = Duration::from_millis(200);
 
-impl Node {
+/// Describes the shards: their members, leaders and sizes.
+pub(crate) struct Topology {
+    config: Arc<Config>,
+    hazards: Arc<Hazards>,
+    findings: Arc<Findings>,
+    group: Arc<Group>,
+    shards: Arc<Shards>,
+    members: Arc<MemberView>,
+    detector: Arc<FailureDetector>,
+    leaders: Arc<LeaderCache>,
+    auth: Arc<Auth>,
+}
+
+impl Topology {
+    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        hazards: &Arc<Hazards>,
+        findings: &Arc<Findings>,
+        group: &Arc<Group>,
+        shards: &Arc<Shards>,
+        members: &Arc<MemberView>,
+        detector: &Arc<FailureDetector>,
+        leaders: &Arc<LeaderCache>,
+        auth: &Arc<Auth>,
+    ) -> Arc<Topology> {
+        Arc::new(Topology {
+            config: Arc::clone(config),
+            hazards: Arc::clone(hazards),
+            findings: Arc::clone(findings),
+            group: Arc::clone(group),
+            shards: Arc::clone(shards),
+            members: Arc::clone(members),
+            detector: Arc::clone(detector),
+            leaders: Arc::clone(leaders),
+            auth: Arc::clone(auth),
+        })
+    }
+
+    pub(crate) fn start(self: &Arc<Self>) {
+        spawn_for(self, "record-members", Self::record_members);
+    }
+
+    pub(super) fn description(&self) -> Description {
+        let (term, leader) = self
+            .group
+            .replica
+            .get()
+            .map(Replica::standing)
+            .map_or((0, None), |(_, term, leader)| (term, leader));
+        let status = NodeStatus {
+            id: self.group.id().0,
+            leader_id: if self.findings.differs() {
+                None
+            } else {
+                self.members.leader_now(leader).map(|id| id.0)
+            },
+            term,
+            members: self.members.members_now(),
+            keys: self.group.key_count(),
+            ..NodeStatus::default()
+        };
+        Description {
+            name: self.config.settings.cluster.clone(),
+            port_offset: self.config.settings.later().cluster_port_offset,
+            hazards: self.group.store.routes().is_none().then(|| self.hazards.summary()),
+            has_password: self.auth.has_conf_password(),
+            used_memory: self.group.store.view().memory_bytes(),
+            max_memory: self.group.memory_limit(),
+            clock_ms: Some(self.group.clock_ms()),
+            ownership: self.group.store.routes().map(|routes| Ownership::clone(&routes.own)),
+            ..Description::of(status, &self.detector.health_now())
+        }
+    }
+
+    /// Describes a shard, with an answer that is less than `age` old. If none of its nodes answers,
+    /// it is the last one with all members down.
+    pub(super) fn describe_shard(&self, shard: ShardId, age: Duration) -> Option<Arc<Description>> {
+        if self.group.store.routes().is_none_or(|routes| routes.own.shard == shard) {
+            return Some(Arc::new(self.description()));
+        }
+        self.leaders.known(shard, age).into_description()
+    }
+
+    /// The same for all shards of a map.
+    pub(super) fn describe_all(&self, map: &Map, age: Duration) -> Vec<(ShardId, Option<Arc<Description>>)> {
+        at_once(map.shards.keys(), |shard| (*shard, self.describe_shard(*shard, age)))
+    }
+
     /// See [`NodeApi::describe`](crate::api::NodeApi::describe).
-    pub(in crate::node) fn describe_for_client(&self, shard: ShardId) -> Option<Arc<Description>> {
-        let known = self.remote(shard).known();
+    pub(crate) fn describe_for_client(&self, shard: ShardId) -> Option<Arc<Description>> {
+        let known = self.leaders.remote(shard).known();
         if known.is_down() { known.into_description() } else { self.describe_shard(shard, AGE) }
     }
 
     /// See [`NodeApi::lineup`](crate::api::NodeApi::lineup).
-    pub(in crate::node) fn lineup_of(&self, routes: &Routes, shard: ShardId) -> Lineup {
+    pub(crate) fn lineup_of(&self, routes: &Routes, shard: ShardId) -> Lineup {
         if shard == routes.own.shard {
             return self.description().lineup();
         }
@@ -55,7 +154,7 @@ impl Node {
             let standing = self.group.replica.get().map(|replica| replica.standing());
             return standing.is_some_and(|(_, term, leader)| term == recorded.term && leader.is_some());
         }
-        let known = self.remote(shard).known();
+        let known = self.leaders.remote(shard).known();
         !known.is_down() && known.former.is_none_or(|it| it.term <= recorded.term)
     }
 
@@ -63,7 +162,7 @@ impl Node {
     /// wait, so the answer may be right only at the next call.
     fn is_map_kept(&self, routes: &Routes) -> bool {
         if routes.own.shard != FIRST_SHARD {
-            self.remote(FIRST_SHARD).refresh(SURVEY_PERIOD);
+            self.leaders.remote(FIRST_SHARD).refresh(SURVEY_PERIOD);
         }
         self.names_leader(routes, FIRST_SHARD)
     }
@@ -102,7 +201,11 @@ impl Node {
     }
 
     /// Sets the peer ports and lineups of shards, except where they have changed since `seen`.
-    fn record(&self, seen: &Map, changes: &[(ShardId, Vec<String>, Lineup)]) -> Result<(), String> {
+    pub(crate) fn record(
+        &self,
+        seen: &Map,
+        changes: &[(ShardId, Vec<String>, Lineup)],
+    ) -> Result<(), String> {
         let change = |map: &mut Map| {
             for (id, nodes, lineup) in changes {
                 let seen = &seen.shards[id];
@@ -114,29 +217,30 @@ impl Node {
             }
             Ok(())
         };
-        self.with_shards(|shards| shards.change_map(change)).map(drop)
+        self.shards.change_map(change).map(drop)
     }
-}
 
-/// Records members and leaders in the map while this node leads a shard, until it stops.
-/// A map that has gone back is left alone: changes would make it look newer than its copies.
-pub(in crate::node) fn record_members(node: &Arc<Node>) {
-    let mut next_survey = time::now();
-    while !node.is_stopping() {
-        let Some(routes) = node.group.store.routes() else {
-            node.group.stop.tick(SURVEY_PERIOD / 2);
-            continue;
-        };
-        let leads = node.group.leads() && routes.own.is_active() && node.group.permits.is_newest(&routes.map);
-        let reported = if leads { node.report_lineup(&routes) } else { Ok(()) };
-        node.group.failures.note(Job::ShardLineup, &reported);
-        if time::now() >= next_survey {
-            let surveys = leads && routes.own.shard == FIRST_SHARD;
-            let surveyed = if surveys { node.survey_lineups(&routes.map) } else { Ok(()) };
-            // The survey is a second instance of the job.
-            node.group.failures.set_for(Job::ShardLineup, 1, surveyed.err());
-            next_survey = time::now() + if surveys { SURVEY_PERIOD } else { Duration::ZERO };
+    /// Records members and leaders in the map while this node leads a shard, until it stops.
+    /// A map that has gone back is left alone: changes would make it look newer than its copies.
+    fn record_members(self: &Arc<Self>) {
+        let mut next_survey = time::now();
+        while !self.group.is_stopping() {
+            let Some(routes) = self.group.store.routes() else {
+                self.group.stop.tick(SURVEY_PERIOD / 2);
+                continue;
+            };
+            let leads =
+                self.group.leads() && routes.own.is_active() && self.group.permits.is_newest(&routes.map);
+            let reported = if leads { self.report_lineup(&routes) } else { Ok(()) };
+            self.group.failures.note(Job::ShardLineup, &reported);
+            if time::now() >= next_survey {
+                let surveys = leads && routes.own.shard == FIRST_SHARD;
+                let surveyed = if surveys { self.survey_lineups(&routes.map) } else { Ok(()) };
+                // The survey is a second instance of the job.
+                self.group.failures.set_for(Job::ShardLineup, 1, surveyed.err());
+                next_survey = time::now() + if surveys { SURVEY_PERIOD } else { Duration::ZERO };
+            }
+            self.group.stop.tick(REPORT_PERIOD);
         }
-        node.group.stop.tick(REPORT_PERIOD);
     }
 }

@@ -7,30 +7,55 @@
 //!   a write without one        in the shard that owns its slot
 //! ```
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use fiber_rpc::{Code, Status};
-use fiber_runtime::time;
 use kv_protocol::command::read::{MAX_SCAN_BYTES, MAX_SCAN_KEYS};
 use kv_protocol::command::{
-    Call, Command, Error, Origin, Outcome, Program, Read, ReadOutcome, Refusal, Reply, Request, Response,
-    ScanPage, Write, decode_answers, encode_requests,
+    Call, Command, Error, Outcome, Program, Read, ReadOutcome, Refusal, Reply, Request, Response, ScanPage,
+    Write, decode_answers, encode_requests,
 };
 use kv_protocol::slots::{Elsewhere, FIRST_SHARD, Routes, ShardId, Slots};
-use kv_protocol::wire::programs::Failure;
 use kv_protocol::wire::proto::{self, ExecuteRequest, KvShardsClient};
-use kv_protocol::wire::requests::Options;
 use kv_store::redis::Route;
 
-use super::identity;
-use crate::group::{Answer, RequestOptions, requests};
-use crate::node::Node;
-use crate::node::routes::{Routed, common_refusal};
-use crate::shards::{Backoff, Port, at_once};
+use crate::config::Config;
+use crate::group::{Answer, Group, RequestOptions, requests};
+use crate::node::execute::Dispatcher;
+use crate::node::forwarder::Forwarder;
+use crate::node::routes::Routed;
+use crate::runtime::at_once;
+use crate::shards::{Backoff, Port, Shards};
 
-impl Node {
+pub(crate) struct ClerkRouter {
+    config: Arc<Config>,
+    group: Arc<Group>,
+    shards: Arc<Shards>,
+    forwarder: Arc<Forwarder>,
+    dispatcher: Arc<Dispatcher>,
+}
+
+impl ClerkRouter {
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        group: &Arc<Group>,
+        shards: &Arc<Shards>,
+        forwarder: &Arc<Forwarder>,
+        dispatcher: &Arc<Dispatcher>,
+    ) -> Arc<ClerkRouter> {
+        Arc::new(ClerkRouter {
+            config: Arc::clone(config),
+            group: Arc::clone(group),
+            shards: Arc::clone(shards),
+            forwarder: Arc::clone(forwarder),
+            dispatcher: Arc::clone(dispatcher),
+        })
+    }
+
     /// Executes the first requests of a clerk's batch, at least one. `sessions` is the shard that
     /// has its sessions.
-    pub(in crate::node) fn route_requests(
+    pub(crate) fn route_requests(
         &self,
         batch: &[Request],
         sessions: ShardId,
@@ -47,7 +72,7 @@ impl Node {
             if sessions != FIRST_SHARD {
                 break Err(Error::refused(Refusal::Starting));
             }
-            let mut answers = self.execute_first(batch, options);
+            let mut answers = self.dispatcher.execute_first(batch, options);
             // The leader is a shard already, and this node is about to learn it.
             if answers.pop_if(|last| Elsewhere::of(last).is_some()).is_none() || !answers.is_empty() {
                 return answers;
@@ -68,11 +93,10 @@ impl Node {
         sessions: ShardId,
         options: RequestOptions,
     ) -> Answer<Request> {
-        let run =
-            |call| match self.route_programs(&[Program::Single(call)], options, Port::Plain).remove(0)? {
-                Reply::Error(error) => Err(Error::from_reply(&error)),
-                reply => Ok(reply),
-            };
+        let run = |call| match self.shards.run(&[Program::Single(call)], options, Port::Plain).remove(0)? {
+            Reply::Error(error) => Err(Error::from_reply(&error)),
+            reply => Ok(reply),
+        };
         match (request, Route::of_request(request)) {
             (Request::Read(Read::Scan { limit, .. }), _) => {
                 self.page_of_all(request, *limit, options).map(ReadOutcome::Page).map(Response::Read)
@@ -108,9 +132,9 @@ impl Node {
         loop {
             let routes = self.group.store.routes().ok_or(Error::refused(Refusal::Starting))?;
             let answer = if shard == routes.own.shard {
-                self.execute_first(batch, options).remove(0)
+                self.dispatcher.execute_first(batch, options).remove(0)
             } else if routes.map.shards.contains_key(&shard) {
-                self.write_remote(&routes, shard, batch, options)
+                self.dispatcher.execute_in(shard, batch, options).remove(0)
             } else {
                 // It has left, or this node has an old map. The clerk asks for a newer one.
                 Err(Error::refused(Refusal::LeaderUnreachable))
@@ -122,46 +146,6 @@ impl Node {
         }
     }
 
-    fn write_remote(
-        &self,
-        routes: &Routes,
-        shard: ShardId,
-        batch: &[Request],
-        options: RequestOptions,
-    ) -> Answer<Request> {
-        let RequestOptions { deadline, reply_bytes, read_mode, .. } = options;
-        let frame_bytes = self.config.settings.max_frame_bytes;
-        let options = Options { no_forward: true, read_mode, reply_bytes, frame_bytes, deadline };
-        let origin = Origin { shard: identity(routes.own.cluster, shard), ..Origin::default() };
-        self.at_remote_leader(shard, deadline, |channel, term| {
-            self.forwarded.increment();
-            let sent = time::now();
-            match Request::send(
-                &self.commands_over(channel),
-                batch,
-                options,
-                &self.group.store.budget,
-                origin,
-                None,
-            ) {
-                Ok((mut answers, _)) => match common_refusal(&answers) {
-                    Some(trouble) => Err(trouble.reason),
-                    None => Ok(answers.remove(0)),
-                },
-                Err(Failure::NotStarted(reason)) => Err(reason),
-                Err(Failure::Refused(reason)) => {
-                    Ok(Err(Error::Rejected { message: format!("shard {shard}: {reason}") }))
-                }
-                Err(Failure::Unknown(reason)) => {
-                    self.forget_leader(shard, term);
-                    self.suspect(shard, sent);
-                    Ok(Err(Error::OutcomeUnknown { reason }))
-                }
-                Err(Failure::Unreachable(_) | Failure::Unsupported(_)) => Err(Refusal::LeaderUnreachable),
-            }
-        })?
-    }
-
     /// Answers a [`Read::Scan`] from pages that together have each slot once.
     fn page_of_all(&self, request: &Request, limit: u32, options: RequestOptions) -> Result<ScanPage, Error> {
         let request = ExecuteRequest {
@@ -170,7 +154,7 @@ impl Node {
             ..ExecuteRequest::default()
         };
         let ask = |shard| {
-            self.at_remote_leader(shard, options.deadline, |channel, _| {
+            self.forwarder.ask_shard(shard, options.deadline, |channel| {
                 let page = KvShardsClient::new(channel).page(&request, options.deadline).ok();
                 let page = page.and_then(|page| match decode_answers(page.answers).ok()?.pop()? {
                     Ok(Response::Read(ReadOutcome::Page(keys))) => Some((page.slots.parse().ok()?, keys)),
@@ -181,8 +165,7 @@ impl Node {
         };
         let mut backoff = Backoff::new(options);
         loop {
-            let answers: Vec<Result<(Slots, ScanPage), Error>> =
-                at_once(self.with_shards(|shards| shards.ids(true)), ask);
+            let answers: Vec<Result<(Slots, ScanPage), Error>> = at_once(self.shards.ids(true), ask);
             if Slots::all().is_divided_among(answers.iter().flatten().map(|(slots, _)| slots)) {
                 return Ok(merge(answers.into_iter().flatten().map(|(_, page)| page), limit));
             }

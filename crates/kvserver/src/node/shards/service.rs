@@ -7,27 +7,65 @@ use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::time;
 use kv_protocol::command::program::encode_answers;
 use kv_protocol::command::reply::Types;
-use kv_protocol::command::{self, Program, ReadOutcome, Request, Response, decode_requests};
+use kv_protocol::command::{self, ReadOutcome, Request, Response, decode_requests};
 use kv_protocol::slots;
 use kv_protocol::wire::proto::{
-    ExecuteRequest, KvRelay, KvShards, NoticesRequest, NoticesResponse, ReceiptsRequest, ReceiptsResponse,
-    RelayRequest, RelayResponse, ShardPage, ShardsRequest, ShardsResponse,
+    ExecuteRequest, KvOwners, KvRelay, KvShards, NoticesRequest, NoticesResponse, ReceiptsRequest,
+    ReceiptsResponse, RelayRequest, RelayResponse, ShardPage, ShardsRequest, ShardsResponse,
 };
 use kv_store::keyspace::relay::{Answer, Question};
 use serde::Serialize;
 
-use crate::api::NodeApi;
-use crate::node::Node;
+use super::inquiries::Inquiries;
+use super::lineups::Topology;
+use super::requests::ClerkRouter;
+use super::wishes::Resharder;
+use crate::config::Config;
+use crate::group::Group;
+use crate::node::receipts::ReplyRecovery;
 use crate::service::gate::audit;
 use crate::service::options;
+use crate::shards::Shards;
 
 /// The longest wait of a call.
 const MAX_WAIT: Duration = Duration::from_secs(30);
 
-/// A question may take so long to arrive. It must still reach back to the time that it means.
-const TRANSIT: Duration = Duration::from_millis(100);
+#[derive(Clone)]
+pub(crate) struct ShardsService {
+    config: Arc<Config>,
+    group: Arc<Group>,
+    shards: Arc<Shards>,
+    recovery: Arc<ReplyRecovery>,
+    clerks: Arc<ClerkRouter>,
+    topology: Arc<Topology>,
+    inquiries: Arc<Inquiries>,
+    resharder: Arc<Resharder>,
+}
 
-pub(in crate::node) struct ShardsService(pub(in crate::node) Arc<Node>);
+impl ShardsService {
+    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        group: &Arc<Group>,
+        shards: &Arc<Shards>,
+        recovery: &Arc<ReplyRecovery>,
+        clerks: &Arc<ClerkRouter>,
+        topology: &Arc<Topology>,
+        inquiries: &Arc<Inquiries>,
+        resharder: &Arc<Resharder>,
+    ) -> ShardsService {
+        ShardsService {
+            config: Arc::clone(config),
+            group: Arc::clone(group),
+            shards: Arc::clone(shards),
+            recovery: Arc::clone(recovery),
+            clerks: Arc::clone(clerks),
+            topology: Arc::clone(topology),
+            inquiries: Arc::clone(inquiries),
+            resharder: Arc::clone(resharder),
+        }
+    }
+}
 
 fn answer(value: &impl Serialize) -> Result<ShardsResponse, Status> {
     Ok(ShardsResponse { json: slots::encode(value) })
@@ -40,19 +78,19 @@ fn deadline(cx: &CallContext) -> Instant {
 
 impl KvShards for ShardsService {
     fn describe(&self, _: &CallContext, _: ShardsRequest) -> Result<ShardsResponse, Status> {
-        answer(&self.0.description())
+        answer(&self.topology.description())
     }
 
     fn list(&self, _: &CallContext, _: ShardsRequest) -> Result<ShardsResponse, Status> {
-        if self.0.group.store.routes().is_none() && !self.0.knows_users() {
+        if self.group.store.routes().is_none() && !self.group.is_caught_up() {
             let message = "the node has not caught up, so it cannot tell whether there are shards";
             return Err(Status::not_executed(Code::Unavailable, message));
         }
-        answer(&self.0.report_shards(true))
+        answer(&self.resharder.report_shards(true))
     }
 
     fn known_map(&self, _: &CallContext, _: ShardsRequest) -> Result<ShardsResponse, Status> {
-        answer(&self.0.group.store.routes().as_ref().map(|routes| &*routes.map))
+        answer(&self.group.store.routes().as_ref().map(|routes| &*routes.map))
     }
 
     fn page(&self, cx: &CallContext, request: ExecuteRequest) -> Result<ShardPage, Status> {
@@ -60,7 +98,7 @@ impl KvShards for ShardsService {
         let [Request::Read(read)] = &batch[..] else {
             return Err(Status::invalid_argument("the batch is not one read"));
         };
-        let (slots, page) = self.0.own_page(read, options(&*self.0, cx, &request))?;
+        let (slots, page) = self.clerks.own_page(read, options(&self.config.settings, cx, &request))?;
         let answers = command::encode_answers(&[Ok(Response::Read(ReadOutcome::Page(page)))]);
         Ok(ShardPage { slots: slots.to_string(), answers })
     }
@@ -70,22 +108,17 @@ impl KvShards for ShardsService {
         if !request.dry_run {
             audit(cx, format_args!("change of the shards: {wish:?}"));
         }
-        answer(&self.0.grant(&wish, request.dry_run)?)
+        answer(&self.resharder.grant(&wish, request.dry_run)?)
     }
 
     fn perform(&self, _: &CallContext, request: ShardsRequest) -> Result<ShardsResponse, Status> {
         let chore = slots::decode(&request.json).map_err(Status::invalid_argument)?;
-        let result = self.0.with_shards(|shards| shards.perform(&chore));
+        let result = self.shards.perform(&chore);
         answer(&result.map_err(|problem| Status::new(Code::Unavailable, problem))?)
     }
 
     fn receipts(&self, cx: &CallContext, request: ReceiptsRequest) -> Result<ReceiptsResponse, Status> {
-        let (node, ReceiptsRequest { ticket, term, length, age_ms }) = (&*self.0, request);
-        let age = Duration::from_millis(age_ms) + TRANSIT + node.group.round_trip() * 6;
-        let answers = time::now().checked_sub(age).and_then(|sent| {
-            let receipts = || node.group.store.receipts.of_remote(ticket, sent);
-            node.settle(|| node.final_answers::<Program>(receipts, length as usize, term), term, deadline(cx))
-        });
+        let answers = self.recovery.for_shard(request, deadline(cx));
         Ok(ReceiptsResponse {
             answers: answers.map(|it| encode_answers(&it, Types::All)).unwrap_or_default(),
         })
@@ -101,17 +134,17 @@ impl KvShards for ShardsService {
 
 impl KvRelay for ShardsService {
     fn fetch(&self, cx: &CallContext, request: RelayRequest) -> Result<RelayResponse, Status> {
-        if !self.0.group.leads() {
+        if !self.group.leads() {
             return Err(Status::not_executed(Code::Unavailable, "not the leader"));
         }
         let end = deadline(cx).min(time::now() + Duration::from_millis(request.wait_ms).min(MAX_WAIT));
-        let relay = &self.0.group.store.notices.relay;
-        let cluster = self.0.group.replica.get().map_or(0, |replica| replica.cluster());
+        let relay = &self.group.store.notices.relay;
+        let cluster = self.group.replica.get().map_or(0, |replica| replica.cluster());
         let RelayRequest { after, wants_changes, reader, interest, .. } = request;
         // A leader that a majority confirms has every entry that a reader can have seen.
         let has_gone_back = after > relay.published()
-            && after > self.0.group.replica().status().last_log_index
-            && self.0.group.confirm(deadline(cx), command::ReadMode::Quorum).is_ok();
+            && after > self.group.replica().status().last_log_index
+            && self.group.confirm(deadline(cx), command::ReadMode::Quorum).is_ok();
         let Answer { notices, until, version } = if [0, cluster].contains(&request.cluster) && !has_gone_back
         {
             relay.read(&Question { after, wants_changes, reader, interest }, end)
@@ -119,5 +152,12 @@ impl KvRelay for ShardsService {
             Answer { until: relay.published(), ..Answer::default() }
         };
         Ok(RelayResponse { notices: notices.into(), until, interest_version: version, cluster })
+    }
+}
+
+impl KvOwners for ShardsService {
+    fn inquire(&self, _: &CallContext, request: ShardsRequest) -> Result<ShardsResponse, Status> {
+        let inquiry = slots::decode(&request.json).map_err(Status::invalid_argument)?;
+        answer(&self.inquiries.answer_inquiry(&inquiry))
     }
 }

@@ -1,6 +1,10 @@
 //! What operators ask of the shards, and the report that they see. A wish only sets a goal.
 
+mod forecast;
+mod joining;
+
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_rpc::{Code, Status};
@@ -13,10 +17,17 @@ use kv_protocol::slots::{
 };
 use kv_protocol::wire::shards::{Description, Listed, Progress, Report};
 
-use super::joining::Candidate;
-use crate::group::RequestOptions;
-use crate::node::Node;
-use crate::shards::{at_once, command, word};
+use super::corrections::Corrector;
+use super::inquiries::Inquiries;
+use super::leaders::LeaderCache;
+use super::lineups::Topology;
+use crate::group::{Group, RequestOptions};
+use crate::node::channels::Peers;
+use crate::node::moment::ReadBarrier;
+use crate::node::openings::Auth;
+use crate::runtime::at_once;
+use crate::shards::{Shards, command, word};
+use joining::Candidate;
 
 /// Time for one step of a wish.
 const STEP_TIME: Duration = Duration::from_secs(3);
@@ -24,18 +35,54 @@ const STEP_TIME: Duration = Duration::from_secs(3);
 /// A report uses descriptions that are younger than this.
 const REPORT_AGE: Duration = Duration::from_millis(20);
 
-pub(super) fn unavailable(problem: impl ToString) -> Status {
+pub(crate) fn unavailable(problem: impl ToString) -> Status {
     Status::new(Code::Unavailable, problem.to_string())
 }
 
-impl Node {
+pub(crate) struct Resharder {
+    peers: Arc<Peers>,
+    group: Arc<Group>,
+    shards: Arc<Shards>,
+    leaders: Arc<LeaderCache>,
+    barrier: Arc<ReadBarrier>,
+    auth: Arc<Auth>,
+    topology: Arc<Topology>,
+    corrector: Arc<Corrector>,
+    inquiries: Arc<Inquiries>,
+}
+
+impl Resharder {
+    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
+    pub(crate) fn new(
+        peers: &Arc<Peers>,
+        group: &Arc<Group>,
+        shards: &Arc<Shards>,
+        leaders: &Arc<LeaderCache>,
+        barrier: &Arc<ReadBarrier>,
+        auth: &Arc<Auth>,
+        topology: &Arc<Topology>,
+        corrector: &Arc<Corrector>,
+        inquiries: &Arc<Inquiries>,
+    ) -> Arc<Resharder> {
+        Arc::new(Resharder {
+            peers: Arc::clone(peers),
+            group: Arc::clone(group),
+            shards: Arc::clone(shards),
+            leaders: Arc::clone(leaders),
+            barrier: Arc::clone(barrier),
+            auth: Arc::clone(auth),
+            topology: Arc::clone(topology),
+            corrector: Arc::clone(corrector),
+            inquiries: Arc::clone(inquiries),
+        })
+    }
+
     /// The report on all shards. With `is_newest`, the map is that of shard 0 if it answers.
-    pub(in crate::node) fn report_shards(&self, is_newest: bool) -> Report {
+    pub(crate) fn report_shards(&self, is_newest: bool) -> Report {
         let Some(routes) = self.group.store.routes() else { return self.report_on(&self.first_map(), false) };
         let ask = || {
             let options = RequestOptions::until(self.group.call_deadline(Duration::from_secs(1)));
-            match self.with_shards(|it| it.run_in(FIRST_SHARD, &[command("shardmap", [])], options)).remove(0)
-            {
+            match self.shards.run_in(FIRST_SHARD, &[command("shardmap", [])], options).remove(0) {
                 Ok(Reply::Bulk(map)) => slots::decode::<Map>(&map).ok(),
                 _ => None,
             }
@@ -44,7 +91,7 @@ impl Node {
     }
 
     fn first_map(&self) -> Map {
-        let own = self.description();
+        let own = self.topology.description();
         let mut map = Map::first(own.name.clone(), own.places());
         map.shards.entry(FIRST_SHARD).and_modify(|first| first.lineup = own.lineup());
         map
@@ -53,9 +100,9 @@ impl Node {
     fn report_on(&self, map: &Map, enabled: bool) -> Report {
         let began = time::now();
         let descriptions = if enabled {
-            self.describe_all(map, REPORT_AGE)
+            self.topology.describe_all(map, REPORT_AGE)
         } else {
-            vec![(FIRST_SHARD, Some(self.description().into()))]
+            vec![(FIRST_SHARD, Some(self.topology.description().into()))]
         };
         let age = REPORT_AGE + time::now().saturating_duration_since(began);
         let answer = |id: ShardId| {
@@ -85,7 +132,7 @@ impl Node {
             let keys = target.map_or(0, |it| it.foreign.unwrap_or(it.imported).iter().sum());
             Progress { number: open.number, from: open.from, to: open.to, slots: open.slots.clone(), keys }
         });
-        let breaches = self.breaches(map);
+        let breaches = self.inquiries.breaches(map);
         let failure = map.task().map(|_| &map.problem);
         self.forecast(Report {
             enabled,
@@ -104,10 +151,10 @@ impl Node {
     }
 
     /// Sets the goal, or with `dry_run` only reports it.
-    pub(super) fn grant(&self, wish: &Wish, dry_run: bool) -> Result<Report, Status> {
+    pub(crate) fn grant(&self, wish: &Wish, dry_run: bool) -> Result<Report, Status> {
         if self.group.store.routes().is_none() {
             // This node may be behind the entry that has enabled the shards.
-            self.state_now(self.group.call_deadline(STEP_TIME)).map_err(unavailable)?;
+            self.barrier.state_now(self.group.call_deadline(STEP_TIME)).map_err(unavailable)?;
         }
         let Some(routes) = self.group.store.routes() else {
             return match wish {
@@ -170,7 +217,7 @@ impl Node {
                 // The refusal must not need an answer of shard 0.
                 Map::clone(&routes.map).give_up(FIRST_SHARD).map_err(Status::invalid_argument)?;
             }
-            let newest = self.with_shards(|shards| shards.change_map(|_| Ok(()))).map_err(unavailable)?;
+            let newest = self.shards.change_map(|_| Ok(())).map_err(unavailable)?;
             self.require_silence(&newest, *shard, &routes.own, &[])?;
             self.require_upgrade(&newest, &routes.own)?;
         }
@@ -206,29 +253,28 @@ impl Node {
             }
             Ok(())
         };
-        let map = self.with_shards(|shards| shards.change_map(change));
+        let map = self.shards.change_map(change);
         let map = map.map_err(|problem| refusal.unwrap_or_else(|| unavailable(problem)))?;
         if !dry_run && routes.own.is_active() {
             // The report needs the places of a new shard, and that needs the users before its
             // clients come.
             let deadline = self.group.call_deadline(STEP_TIME);
-            self.with_shards(|shards| {
-                shards.copy_shared(routes.own.shard, deadline)?;
-                self.await_own_state(deadline);
-                let added = new.filter(|new| new.standing() == Standing::Active).and_then(|new| {
-                    map.shards.iter().find(|(_, it)| it.nodes == new.description.places()).map(|it| *it.0)
-                });
-                added.map_or(Ok(()), |added| shards.copy_shared(added, deadline))
-            })
-            .map_err(unavailable)?;
+            self.shards.copy_shared(routes.own.shard, deadline).map_err(unavailable)?;
+            self.barrier.await_own_state(deadline);
+            let added = new.filter(|new| new.standing() == Standing::Active).and_then(|new| {
+                map.shards.iter().find(|(_, it)| it.nodes == new.description.places()).map(|it| *it.0)
+            });
+            if let Some(added) = added {
+                self.shards.copy_shared(added, deadline).map_err(unavailable)?;
+            }
         }
         Ok(wanted.unwrap_or(map))
     }
 
     /// What the members have [counted](crate::hazards::Hazards) since their starts, as warnings.
     fn hazards_of_members(&self) -> Vec<String> {
-        let places = self.description().places();
-        let ask = |place| self.describe_nodes(std::slice::from_ref(place), |_| true).ok()?.hazards;
+        let places = self.topology.description().places();
+        let ask = |place| self.leaders.describe_nodes(std::slice::from_ref(place), |_| true).ok()?.hazards;
         let mut totals = BTreeMap::<String, u64>::new();
         let mut missing = Vec::new();
         for (place, counts) in places.iter().zip(at_once(&places, ask)) {
@@ -254,10 +300,8 @@ impl Node {
         let calls = steps.iter().flat_map(Program::calls).cloned().collect();
         let (program, deadline) =
             (Program::Transaction { watched: Vec::new(), calls }, self.group.call_deadline(STEP_TIME));
-        self.with_shards(|shards| shards.0.run_here(&[program], RequestOptions::until(deadline)))
-            .remove(0)
-            .map_err(unavailable)?;
-        self.await_own_state(deadline);
+        self.shards.run_here(program, deadline).map_err(unavailable)?;
+        self.barrier.await_own_state(deadline);
         Ok(self.report_on(&map, true))
     }
 }

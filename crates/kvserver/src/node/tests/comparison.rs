@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use super::*;
 use crate::node::Node;
-use crate::node::comparison::repair;
 
 fn metric(node: &Node, name: &str) -> u64 {
     let mut text = String::new();
@@ -51,12 +50,12 @@ fn a_node_that_differs_stops_serving_keeps_its_files_and_gets_its_data_anew() {
             make_differ(&cluster, id);
             let node = cluster.node(id);
             wait("the verdict", || {
-                (metric(node, "kv_state_differs") == 1 && node.is_stopping()).then_some(())
+                (metric(node, "kv_state_differs") == 1 && node.group.is_stopping()).then_some(())
             });
             assert!(node.ready().unwrap_err().contains("differs from the majority"));
             assert!(node.status().note.contains("differs from the majority"));
             assert!(execute_one(node, get("lost")).is_err());
-            assert!(node.state_now(time::now() + PATIENCE).is_err(), "no backup has that state");
+            assert!(node.barrier.state_now(time::now() + PATIENCE).is_err(), "no backup has that state");
             repair_node(&mut cluster, id);
 
             let (node, aside) = (cluster.node(id), aside(&cluster, id, 1));
@@ -100,7 +99,7 @@ fn without_a_majority_for_one_hash_the_nodes_report_and_change_nothing() {
         for node in cluster.running() {
             wait("the dispute", || (metric(node, "kv_state_disputed") == 1).then_some(()));
             assert!(node.status().note.contains("no hash has a majority"));
-            assert!(!node.is_stopping());
+            assert!(!node.group.is_stopping());
         }
         cluster.restart(absent);
         repair_node(&mut cluster, id);
@@ -129,6 +128,6 @@ fn nodes_agree_under_writes_and_after_snapshots_and_restarts() {
             write(&cluster);
             cluster.running().all(|node| metric(node, "kv_state_agreed_index") > index).then_some(())
         });
-        assert!(cluster.running().all(|node| node.status().note.is_empty() && !node.is_stopping()));
+        assert!(cluster.running().all(|node| node.status().note.is_empty() && !node.group.is_stopping()));
     });
 }

@@ -1,7 +1,6 @@
 //! Repairs whose premise is false, and files that vanish while a node runs.
 
 use super::*;
-use crate::node::storage::secure_snapshot;
 use crate::node::{Node, Recovery, Undone};
 
 /// Node 2 is stopped, and lacks the keys `second` that the two others have.
@@ -112,7 +111,7 @@ fn a_lost_snapshot_is_reported_until_it_can_be_saved_again() {
         node.group.replica().trigger_snapshot();
         wait("the report", || node.status().note.contains("snapshots cannot be saved").then_some(()));
         let mut metrics = String::new();
-        node.write_metrics(&mut metrics);
+        node.metrics(&mut metrics);
         assert!(metrics.contains("kv_job_failing{job_name=\"snapshot_save\"} 1"), "{metrics}");
         assert!(secure_snapshot(node, time::now() + Duration::from_secs(1)).is_err());
         std::fs::remove_file(&folder).unwrap();

@@ -23,10 +23,10 @@ fn a_member_that_does_not_reach_the_leader_serves_its_clients_through_another() 
         };
         works("together");
         // The leader still reaches the node, but not the other way.
-        node.cut_off_from.lock(|cut| *cut = Some(id(leader)));
+        node.members.cut_off_from.lock(|cut| *cut = Some(id(leader)));
         works("one way");
         let dead = SocketAddr::from(([127, 0, 0, 1], 1));
-        cluster.node(leader).cut_off_from.lock(|cut| *cut = Some(id(cut_off)));
+        cluster.node(leader).members.cut_off_from.lock(|cut| *cut = Some(id(cut_off)));
         wait("silence", || {
             // An answer that was in flight may bring the right address back.
             for (from, to) in [(leader, cut_off), (cut_off, leader)] {

@@ -86,12 +86,12 @@ fn followers_that_missed_the_leader_find_it_at_an_address_that_their_conf_file_l
         wait("lead of the moved node", || clerk.transfer_leadership(moved as u64).ok());
 
         let followers = || (0..3).filter(|id| *id != moved).map(|id| cluster.node(id));
-        followers().for_each(|node| node.note_missing_leader());
+        followers().for_each(|node| node.members.note_missing_leader());
         for node in followers() {
-            wait("way to the leader", || (!node.misses_leader.load(Ordering::Relaxed)).then_some(()));
+            wait("way to the leader", || (!node.members.misses_leader.load(Ordering::Relaxed)).then_some(()));
             assert!(execute_one(node, put("k", "w")).is_ok());
             let request = change(MemberChange::Promote, moved as u64, &cluster.config);
-            node.change_member(&request, time::now() + PATIENCE).unwrap();
+            node.changes.change_member(&request, time::now() + PATIENCE).unwrap();
         }
     });
 }

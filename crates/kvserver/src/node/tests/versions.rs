@@ -24,14 +24,14 @@ fn a_new_kind_of_command_is_refused_until_every_member_understands_it() {
         let choice = kv_protocol::command::Choice::new(Vec::new(), Vec::new(), Vec::new());
         let batch = [put("k", "v"), Request::Write(Write::Choose(choice).into()), put("k", "v")];
         for node in cluster.running() {
-            assert_eq!(node.understood(&batch), Ok(&batch[..1]), "the others wait for their turn");
-            let refusal = node.understood(&batch[1..]).unwrap_err().to_string();
+            assert_eq!(node.dispatcher.understood(&batch), Ok(&batch[..1]), "the others wait for their turn");
+            let refusal = node.dispatcher.understood(&batch[1..]).unwrap_err().to_string();
             assert!(refusal.contains("and node 2 runs an older one"), "{refusal}");
         }
         cluster.stop(2);
         cluster.start_of_version(2, 7, false);
         wait("the version of the upgraded node", || (cluster.versions() == [7, 7, 7]).then_some(()));
-        assert_eq!(cluster.node(2).understood(&batch), Ok(&batch[..]));
+        assert_eq!(cluster.node(2).dispatcher.understood(&batch), Ok(&batch[..]));
         // The log may have such commands from now on.
         cluster.stop(2);
         let older = Options { application: Some(6), ..Options::default() };

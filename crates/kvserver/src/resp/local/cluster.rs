@@ -16,7 +16,8 @@ use crate::resp::decode::Arguments;
 use crate::resp::reply::error_text;
 use crate::resp::server::Door;
 use crate::resp::ticket::FROZEN_PAUSE;
-use crate::shards::{Port, at_once, word};
+use crate::runtime::at_once;
+use crate::shards::{Port, word};
 
 /// `WAIT replicas timeout`
 pub(super) fn wait(context: &mut Context<'_>, words: Arguments<'_>) {

@@ -10,7 +10,7 @@ use kv_protocol::wire::shards::Description;
 use super::Client;
 use crate::front::Connection;
 use crate::resp::server::Door;
-use crate::shards::at_once;
+use crate::runtime::at_once;
 
 /// One shard, as cluster clients see it.
 pub(super) struct Layout {

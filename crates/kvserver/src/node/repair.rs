@@ -1,9 +1,8 @@
-//! Gives a node whose state differs its data anew, and finds the files that it has kept.
+//! Gives a node whose state differs its data anew.
 //!
 //! Log and snapshots are set aside like damaged ones, with a file [`REPORT`] beside them. The node
 //! reports the repair as long as that directory exists, also after a restart.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use fiber_runtime::offload;
@@ -11,18 +10,12 @@ use kv_store::machine::KvMachine;
 use raft_core::replica::set_aside;
 use raft_core::wal::{Disk as _, DiskFile as _};
 
+use super::comparison::REPORT;
+use super::directory;
+use super::process::{NodeError, Options};
+use super::running::Running;
+use super::startup::start_on;
 use crate::config::Config;
-use crate::node::Node;
-use crate::node::process::{NodeError, Options};
-use crate::node::running::Running;
-use crate::node::startup::start_on;
-
-/// Name of the file that says why a directory was set aside.
-const REPORT: &str = "differs";
-
-/// With so many kept directories a node that differs again stays out of service: the cause has not
-/// gone, and each repair takes room on the disk.
-pub(super) const MAX_KEPT: usize = 3;
 
 /// How long the listeners wait for their clients. All requests are refused already.
 const GRACE: Duration = Duration::from_millis(200);
@@ -32,13 +25,14 @@ const GRACE: Duration = Duration::from_millis(200);
 ///
 /// # Errors
 /// The files cannot be moved, or the node does not start.
-pub(in crate::node) fn repair(
+pub(crate) fn repair(
     running: Running,
     report: &str,
     config: Config,
     options: Options,
 ) -> Result<Running, NodeError> {
-    let (id, path) = (running.node.id, directory(&running.node));
+    let id = running.node.id;
+    let path = directory::path(&config.settings.data, id);
     let store = running.node.group.store.clone();
     let volume = running.node.space.volume().clone();
     running.stop(GRACE);
@@ -56,21 +50,4 @@ pub(in crate::node) fn repair(
     // The flag was given for the first start, and would let the empty node vote. Whatever its conf
     // file names, it must not found a cluster.
     start_on(volume, config, id, Options { votes_without_data: false, joins: true, ..options })
-}
-
-/// Whether the node may set its files aside once more.
-pub(in crate::node) fn may_repair(node: &Node) -> bool {
-    kept(node).len() < MAX_KEPT
-}
-
-/// Returns the directories that repairs of this node have left.
-pub(super) fn kept(node: &Node) -> Vec<PathBuf> {
-    let path = directory(node);
-    let mut kept = offload(|| node.space.volume().directories_with(&path, REPORT));
-    kept.sort();
-    kept
-}
-
-fn directory(node: &Node) -> PathBuf {
-    node.config.settings.data.join(format!("node-{}", node.id))
 }

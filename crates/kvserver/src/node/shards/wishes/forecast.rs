@@ -8,8 +8,8 @@ use kv_protocol::slots::limits::{Memory, check_clocks};
 use kv_protocol::slots::{Map, Sizes};
 use kv_protocol::wire::shards::{Description, Listed, Planned, Report};
 
-use crate::node::Node;
-use crate::shards::at_once;
+use super::Resharder;
+use crate::runtime::at_once;
 
 /// How long a report waits for the sizes of slots. It does without those that are late.
 const REPORT_TIME: Duration = Duration::from_millis(500);
@@ -17,7 +17,7 @@ const REPORT_TIME: Duration = Duration::from_millis(500);
 /// How long a rebalance waits for them.
 const PLAN_TIME: Duration = Duration::from_secs(3);
 
-impl Node {
+impl Resharder {
     /// Returns how far the clock in a description is ahead of this shard's, at least. The
     /// description was made within the last `age`.
     pub(super) fn clock_offset_of(&self, description: &Description, age: Duration) -> Option<i64> {
@@ -47,7 +47,7 @@ impl Node {
             return Vec::new();
         }
         let deadline = self.group.call_deadline(REPORT_TIME);
-        let ask = |_| self.with_shards(|shards| shards.sizes(source.id, &leaving, deadline)).ok()?;
+        let ask = |_| self.shards.sizes(source.id, &leaving, deadline).ok()?;
         let sizes = source.leader.as_ref().and_then(ask);
         let plan = |target: &Listed| {
             let slots = Some(leaving.within(&target.goal)).filter(|slots| !slots.is_empty())?;
@@ -63,7 +63,7 @@ impl Node {
         let owners = map.shards.iter().filter(|(_, shard)| !shard.slots.is_empty());
         let mut all = Sizes::new();
         for (id, answer) in
-            at_once(owners, |(id, shard)| (id, self.with_shards(|it| it.sizes(*id, &shard.slots, deadline))))
+            at_once(owners, |(id, shard)| (id, self.shards.sizes(*id, &shard.slots, deadline)))
         {
             let sizes = answer.map_err(|problem| Status::not_executed(Code::Unavailable, problem))?;
             let advice =

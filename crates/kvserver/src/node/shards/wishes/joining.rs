@@ -10,8 +10,7 @@ use kv_protocol::slots::{FIRST_SHARD, Map, Ownership, Routes, ShardId, Standing}
 use kv_protocol::wire::shards::Description;
 use kv_store::keyspace::USERS;
 
-use super::wishes::unavailable;
-use crate::node::Node;
+use super::{Resharder, unavailable};
 use crate::peers::owners::{Inquiry, inquire};
 use crate::shards::{command, word};
 
@@ -19,16 +18,16 @@ use crate::shards::{command, word};
 const ANSWER_TIME: Duration = Duration::from_secs(1);
 
 /// A cluster that is to become a shard, or is one.
-pub(super) struct Candidate {
-    pub(super) description: Description,
+pub(crate) struct Candidate {
+    pub(crate) description: Description,
     /// The peer port of its leader.
     leader: String,
-    pub(super) warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Candidate {
     /// A cluster that is no shard yet counts as active.
-    pub(super) fn standing(&self) -> Standing {
+    pub(crate) fn standing(&self) -> Standing {
         self.description.ownership.as_ref().map(|own| own.standing).unwrap_or_default()
     }
 }
@@ -41,7 +40,7 @@ fn not_ready(problem: String) -> Status {
     Status::not_executed(Code::Unavailable, problem)
 }
 
-impl Node {
+impl Resharder {
     /// Asks the cluster at some peer ports whether it can be a shard of `cluster`.
     pub(super) fn candidate(&self, places: &[String], cluster: u64) -> Result<Candidate, Status> {
         let problem = |problem: String| {
@@ -49,7 +48,7 @@ impl Node {
                 if problem.contains("unknown service") { ". Upgrade it to 0.3.0 or later" } else { "" };
             not_ready(format!("the new shard does not answer: {problem}{advice}"))
         };
-        let description = self.describe_nodes(places, |_| true).map_err(problem)?;
+        let description = self.leaders.describe_nodes(places, |_| true).map_err(problem)?;
         let leader = description.leader_place().map(str::to_owned);
         let leader = leader.ok_or_else(|| not_ready("the new shard has no leader".to_owned()))?;
         let mut new = Candidate { description, leader, warnings: Vec::new() };
@@ -63,7 +62,9 @@ impl Node {
         if let keys @ 1.. = new.description.keys {
             return refuse(format!("a new shard must be empty, and this one has {keys} keys"));
         }
-        let ask = |name, argument| self.run_at(&new.leader, command(name, [Bytes::from_static(argument)]));
+        let ask = |name, argument| {
+            self.corrector.run_at(&new.leader, command(name, [Bytes::from_static(argument)]))
+        };
         let has_users = matches!(ask("get", USERS).map_err(not_ready)?, Reply::Bulk(_));
         let has_functions =
             matches!(ask("function", b"list").map_err(not_ready)?, Reply::Array(it) if !it.is_empty());
@@ -74,18 +75,18 @@ impl Node {
     }
 
     fn compare_passwords(&self, new: &mut Candidate) -> Result<(), Status> {
-        if self.has_conf_password() && !new.description.has_password {
+        if self.auth.has_conf_password() && !new.description.has_password {
             return refuse(
                 "the new shard has no password, and would open the keys of all shards: give it that of this cluster",
             );
         }
         let nonce = random_bytes();
         let channel =
-            self.pooled_channel(&new.leader).ok_or_else(|| unavailable("its leader has no address"))?;
+            self.peers.pooled_channel(&new.leader).ok_or_else(|| unavailable("its leader has no address"))?;
         let inquiry = Inquiry { nonce: Some(nonce), ..Inquiry::default() };
         let answer = inquire(channel, &inquiry, self.group.call_deadline(ANSWER_TIME));
         match answer.map_err(|error| not_ready(error.to_string()))?.password_proof {
-            Some(proof) if proof != self.password_proof(&nonce) => {
+            Some(proof) if proof != self.auth.password_proof(&nonce) => {
                 return refuse("the new shard has another password: give it that of this cluster");
             }
             None if new.description.has_password => {
@@ -98,7 +99,7 @@ impl Node {
 
     /// Gives a cluster the next id, first in its own log and then in `map`. Of a shard, it records
     /// the addresses and cancels the removal.
-    pub(super) fn add(
+    pub(crate) fn add(
         &self,
         map: &mut Map,
         new: &Candidate,
@@ -109,7 +110,8 @@ impl Node {
         let listed = map.shards.iter().find(|(_, it)| it.nodes.iter().any(|place| places.contains(place)));
         let listed = listed.map(|(id, _)| *id);
         // An earlier attempt may have made it a shard since it was described.
-        let joined = self.describe_nodes(std::slice::from_ref(&new.leader), |_| true).map_err(unavailable)?;
+        let joined =
+            self.leaders.describe_nodes(std::slice::from_ref(&new.leader), |_| true).map_err(unavailable)?;
         let is_shard = |it: &Ownership| it.copied > 0 || it.shard == FIRST_SHARD || listed == Some(it.shard);
         match (joined.ownership.filter(is_shard), listed) {
             (Some(known), _) if map.has_dropped(known.shard) => refuse(was_dropped(known.shard)),
@@ -155,14 +157,14 @@ impl Node {
         }
         self.require_silence(&routes.map, id, &routes.own, &new.description.places())?;
         if !dry_run {
-            self.suspend(&new.leader, fenced).map_err(unavailable)?;
+            self.corrector.suspend(&new.leader, fenced).map_err(unavailable)?;
         }
         Ok(id)
     }
 
     /// Gives an empty cluster the id of a lost shard, and this shard's copy of the map. With that
     /// it finds the others, and the audit does the rest.
-    pub(super) fn replace(
+    pub(crate) fn replace(
         &self,
         routes: &Routes,
         id: ShardId,
@@ -197,11 +199,11 @@ impl Node {
         )?;
         if own.shard == FIRST_SHARD {
             // It hands out no copy while it is recovered itself, but it asks where the map says.
-            return self.relocate(id, &new.description.places()).map_err(unavailable);
+            return self.corrector.relocate(id, &new.description.places()).map_err(unavailable);
         }
-        let here = self.description();
+        let here = self.topology.description();
         let here = here.leader_place().ok_or_else(|| unavailable("this shard has no leader"))?;
-        self.copy_at(here, &new.leader).map_err(unavailable)
+        self.corrector.copy_at(here, &new.leader).map_err(unavailable)
     }
 
     /// Checks the premise that a shard is gone: no node answers with its data, except at `places`.
@@ -212,9 +214,10 @@ impl Node {
         own: &Ownership,
         places: &[String],
     ) -> Result<(), Status> {
-        let known = self.hearsay.places(map);
+        let known = self.inquiries.places(map);
         let asked = known.iter().filter(|(shard, place)| *shard == id && !places.contains(place));
-        let answers = self.inquire_at(asked, own, Inquiry::default(), self.group.call_deadline(ANSWER_TIME));
+        let answers =
+            self.inquiries.inquire_at(asked, own, Inquiry::default(), self.group.call_deadline(ANSWER_TIME));
         let has_data = |it: &Ownership| it.shard == id && !map.has_dropped(id) && !map.disowns(it);
         let living: Vec<_> =
             answers.into_iter().filter(|(_, it)| it.own.as_ref().is_some_and(has_data)).collect();
@@ -232,9 +235,10 @@ impl Node {
 
     /// Checks that shard 0 can record a repair: a leader of 0.3.0 would drop it from the map.
     pub(super) fn require_upgrade(&self, map: &Map, own: &Ownership) -> Result<(), Status> {
-        let places = self.hearsay.places(map);
+        let places = self.inquiries.places(map);
         let asked = places.iter().filter(|(shard, _)| *shard == FIRST_SHARD);
-        let answers = self.inquire_at(asked, own, Inquiry::default(), self.group.call_deadline(ANSWER_TIME));
+        let answers =
+            self.inquiries.inquire_at(asked, own, Inquiry::default(), self.group.call_deadline(ANSWER_TIME));
         if answers.iter().any(|(_, it)| it.leader.is_some() && !it.is_upgraded) {
             return refuse("upgrade all nodes of shard 0 to 0.4.0 or later first");
         }
@@ -242,8 +246,8 @@ impl Node {
     }
 
     /// Has the new shard execute a command that nodes understand from `release` on.
-    fn join(&self, new: &Candidate, command: Program, release: &str) -> Result<(), Status> {
-        let Reply::Error(error) = self.run_at(&new.leader, command).map_err(unavailable)? else {
+    pub(crate) fn join(&self, new: &Candidate, command: Program, release: &str) -> Result<(), Status> {
+        let Reply::Error(error) = self.corrector.run_at(&new.leader, command).map_err(unavailable)? else {
             return Ok(());
         };
         let why = match error.trim_start_matches("ERR ") {

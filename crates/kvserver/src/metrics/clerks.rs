@@ -1,0 +1,20 @@
+//! The metrics of the clients of the peer port.
+
+use std::sync::Arc;
+
+use super::{Counter, Histogram, Registry};
+
+/// The requests of `kvctl` and of the Rust client.
+pub(crate) struct ClerkMetrics {
+    pub(crate) duration: Arc<Histogram>,
+    pub(crate) errors: Arc<Counter>,
+}
+
+impl ClerkMetrics {
+    pub(crate) fn new(registry: &Registry) -> ClerkMetrics {
+        let help = "Latency of the requests of clients of the peer port.";
+        let duration = registry.histogram("kv_clerk_request_duration_seconds", help, &[]);
+        let help = "Requests of clients of the peer port that failed.";
+        ClerkMetrics { duration, errors: registry.counter("kv_clerk_request_errors_total", help, &[]) }
+    }
+}

@@ -1,0 +1,44 @@
+//! `Journal`: the history of the dashboard, to which other parts add events.
+
+use std::sync::Arc;
+
+use fiber_runtime::sync::Spin;
+use kv_store::date::unix_time;
+
+use super::events::Event;
+use super::history::History;
+use crate::group::Group;
+
+pub(crate) struct Journal {
+    group: Arc<Group>,
+    history: Spin<History>,
+}
+
+impl Journal {
+    pub(crate) fn new(group: &Arc<Group>) -> Arc<Journal> {
+        Arc::new(Journal { group: Arc::clone(group), history: Spin::default() })
+    }
+
+    /// Milliseconds since 1970 by the clock of the cluster, on which the members agree.
+    pub(crate) fn cluster_time_ms(&self) -> u64 {
+        let date_ms = unix_time().as_millis() as u64;
+        date_ms.saturating_add_signed(self.group.clock_offset_ms())
+    }
+
+    /// Adds a sentence to the events of the dashboard.
+    pub(crate) fn note_event(&self, text: String) {
+        let event = Event::info(self.cluster_time_ms(), self.group.id().0, text);
+        self.history.lock(|history| history.add_event(event));
+    }
+
+    /// As [`Self::note_event`], for something that went wrong.
+    pub(crate) fn note_warning(&self, text: String) {
+        let event =
+            Event { is_warning: true, ..Event::info(self.cluster_time_ms(), self.group.id().0, text) };
+        self.history.lock(|history| history.add_event(event));
+    }
+
+    pub(super) fn with_history<T>(&self, work: impl FnOnce(&mut History) -> T) -> T {
+        self.history.lock(work)
+    }
+}

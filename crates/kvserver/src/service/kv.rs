@@ -1,0 +1,214 @@
+//! `KvService`: what the services for clerks and for forwarding nodes share.
+
+use std::fmt;
+use std::sync::Arc;
+
+use fiber_runtime::time;
+use kv_protocol::command::backend::Capacity;
+use kv_protocol::command::{Error, Program, Refusal, Request};
+use kv_protocol::slots::{Ownership, ShardId};
+use kv_store::redis::Route;
+
+use crate::config::Config;
+use crate::group::{Answer, Forwarding, Group, RequestOptions};
+use crate::hazards::Hazards;
+use crate::metrics::clerks::ClerkMetrics;
+use crate::node::channels::{Peers, peer};
+use crate::node::dashboard::journal::Journal;
+use crate::node::execute::Dispatcher;
+use crate::node::forwarder::Forwarder;
+use crate::node::health::FailureDetector;
+use crate::node::members::MemberChanges;
+use crate::node::moment::ReadBarrier;
+use crate::node::openings::Auth;
+use crate::node::routes::Routed;
+use crate::node::scan::Scanner;
+use crate::node::shards::backup::Dumper;
+use crate::node::shards::leaders::{LeaderCache, identity};
+use crate::node::shards::requests::ClerkRouter;
+use crate::node::status::StatusReporter;
+use crate::node::view::MemberView;
+use crate::peers::ticks::TickClock;
+use crate::shards::{Port, Shards};
+
+/// Serves the services of `kv.proto` for a node.
+#[derive(Clone)]
+pub struct KvService {
+    pub(super) config: Arc<Config>,
+    pub(super) clerk_metrics: Arc<ClerkMetrics>,
+    pub(super) hazards: Arc<Hazards>,
+    pub(super) peers: Arc<Peers>,
+    pub(super) group: Arc<Group>,
+    pub(super) shards: Arc<Shards>,
+    pub(super) members: Arc<MemberView>,
+    pub(super) detector: Arc<FailureDetector>,
+    pub(super) leaders: Arc<LeaderCache>,
+    pub(super) forwarder: Arc<Forwarder>,
+    pub(super) barrier: Arc<ReadBarrier>,
+    pub(super) dispatcher: Arc<Dispatcher>,
+    pub(super) scanner: Arc<Scanner>,
+    pub(super) clerks: Arc<ClerkRouter>,
+    pub(super) auth: Arc<Auth>,
+    pub(super) dumper: Arc<Dumper>,
+    pub(super) journal: Arc<Journal>,
+    pub(super) reporter: Arc<StatusReporter>,
+    pub(super) changes: Arc<MemberChanges>,
+    pub(super) tick_clock: Arc<TickClock>,
+}
+
+impl KvService {
+    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
+    pub(crate) fn from_parts(
+        config: &Arc<Config>,
+        clerk_metrics: &Arc<ClerkMetrics>,
+        hazards: &Arc<Hazards>,
+        peers: &Arc<Peers>,
+        group: &Arc<Group>,
+        shards: &Arc<Shards>,
+        members: &Arc<MemberView>,
+        detector: &Arc<FailureDetector>,
+        leaders: &Arc<LeaderCache>,
+        forwarder: &Arc<Forwarder>,
+        barrier: &Arc<ReadBarrier>,
+        dispatcher: &Arc<Dispatcher>,
+        scanner: &Arc<Scanner>,
+        clerks: &Arc<ClerkRouter>,
+        auth: &Arc<Auth>,
+        dumper: &Arc<Dumper>,
+        journal: &Arc<Journal>,
+        reporter: &Arc<StatusReporter>,
+        changes: &Arc<MemberChanges>,
+    ) -> KvService {
+        KvService {
+            config: Arc::clone(config),
+            clerk_metrics: Arc::clone(clerk_metrics),
+            hazards: Arc::clone(hazards),
+            peers: Arc::clone(peers),
+            group: Arc::clone(group),
+            shards: Arc::clone(shards),
+            members: Arc::clone(members),
+            detector: Arc::clone(detector),
+            leaders: Arc::clone(leaders),
+            forwarder: Arc::clone(forwarder),
+            barrier: Arc::clone(barrier),
+            dispatcher: Arc::clone(dispatcher),
+            scanner: Arc::clone(scanner),
+            clerks: Arc::clone(clerks),
+            auth: Arc::clone(auth),
+            dumper: Arc::clone(dumper),
+            journal: Arc::clone(journal),
+            reporter: Arc::clone(reporter),
+            changes: Arc::clone(changes),
+            tick_clock: Arc::new(TickClock::start()),
+        }
+    }
+
+    /// Where the known leader of a shard listens for clerks, by default that of the node's own.
+    /// Empty if none is known.
+    pub(super) fn leader_text(&self, shard: Option<ShardId>) -> String {
+        let address = match shard.zip(self.group.store.routes()) {
+            Some((shard, routes)) if shard != routes.own.shard => {
+                let leader =
+                    self.leaders.remote_leader(shard).filter(|_| routes.map.shards.contains_key(&shard));
+                leader.and_then(|leader| peer(&self.peers.channel_to(&leader)))
+            }
+            _ => self.members.leader_address(),
+        };
+        address.map(|address| address.to_string()).unwrap_or_default()
+    }
+
+    /// Whether another shard means this one by `identity`.
+    pub(super) fn is_shard(&self, meant: u64) -> bool {
+        self.group.store.routes().is_some_and(|it| identity(it.own.cluster, it.own.shard) == meant)
+    }
+
+    /// The status with the limits that an import must keep to, as JSON.
+    pub(super) fn status_text(&self) -> String {
+        let capacity = Capacity::new(
+            self.config.settings.limits(),
+            self.group.memory_limit(),
+            self.journal.cluster_time_ms(),
+        );
+        let mut json = serde_json::json!(self.reporter.status_now());
+        json["capacity"] = serde_json::json!(capacity);
+        let cluster = self.group.replica.get().map(|replica| replica.cluster()).filter(|id| *id != 0);
+        json["cluster_id"] = cluster.map(|id| format!("{id:016x}")).into();
+        json.to_string()
+    }
+
+    /// Executes the first requests of a clerk's batch. `sessions` is the shard that has its
+    /// sessions.
+    pub(super) fn route_counted(
+        &self,
+        batch: &[Request],
+        sessions: ShardId,
+        options: RequestOptions,
+    ) -> Vec<Answer<Request>> {
+        self.measured(batch, options.forwarding, || self.clerks.route_requests(batch, sessions, options))
+    }
+
+    /// Executes the first programs of a clerk's batch, in whichever shards have their keys.
+    pub(super) fn route_programs(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
+        self.measured(batch, options.forwarding, || self.shards.run(batch, options, Port::Plain))
+    }
+
+    /// Executes the first programs of another node's batch in this shard.
+    pub(super) fn execute_programs(
+        &self,
+        batch: &[Program],
+        options: RequestOptions,
+    ) -> Vec<Answer<Program>> {
+        if options.origin.shard != 0 || self.group.store.routes().is_none() {
+            return self.execute_for_node(batch, options);
+        }
+        // The other node takes this shard for the whole cluster. It waits until it knows better.
+        let is_for_one = |program: &&Program| matches!(Route::of(program, true), Route::Any | Route::Slot(_));
+        match batch.iter().take_while(is_for_one).count() {
+            0 => vec![Err(Error::Migrating { slot: 0 })],
+            count => self.execute_for_node(&batch[..count], options),
+        }
+    }
+
+    /// Executes requests from the peer port, and counts them unless the node of their client has.
+    fn measured<T: Routed>(
+        &self,
+        batch: &[T],
+        forwarding: Forwarding,
+        execute: impl FnOnce() -> Vec<Answer<T>>,
+    ) -> Vec<Answer<T>> {
+        if self.config.settings.forward && matches!(forwarding, Forwarding::Off) {
+            return execute();
+        }
+        let (start, ClerkMetrics { duration, errors }) = (time::now(), &*self.clerk_metrics);
+        let answers = execute();
+        duration.observe_many(time::now().saturating_duration_since(start), answers.len() as u64);
+        // After these two, a clerk goes to the owner, or deletes slot by slot.
+        let is_detour =
+            |error: &Error| matches!(error, Error::Moved { .. } | Error::Migrating { .. } | Error::CrossSlot);
+        let failures = answers.iter().filter_map(|it| it.as_ref().err()).filter(|error| !is_detour(error));
+        errors.add(failures.count() as u64);
+        batch.iter().take(answers.len()).for_each(|operation| operation.note_hazard(&self.hazards));
+        answers
+    }
+
+    /// Executes the first operations of another node, unless it means another shard.
+    pub(super) fn execute_for_node<T: Routed>(&self, batch: &[T], options: RequestOptions) -> Vec<Answer<T>> {
+        // The caller looks for another incarnation. A suspended shard 0 still changes its map.
+        let is_available = |own: &Ownership| {
+            own.is_active() || (own.is_suspended() && batch.iter().all(|it| it.route() == Route::Any))
+        };
+        let is_meant =
+            |own: &Ownership| identity(own.cluster, own.shard) == options.origin.shard && is_available(own);
+        if options.origin.shard != 0 && !self.group.store.routes().is_some_and(|routes| is_meant(&routes.own))
+        {
+            return vec![Err(Error::refused(Refusal::NotLeader))];
+        }
+        self.dispatcher.execute_first(batch, options)
+    }
+}
+
+impl fmt::Debug for KvService {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KvService").field("node", &self.group.id()).finish()
+    }
+}
