@@ -102,7 +102,7 @@ pub(super) fn start_on(
     let agent = begun.is_ok().then(|| FiberBuilder::new().name("members").spawn(run));
     node.start();
     let dashboard = Arc::clone(&node.dashboard);
-    let listener = resp.as_ref().map(|(handle, _)| handle.clone());
+    let listener = resp.as_ref().map(|(handle, _)| handle.statistics());
     FiberBuilder::new().name("record-history").spawn(move || dashboard.record_history(listener)).detach();
     let consistency = Arc::clone(&node.consistency);
     let comparing =

@@ -16,10 +16,11 @@ use kv_protocol::command::{Error, Program};
 use kv_store::acl::{Cache, DEFAULT, Denied, Directory, User, record};
 use kv_store::redis::{self, AsWords};
 
+use super::config::Timeouts;
 use super::decode::Limits;
 use super::denials::Denials;
 use super::pipeline::Pipeline;
-use super::server::Door;
+use crate::api::NodeApi;
 use crate::config::Password;
 
 /// What the client of another machine is told in protected mode. Redis' error begins in the same
@@ -43,42 +44,6 @@ pub(super) const STRANGER: Limits = Limits {
 
 /// How long a login waits for the users that the leader knows.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// How often connections are looked at whose user may be gone.
-const PERIOD: Duration = Duration::from_millis(100);
-
-/// The same while there are no clients.
-const IDLE_PERIOD: Duration = Duration::from_secs(1);
-
-/// The rules of one listener.
-#[derive(Debug, Default)]
-pub(super) struct Access {
-    /// That of the user `default`, until `ACL SETUSER` gives it others.
-    pub(super) password: Spin<Password>,
-    /// Whether clients of other machines are refused as long as they need no password.
-    pub(super) is_protected: bool,
-    pub(super) users: Cache,
-    pub(super) ahead: Ahead,
-    /// Rises after a change of `password` or `ahead`.
-    pub(super) changes: AtomicU64,
-    /// This node has known all users since its start.
-    pub(super) knew_users: AtomicBool,
-    /// Held while the leader is asked whether it knows a password that is wrong here.
-    pub(super) asking: Mutex<()>,
-    /// What clients were not allowed to do.
-    pub(super) denials: Denials,
-}
-
-impl Access {
-    pub(super) fn note_change(&self) {
-        self.changes.fetch_add(1, Ordering::SeqCst);
-    }
-
-    /// Whether a client of this machine may connect.
-    pub(super) fn welcomes(&self, ip: IpAddr, users: &Directory) -> bool {
-        !self.is_protected || !users.default_user().is_open() || ip.to_canonical().is_loopback()
-    }
-}
 
 /// Users that a reply of this node has shown before the node has applied them. They hold for all
 /// its clients from that reply on.
@@ -125,35 +90,41 @@ pub(super) struct Login {
 
 impl Login {
     /// That of a new connection.
-    pub(super) fn new(door: &Door) -> Login {
-        let users = door.users();
+    pub(super) fn new(access: &Access) -> Login {
+        let users = access.users();
         let user = Arc::clone(users.default_user());
-        let is_known = user.is_open() && door.node.knows_users();
+        let is_known = user.is_open() && access.node.knows_users();
         Login { name: Bytes::from_static(DEFAULT), user, users, is_known, is_provisional: false }
     }
 
     /// That of a client with a name and a password; `None` if they are wrong.
-    pub(super) fn find(door: &Door, pipeline: &mut Pipeline, name: &[u8], password: &[u8]) -> Option<Login> {
+    pub(super) fn find(
+        access: &Access,
+        pipeline: &mut Pipeline,
+        name: &[u8],
+        password: &[u8],
+    ) -> Option<Login> {
         let found = |users: Arc<Directory>| {
             let user = Arc::clone(users.log_in(name, password)?);
             let name = Bytes::copy_from_slice(name);
             Some(Login { name, user, users, is_known: true, is_provisional: false })
         };
-        let known = door.users();
-        if door.node.knows_users()
+        let known = access.users();
+        if access.node.knows_users()
             && let Some(login) = found(Arc::clone(&known))
         {
             return Some(login);
         }
         // The user may be new, and this node may be behind. Wrong passwords cost the leader one
         // question at a time.
-        let _turn = door.node.knows_users().then(|| door.access.asking.lock());
-        let deadline = pipeline.deadline(door).map(|deadline| deadline.min(door.login_deadline()));
-        if let Ok(newest) = deadline.and_then(|deadline| door.newest_users(deadline)) {
+        let _turn = access.node.knows_users().then(|| access.asking.lock());
+        let deadline =
+            pipeline.deadline(&access.timeouts).map(|deadline| deadline.min(access.login_deadline()));
+        if let Ok(newest) = deadline.and_then(|deadline| access.newest_users(deadline)) {
             pipeline.renew();
             return found(newest);
         }
-        let login = found(known).filter(|_| !door.node.knows_users());
+        let login = found(known).filter(|_| !access.node.knows_users());
         if login.is_none() {
             pipeline.fail();
         }
@@ -184,13 +155,13 @@ impl Login {
     }
 
     /// Whether the user is not among newer ones any more.
-    fn is_gone(&self, users: &Directory) -> bool {
+    pub(super) fn is_gone(&self, users: &Directory) -> bool {
         users.is_since(&self.users) && users.user(&self.name).is_none_or(|user| !user.is(&self.user))
     }
 
     /// Whether newer users end the right to see what others do: the user is gone or has lost it, or
     /// the password was wrong.
-    fn has_lost(&self, users: &Directory, request: &[Bytes]) -> bool {
+    pub(super) fn has_lost(&self, users: &Directory, request: &[Bytes]) -> bool {
         let keeps = |user: &Arc<User>| {
             user.is(&self.user)
                 && (!self.is_provisional || user.still_admits(&self.user))
@@ -227,13 +198,62 @@ pub(super) fn refusal(denied: &Denied) -> String {
     }
 }
 
-impl Door {
+/// The rules of one listener.
+pub(super) struct Access {
+    node: Arc<dyn NodeApi>,
+    timeouts: Arc<Timeouts>,
+    /// That of the user `default`, until `ACL SETUSER` gives it others.
+    password: Spin<Password>,
+    /// Whether clients of other machines are refused as long as they need no password.
+    is_protected: bool,
+    users: Cache,
+    ahead: Ahead,
+    /// Rises after a change of `password` or `ahead`.
+    changes: AtomicU64,
+    /// This node has known all users since its start.
+    knew_users: AtomicBool,
+    /// Held while the leader is asked whether it knows a password that is wrong here.
+    asking: Mutex<()>,
+    /// What clients were not allowed to do.
+    pub(super) denials: Denials,
+}
+
+impl Access {
+    pub(super) fn new(node: &Arc<dyn NodeApi>, timeouts: &Arc<Timeouts>) -> Access {
+        Access {
+            node: Arc::clone(node),
+            timeouts: Arc::clone(timeouts),
+            password: Spin::default(),
+            is_protected: false,
+            users: Cache::default(),
+            ahead: Ahead::default(),
+            changes: AtomicU64::default(),
+            knew_users: AtomicBool::default(),
+            asking: Mutex::default(),
+            denials: Denials::default(),
+        }
+    }
+
+    pub(super) fn protect(&mut self, is_protected: bool) {
+        self.is_protected = is_protected;
+    }
+
+    pub(super) fn set_password(&self, password: Password) {
+        let old = self.password.lock(|own| std::mem::replace(own, password));
+        drop(old);
+        self.note_change();
+    }
+
+    fn note_change(&self) {
+        self.changes.fetch_add(1, Ordering::SeqCst);
+    }
+
     /// Whether a client may connect from an address.
     ///
     /// # Errors
     /// What the client is told if it may not.
     pub(super) fn admit(&self, ip: IpAddr) -> Result<(), &'static str> {
-        if self.access.welcomes(ip, &self.users()) {
+        if welcomes(self.is_protected, ip, &self.users()) {
             return Ok(());
         }
         if self.node.knows_users() {
@@ -241,7 +261,7 @@ impl Door {
         }
         // `default` may have got a password that this node does not know yet.
         match self.newest_users(self.login_deadline()) {
-            Ok(users) if self.access.welcomes(ip, &users) => Ok(()),
+            Ok(users) if welcomes(self.is_protected, ip, &users) => Ok(()),
             Ok(_) => Err(DENIED),
             Err(_) => Err(NOT_READY),
         }
@@ -250,31 +270,31 @@ impl Door {
     /// Whether this node has known all users at some time since its start. When it is cut off
     /// later, it goes on with these for what it answers itself.
     pub(super) fn knew_users(&self) -> bool {
-        if !self.access.knew_users.load(Ordering::Relaxed) && self.node.knows_users() {
-            self.access.knew_users.store(true, Ordering::Relaxed);
+        if !self.knew_users.load(Ordering::Relaxed) && self.node.knows_users() {
+            self.knew_users.store(true, Ordering::Relaxed);
         }
-        self.access.knew_users.load(Ordering::Relaxed)
+        self.knew_users.load(Ordering::Relaxed)
     }
 
     /// The users as this node knows them.
     pub(super) fn users(&self) -> Arc<Directory> {
         let conf = self.conf_password();
-        let applied = self.access.users.directory(self.node.users(), &conf);
+        let applied = self.users.directory(self.node.users(), &conf);
         // A node that has not caught up asks the leader for each batch.
-        if self.node.knows_users() { self.access.ahead.or(applied, &conf) } else { applied }
+        if self.node.knows_users() { self.ahead.or(applied, &conf) } else { applied }
     }
 
-    /// A number that rises when [`Door::users`] changes, and takes no lock. `None` if there is
+    /// A number that rises when [`Self::users`] changes, and takes no lock. `None` if there is
     /// none.
     pub(super) fn user_changes(&self) -> Option<u64> {
         Some(
             self.node.raft_group()?.store.notices.user_changes.load(Ordering::SeqCst)
-                + self.access.changes.load(Ordering::SeqCst),
+                + self.changes.load(Ordering::SeqCst),
         )
     }
 
     fn conf_password(&self) -> Password {
-        self.access.password.lock(|password| password.clone())
+        self.password.lock(|password| password.clone())
     }
 
     /// The users as the leader knows them.
@@ -286,14 +306,14 @@ impl Door {
         let record = record::read(|program| self.node.run_one(program, deadline))?;
         let known = self.node.users();
         if record == known {
-            let users = self.access.users.directory(known, &self.conf_password());
+            let users = self.users.directory(known, &self.conf_password());
             if users.is_readable() {
                 return Ok(users);
             }
         }
         let users = Arc::new(record::parse(record.as_ref(), &self.conf_password())?);
-        self.access.ahead.note(&users);
-        self.access.note_change();
+        self.ahead.note(&users);
+        self.note_change();
         Ok(users)
     }
 
@@ -306,44 +326,19 @@ impl Door {
         self.node.keeps_users()?;
         let run = |program| self.node.run_one(program, deadline);
         let (users, result) = record::change(run, &self.conf_password(), edit)?;
-        self.access.ahead.note(&users);
-        self.access.note_change();
+        self.ahead.note(&users);
+        self.note_change();
         Ok((users, result))
     }
 
     fn login_deadline(&self) -> Instant {
         time::now() + LEADER_TIMEOUT + self.node.round_trip() * 6
     }
+}
 
-    /// Ends the connections whose user is gone, or has lost the right to what they monitor, wait
-    /// for or subscribe to, but for the one with the number `except`.
-    pub(super) fn end_gone(&self, users: &Directory, except: Option<u64>) {
-        for connection in self.front.list() {
-            let lasting = connection.data.lasting_requests();
-            let is_over = |login: Login| {
-                login.is_gone(users) || lasting.iter().any(|request| login.has_lost(users, request))
-            };
-            if Some(connection.id) != except && connection.data.login().is_some_and(is_over) {
-                connection.kill();
-            }
-        }
-    }
-
-    /// Does so whenever the users change, and follows the settings, until the server stops.
-    pub(super) fn follow_users(&self) {
-        let mut last = self.users();
-        while !self.front.is_stopping() {
-            // Without clients there is no connection to end.
-            self.front.pause(if self.front.len() == 0 { IDLE_PERIOD } else { PERIOD });
-            self.knew_users();
-            self.follow_settings();
-            let users = self.users();
-            if !Arc::ptr_eq(&last, &users) {
-                self.end_gone(&users, None);
-                last = users;
-            }
-        }
-    }
+/// Whether a client at an address may connect.
+fn welcomes(is_protected: bool, ip: IpAddr, users: &Directory) -> bool {
+    !is_protected || !users.default_user().is_open() || ip.to_canonical().is_loopback()
 }
 
 #[cfg(test)]
@@ -355,8 +350,7 @@ mod tests {
         let (own, mapped, other) = ("127.0.0.1", "::ffff:127.0.0.1", "10.0.0.1");
         let [own, mapped, other] = [own, mapped, other].map(|ip| ip.parse::<IpAddr>().unwrap());
         let welcomes = |password: &str, is_protected, ip| {
-            let access = Access { is_protected, ..Access::default() };
-            access.welcomes(ip, &access.users.directory(None, &Password::new(password)))
+            welcomes(is_protected, ip, &Cache::default().directory(None, &Password::new(password)))
         };
         assert!(welcomes("", true, own) && welcomes("", true, mapped));
         assert!(!welcomes("", true, other));

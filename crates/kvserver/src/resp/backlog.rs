@@ -26,11 +26,12 @@ use std::time::Duration;
 use bytes::BytesMut;
 use fiber_runtime::sync::Notify;
 use fiber_runtime::{FiberBuilder, JoinHandle, time, yield_now};
-use kv_store::budget::{Account, Charge, Part};
+use kv_store::budget::{Account, Budget, Charge, Part};
 
-use super::blocked::Wait;
+use super::config::Config;
 use super::encode::Output;
-use super::server::Door;
+use super::metrics::Metrics;
+use super::orphans::Wait;
 use crate::stream::Stream;
 
 /// Bytes read at a time, and the size of the pieces in which requests wait.
@@ -70,7 +71,9 @@ pub(super) struct Backlog {
 }
 
 struct Shared {
-    door: Arc<Door>,
+    config: Arc<Config>,
+    metrics: Arc<Metrics>,
+    budget: Arc<Budget>,
     state: RefCell<State>,
     /// The bytes that wait, and the charge for them.
     bytes: Cell<usize>,
@@ -98,9 +101,18 @@ struct State {
 impl Backlog {
     /// Sends `replies`, which the client does not take at once, and reads on meanwhile. They are
     /// empty if the stream has taken all of them and not sent the last part. Called in a fiber.
-    pub(super) fn start(door: &Arc<Door>, account: &Account, stream: &Stream, replies: Output) -> Backlog {
+    pub(super) fn start(
+        config: &Arc<Config>,
+        metrics: &Arc<Metrics>,
+        budget: &Arc<Budget>,
+        account: &Account,
+        stream: &Stream,
+        replies: Output,
+    ) -> Backlog {
         let shared = Rc::new(Shared {
-            door: Arc::clone(door),
+            config: Arc::clone(config),
+            metrics: Arc::clone(metrics),
+            budget: Arc::clone(budget),
             state: RefCell::default(),
             bytes: Cell::new(0),
             charge: RefCell::new(account.charge(Part::Backlogs)),
@@ -136,9 +148,7 @@ impl Backlog {
                 if let Some(end) = &state.end {
                     return Err(end.clone());
                 }
-                if state.reply_bytes
-                    < self.shared.door.budget.batch_bytes(AHEAD_BYTES).max(state.request_bytes)
-                {
+                if state.reply_bytes < self.shared.budget.batch_bytes(AHEAD_BYTES).max(state.request_bytes) {
                     return Ok(());
                 }
             }
@@ -270,13 +280,13 @@ impl Shared {
 
     /// Counts bytes that wait from now on.
     fn count(&self, bytes: usize) {
-        self.door.metrics.backlog_bytes.add(bytes as i64);
+        self.metrics.backlog_bytes.add(bytes as i64);
         self.bytes.set(self.bytes.get() + bytes);
         self.charge.borrow_mut().set(self.bytes.get());
     }
 
     fn uncount(&self, bytes: usize) {
-        self.door.metrics.backlog_bytes.add(-(bytes as i64));
+        self.metrics.backlog_bytes.add(-(bytes as i64));
         self.bytes.set(self.bytes.get() - bytes);
         self.charge.borrow_mut().set(self.bytes.get());
     }
@@ -286,8 +296,8 @@ impl Shared {
         if state.request_bytes <= SPARED_BYTES {
             return None;
         }
-        let config = &self.door.config;
-        let all = usize::try_from(self.door.metrics.backlog_bytes.get()).unwrap_or(0);
+        let config = &self.config;
+        let all = usize::try_from(self.metrics.backlog_bytes.get()).unwrap_or(0);
         let (key, limit, whom) = if state.request_bytes + state.reply_bytes > config.max_client_backlog_bytes
         {
             ("max_client_backlog_bytes", config.max_client_backlog_bytes, "this client")
@@ -358,7 +368,7 @@ fn write_on(shared: &Shared, stream: &Stream) {
             continue;
         };
         let bytes = weight(&replies);
-        stream.set_write_deadline(Some(time::now() + shared.door.config.time_to_send(bytes)));
+        stream.set_write_deadline(Some(time::now() + shared.config.time_to_send(bytes)));
         let mut to = stream;
         let sent = replies.send(&mut to).and_then(|()| to.flush());
         {

@@ -7,17 +7,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 use kv_store::budget::{Budget, Charge, Part};
 use smallvec::SmallVec;
 
+use super::client::Client;
 use super::encode::{Output, Version};
-use super::feed::Block;
-use super::server::Door;
-use super::settings::Setting;
+use super::feed::{Block, Feeds};
+use super::settings::{Setting, Settings};
+use crate::api::NodeApi;
+use crate::front::Front;
 
 /// About the memory of a key beside its bytes, and of one of its readers.
 const KEY_BYTES: usize = 128;
@@ -38,9 +39,6 @@ pub(super) struct Tracking {
 }
 
 #[derive(Default)]
-pub(super) struct Caches(Spin<Table>);
-
-#[derive(Default)]
 struct Table {
     clients: BTreeMap<u64, Arc<Tracking>>,
     broadcasts: BTreeMap<u64, Arc<Tracking>>,
@@ -52,17 +50,154 @@ struct Table {
     charge: Option<Charge>,
 }
 
+pub(super) struct Caches {
+    node: Arc<dyn NodeApi>,
+    settings: Arc<Settings>,
+    budget: Arc<Budget>,
+    front: Arc<Front<Client>>,
+    feeds: Arc<Feeds>,
+    table: Spin<Table>,
+}
+
 impl Caches {
+    pub(super) fn new(
+        node: &Arc<dyn NodeApi>,
+        settings: &Arc<Settings>,
+        budget: &Arc<Budget>,
+        front: &Arc<Front<Client>>,
+        feeds: &Arc<Feeds>,
+    ) -> Arc<Caches> {
+        Arc::new(Caches {
+            node: Arc::clone(node),
+            settings: Arc::clone(settings),
+            budget: Arc::clone(budget),
+            front: Arc::clone(front),
+            feeds: Arc::clone(feeds),
+            table: Spin::default(),
+        })
+    }
+
     pub(super) fn clients(&self) -> usize {
-        self.0.lock(|table| table.clients.len())
+        self.table.lock(|table| table.clients.len())
     }
 
     /// The tracked keys, their readers, and the prefixes of `BCAST`.
     pub(super) fn counts(&self) -> [usize; 3] {
         let (keys, items, broadcasts) =
-            self.0.lock(|table| (table.keys.len(), table.items, table.broadcasts.clone()));
+            self.table.lock(|table| (table.keys.len(), table.items, table.broadcasts.clone()));
         let prefixes: BTreeSet<_> = broadcasts.values().flat_map(|it| it.prefixes.iter().flatten()).collect();
         [keys, items, prefixes.len()]
+    }
+
+    /// Turns the tracking of a connection on or off.
+    pub(super) fn track(&self, connection: u64, tracking: Option<&Arc<Tracking>>) {
+        let Some(group) = self.node.raft_group() else { return };
+        group.store.notices.want();
+        let forgotten = self.table.lock(|table| {
+            table.clients.remove(&connection);
+            table.broadcasts.remove(&connection);
+            let own = tracking.map(|tracking| (connection, Arc::clone(tracking)));
+            table.broadcasts.extend(own.clone().filter(|(_, tracking)| tracking.prefixes.is_some()));
+            table.clients.extend(own);
+            group.store.notices.caches.store(table.clients.len(), Ordering::SeqCst);
+            table.clients.is_empty().then(|| table.take_keys())
+        });
+        drop(forgotten);
+    }
+
+    /// Notes that a connection is about to read a key.
+    pub(super) fn note_read(&self, connection: u64, key: &[u8]) {
+        let key = Bytes::copy_from_slice(key);
+        self.table.lock(|table| table.add_reader(key, connection, &self.budget));
+        self.trim_caches();
+    }
+
+    /// Invalidates the keys beyond `tracking-table-max-keys`, or beyond a share of the budget.
+    pub(super) fn trim_caches(&self) {
+        let most = self.settings.get(Setting::TrackedKeys) as usize;
+        let surplus = |table: &mut Table| {
+            let is_full = (most > 0 && table.keys.len() > most) || table.bytes() > self.budget.share();
+            let key = table.keys.keys().next().filter(|_| is_full)?.clone();
+            Some((table.take_readers(&key, 0), key))
+        };
+        while let Some((readers, key)) = self.table.lock(surplus) {
+            readers.into_iter().for_each(|reader| self.send_invalidation(reader, Some(&[&key])));
+        }
+    }
+
+    /// Reports keys that have changed, each to all but its author.
+    pub(super) fn invalidate(&self, keys: &BTreeMap<Bytes, u64>) {
+        if keys.is_empty() {
+            return;
+        }
+        for (key, author) in keys {
+            let readers = self.table.lock(|table| table.take_readers(key, *author));
+            // One that has changed to `BCAST` since its read hears of the key below, or not at all.
+            let reads = |reader: &u64| !self.table.lock(|table| table.broadcasts.contains_key(reader));
+            readers.into_iter().filter(reads).for_each(|reader| self.send_invalidation(reader, Some(&[key])));
+        }
+        for (connection, tracking) in self.table.lock(|table| table.broadcasts.clone()) {
+            for prefix in tracking.prefixes.iter().flatten() {
+                let all = keys.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(prefix));
+                let own: Vec<&Bytes> =
+                    all.filter(|(_, author)| **author != connection).map(|(key, _)| key).collect();
+                if !own.is_empty() {
+                    self.send_invalidation(connection, Some(&own));
+                }
+            }
+        }
+    }
+
+    /// Has all clients empty their caches.
+    pub(super) fn invalidate_all(&self) {
+        let (clients, keys) = self.table.lock(|table| (table.clients.clone(), table.take_keys()));
+        drop(keys);
+        clients.into_keys().for_each(|connection| self.send_invalidation(connection, None));
+    }
+
+    /// Ends the connections of all clients that cache.
+    pub(super) fn disconnect_caches(&self, reason: &str) {
+        let clients = self.table.lock(|table| table.clients.clone());
+        clients
+            .into_keys()
+            .filter_map(|connection| self.feeds.feed(connection))
+            .for_each(|feed| feed.cut_off(reason));
+    }
+
+    fn send_invalidation(&self, connection: u64, keys: Option<&[&Bytes]>) {
+        let Some(tracking) = self.table.lock(|table| table.clients.get(&connection).cloned()) else {
+            return;
+        };
+        let (mut out, receiver) = (Output::new(), tracking.redirect.unwrap_or(connection));
+        let Some(feed) = self.feeds.feed(receiver).filter(|_| self.front.has(receiver)) else {
+            if let Some(own) = self
+                .feeds
+                .feed(connection)
+                .filter(|own| own.version() == Version::Three && !self.front.has(receiver))
+            {
+                out.push(2, Version::Three);
+                out.bulk(b"tracking-redir-broken");
+                out.count(receiver);
+                own.push(&Block::Own(out.take()), || true);
+            }
+            return;
+        };
+        let version = feed.version();
+        let start: &[&[u8]] = match version {
+            Version::Three => &[b"invalidate"],
+            Version::Two if tracking.redirect.is_some() && feed.is_subscribed() => {
+                &[b"message", b"__redis__:invalidate"]
+            }
+            Version::Two => return,
+        };
+        out.push(start.len() + 1, version);
+        start.iter().for_each(|part| out.bulk(part));
+        match keys {
+            Some(keys) => out.array(keys.len()),
+            None => out.null(version),
+        }
+        keys.into_iter().flatten().for_each(|key| out.bulk(key));
+        feed.push(&Block::Own(out.take()), || true);
     }
 }
 
@@ -105,127 +240,5 @@ impl Table {
         let bytes = self.bytes();
         self.charge.iter_mut().for_each(|charge| charge.set(bytes));
         readers
-    }
-}
-
-impl Door {
-    /// Turns the tracking of a connection on or off.
-    pub(super) fn track(&self, connection: u64, tracking: Option<&Arc<Tracking>>) {
-        let Some(group) = self.node.raft_group() else { return };
-        group.store.notices.want();
-        let forgotten = self.caches.0.lock(|table| {
-            table.clients.remove(&connection);
-            table.broadcasts.remove(&connection);
-            let own = tracking.map(|tracking| (connection, Arc::clone(tracking)));
-            table.broadcasts.extend(own.clone().filter(|(_, tracking)| tracking.prefixes.is_some()));
-            table.clients.extend(own);
-            group.store.notices.caches.store(table.clients.len(), Ordering::SeqCst);
-            table.clients.is_empty().then(|| table.take_keys())
-        });
-        drop(forgotten);
-        self.need_leases();
-    }
-
-    /// Waits until the changes that this node has applied are reported, so that later replies do
-    /// not overtake their invalidations.
-    pub(super) fn await_invalidations(&self, deadline: Instant) {
-        if let Some(group) = self.node.raft_group() {
-            // They are sent all the same, only later.
-            let _ = self.await_delivery(&self.leases.own, group.store.notices.published(), deadline);
-        }
-    }
-
-    /// Notes that a connection is about to read a key.
-    pub(super) fn note_read(&self, connection: u64, key: &[u8]) {
-        let key = Bytes::copy_from_slice(key);
-        self.caches.0.lock(|table| table.add_reader(key, connection, &self.budget));
-        self.trim_caches();
-    }
-
-    /// Invalidates the keys beyond `tracking-table-max-keys`, or beyond a share of the budget.
-    pub(super) fn trim_caches(&self) {
-        let most = self.settings.get(Setting::TrackedKeys) as usize;
-        let surplus = |table: &mut Table| {
-            let is_full = (most > 0 && table.keys.len() > most) || table.bytes() > self.budget.share();
-            let key = table.keys.keys().next().filter(|_| is_full)?.clone();
-            Some((table.take_readers(&key, 0), key))
-        };
-        while let Some((readers, key)) = self.caches.0.lock(surplus) {
-            readers.into_iter().for_each(|reader| self.send_invalidation(reader, Some(&[&key])));
-        }
-    }
-
-    /// Reports keys that have changed, each to all but its author.
-    pub(super) fn invalidate(&self, keys: &BTreeMap<Bytes, u64>) {
-        if keys.is_empty() {
-            return;
-        }
-        for (key, author) in keys {
-            let readers = self.caches.0.lock(|table| table.take_readers(key, *author));
-            // One that has changed to `BCAST` since its read hears of the key below, or not at all.
-            let reads = |reader: &u64| !self.caches.0.lock(|table| table.broadcasts.contains_key(reader));
-            readers.into_iter().filter(reads).for_each(|reader| self.send_invalidation(reader, Some(&[key])));
-        }
-        for (connection, tracking) in self.caches.0.lock(|table| table.broadcasts.clone()) {
-            for prefix in tracking.prefixes.iter().flatten() {
-                let all = keys.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(prefix));
-                let own: Vec<&Bytes> =
-                    all.filter(|(_, author)| **author != connection).map(|(key, _)| key).collect();
-                if !own.is_empty() {
-                    self.send_invalidation(connection, Some(&own));
-                }
-            }
-        }
-    }
-
-    /// Has all clients empty their caches.
-    pub(super) fn invalidate_all(&self) {
-        let (clients, keys) = self.caches.0.lock(|table| (table.clients.clone(), table.take_keys()));
-        drop(keys);
-        clients.into_keys().for_each(|connection| self.send_invalidation(connection, None));
-    }
-
-    /// Ends the connections of all clients that cache.
-    pub(super) fn disconnect_caches(&self, reason: &str) {
-        let clients = self.caches.0.lock(|table| table.clients.clone());
-        clients
-            .into_keys()
-            .filter_map(|connection| self.feed(connection))
-            .for_each(|feed| feed.cut_off(reason));
-    }
-
-    fn send_invalidation(&self, connection: u64, keys: Option<&[&Bytes]>) {
-        let Some(tracking) = self.caches.0.lock(|table| table.clients.get(&connection).cloned()) else {
-            return;
-        };
-        let (mut out, receiver) = (Output::new(), tracking.redirect.unwrap_or(connection));
-        let Some(feed) = self.feed(receiver).filter(|_| self.front.has(receiver)) else {
-            if let Some(own) = self
-                .feed(connection)
-                .filter(|own| own.version() == Version::Three && !self.front.has(receiver))
-            {
-                out.push(2, Version::Three);
-                out.bulk(b"tracking-redir-broken");
-                out.count(receiver);
-                own.push(&Block::Own(out.take()), || true);
-            }
-            return;
-        };
-        let version = feed.version();
-        let start: &[&[u8]] = match version {
-            Version::Three => &[b"invalidate"],
-            Version::Two if tracking.redirect.is_some() && feed.is_subscribed() => {
-                &[b"message", b"__redis__:invalidate"]
-            }
-            Version::Two => return,
-        };
-        out.push(start.len() + 1, version);
-        start.iter().for_each(|part| out.bulk(part));
-        match keys {
-            Some(keys) => out.array(keys.len()),
-            None => out.null(version),
-        }
-        keys.into_iter().flatten().for_each(|key| out.bulk(key));
-        feed.push(&Block::Own(out.take()), || true);
     }
 }

@@ -7,9 +7,9 @@
 //!
 //! The random part separates the starts of a node, and the nodes of different shards.
 
-use kv_protocol::command::random;
+use std::ops::Range;
 
-use super::server::Door;
+use kv_protocol::command::random;
 
 const NODE_BIT: u32 = 46;
 
@@ -18,14 +18,12 @@ pub(super) fn first(node: u64) -> u64 {
     ((node + 1) << NODE_BIT) + random::any() % (1 << (NODE_BIT - 1))
 }
 
-impl Door {
-    /// # Errors
-    /// Another node has given out the ID, so this one cannot say whether that client exists.
-    pub(super) fn check_client_id(&self, id: u64) -> Result<(), String> {
-        let is_of_a_node = (1 << NODE_BIT..1 << 53).contains(&id);
-        if is_of_a_node && !(self.first_client_id..self.front.next_id()).contains(&id) {
-            return Err(format!("ERR client ID {id} is from another node, or from before a restart"));
-        }
-        Ok(())
+/// # Errors
+/// Another node has given out the ID, so this one cannot say whether that client exists.
+pub(super) fn check(id: u64, own: Range<u64>) -> Result<(), String> {
+    let is_of_a_node = (1 << NODE_BIT..1 << 53).contains(&id);
+    if is_of_a_node && !own.contains(&id) {
+        return Err(format!("ERR client ID {id} is from another node, or from before a restart"));
     }
+    Ok(())
 }

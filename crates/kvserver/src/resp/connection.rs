@@ -28,11 +28,12 @@ use fiber_runtime::time;
 
 use super::access::{self, Login};
 use super::backlog::{self, Backlog};
+use super::client::Client;
 use super::decode::{Batch, Decoder};
 use super::encode::Output;
 use super::feed::Feeding;
-use super::local::{Client, Replies, Session};
-use super::server::Door;
+use super::local::{Replies, Session};
+use super::state::Door;
 use crate::front::Connection;
 use crate::stream::Stream;
 
@@ -58,7 +59,7 @@ struct Gone;
 
 /// Serves a client until it leaves, breaks the protocol or is cut off.
 pub(super) fn serve(door: &Arc<Door>, stream: &Stream, connection: &Connection<Client>) {
-    let login = Login::new(door);
+    let login = Login::new(&door.access);
     connection.data.note_login(&login);
     let mut client = Serving {
         door,
@@ -86,7 +87,7 @@ pub(super) fn serve(door: &Arc<Door>, stream: &Stream, connection: &Connection<C
         memory: memory::Memory::new(door.budget.client()),
     };
     door.node.add_client(connection.id, stream.share());
-    if let Err(refusal) = door.admit(connection.peer.ip()) {
+    if let Err(refusal) = door.access.admit(connection.peer.ip()) {
         client.output.error(refusal);
         client.session.quit = true;
     }

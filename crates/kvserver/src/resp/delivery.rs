@@ -3,14 +3,22 @@
 //! Subscribers and caches depend on the log. While that is not current, they are sent away.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
 use kv_store::keyspace::notices::Notice;
 
+use super::blocked::Blocked;
+use super::caches::Caches;
+use super::client::Client;
 use super::lease::Lease;
-use super::server::Door;
+use super::subscriptions::Subscriptions;
+use crate::api::NodeApi;
+use crate::front::Front;
+use crate::runtime::spawn_for;
+use crate::stop::Stop;
 
 /// Other fibers of the worker get their turn after so many notices.
 const TURN_NOTICES: usize = 64;
@@ -24,15 +32,50 @@ const LAG_WAIT: (Duration, Duration) = (Duration::from_millis(1500), Duration::f
 
 const NOT_CURRENT: &str = "the log of this node is not current";
 
-impl Door {
+pub(super) struct Delivery {
+    node: Arc<dyn NodeApi>,
+    front: Arc<Front<Client>>,
+    stop: Arc<Stop>,
+    blocked: Arc<Blocked>,
+    subscriptions: Arc<Subscriptions>,
+    own: Arc<Lease>,
+    caches: Arc<Caches>,
+}
+
+impl Delivery {
+    pub(super) fn new(
+        node: &Arc<dyn NodeApi>,
+        front: &Arc<Front<Client>>,
+        stop: &Arc<Stop>,
+        blocked: &Arc<Blocked>,
+        subscriptions: &Arc<Subscriptions>,
+        own: &Arc<Lease>,
+        caches: &Arc<Caches>,
+    ) -> Arc<Delivery> {
+        Arc::new(Delivery {
+            node: Arc::clone(node),
+            front: Arc::clone(front),
+            stop: Arc::clone(stop),
+            blocked: Arc::clone(blocked),
+            subscriptions: Arc::clone(subscriptions),
+            own: Arc::clone(own),
+            caches: Arc::clone(caches),
+        })
+    }
+
+    pub(super) fn start(self: &Arc<Self>) {
+        spawn_for(self, "deliver-notices", |it| it.deliver_notices());
+        spawn_for(self, "watch-lag", |it| it.watch_lag());
+    }
+
     /// Returns when the server stops.
     pub(super) fn deliver_notices(&self) {
         let Some(group) = self.node.raft_group() else { return };
         // Blocked clients need their replies until they have ended.
-        while !self.leases.stop.has_begun() {
+        while !self.stop.has_begun() {
             group.store.notices.deliver(|notices| {
                 notices.last().into_iter().for_each(|(index, _)| self.node.announce(*index));
-                self.deliver(&self.leases.own, notices);
+                self.deliver(&self.own, notices);
             });
         }
     }
@@ -52,13 +95,13 @@ impl Door {
 
     /// Disconnects subscribers and caches while the log is not current, until the server stops.
     pub(super) fn watch_lag(&self) {
-        while !self.leases.stop.has_begun() {
+        while !self.stop.has_begun() {
             let has_clients = !self.subscriptions.is_empty() || self.caches.clients() > 0;
             if has_clients && self.await_current_log().is_err() {
                 self.subscriptions.disconnect(NOT_CURRENT);
-                self.disconnect_caches(NOT_CURRENT);
+                self.caches.disconnect_caches(NOT_CURRENT);
             }
-            self.leases.stop.tick(LAG_PERIOD);
+            self.stop.tick(LAG_PERIOD);
         }
     }
 
@@ -84,16 +127,16 @@ impl Door {
                         .and_modify(|first| *first = if *first == author { author } else { 0 })
                         .or_insert(author);
                 }
-                Notice::Flushed => self.invalidate_all(),
+                Notice::Flushed => self.caches.invalidate_all(),
                 Notice::Gap => {
                     self.subscriptions
                         .disconnect("this node has fallen behind the log, and messages are missing");
-                    self.invalidate_all();
+                    self.caches.invalidate_all();
                     self.blocked.note_gap();
-                    self.end_lease(lease, None);
+                    lease.end(None);
                 }
             }
         }
-        self.invalidate(&changed);
+        self.caches.invalidate(&changed);
     }
 }

@@ -18,12 +18,12 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::{Notify, Spin};
 use fiber_runtime::{Fiber, FiberBuilder, JoinHandle, time};
-use kv_store::budget::{Account, Charge, Part};
-use kv_store::redis::monitor::Monitor;
+use kv_store::budget::{Account, Budget, Charge, Part};
+use kv_store::redis::monitor::{Monitor, Monitors};
 
-use super::blocked::Wait;
+use super::config::Config;
 use super::encode::{Output, Version};
-use super::server::Door;
+use super::metrics::Metrics;
 use crate::stream::Stream;
 
 /// Lines are gathered and sent in blocks of about so many bytes.
@@ -38,6 +38,9 @@ const LASTING_BYTES: (usize, Duration) = (8 << 20, Duration::from_secs(60));
 
 /// The subscribers of a message of this length or more share one copy.
 const SHARED_BYTES: usize = 8 * 1024;
+
+/// Called when the socket has the reply of a blocking command. Dropped if that never happens.
+pub(super) type OnSent = Box<dyn FnOnce() + Send>;
 
 /// Bytes that are sent together.
 #[derive(Clone)]
@@ -65,7 +68,7 @@ pub(super) struct Feed {
     pub(super) connection: u64,
     /// The fiber of the connection.
     fiber: Fiber,
-    door: Arc<Door>,
+    feeds: Arc<Feeds>,
     account: Account,
     waiting: Spin<Waiting>,
     /// Told when something was added, and when nothing follows.
@@ -88,7 +91,7 @@ struct Waiting {
     /// Nothing is sent while the leader has yet to count new subscriptions.
     is_corked: bool,
     /// The blocking commands whose replies are in `blocks`, each with the place of its block.
-    waits: BTreeMap<usize, Wait>,
+    waits: BTreeMap<usize, OnSent>,
     state: State,
     is_monitor: bool,
     is_subscribed: bool,
@@ -140,9 +143,27 @@ impl Monitor for Feed {
     }
 }
 
-impl Door {
+/// The feeds of one listener, and their limits.
+pub(super) struct Feeds {
+    config: Arc<Config>,
+    budget: Arc<Budget>,
+    metrics: Arc<Metrics>,
+    /// By the ID of the connection.
+    all: Spin<BTreeMap<u64, Arc<Feed>>>,
+}
+
+impl Feeds {
+    pub(super) fn new(config: &Arc<Config>, budget: &Arc<Budget>, metrics: &Arc<Metrics>) -> Arc<Feeds> {
+        Arc::new(Feeds {
+            config: Arc::clone(config),
+            budget: Arc::clone(budget),
+            metrics: Arc::clone(metrics),
+            all: Spin::default(),
+        })
+    }
+
     pub(super) fn feed(&self, connection: u64) -> Option<Arc<Feed>> {
-        self.feeds.lock(|feeds| feeds.get(&connection).cloned())
+        self.all.lock(|all| all.get(&connection).cloned())
     }
 }
 
@@ -161,7 +182,7 @@ impl Feed {
         if bytes.len() < SHARED_BYTES {
             return Block::Own(bytes);
         }
-        let charge = self.door.budget.charge(Part::Subscribers).of(bytes.len());
+        let charge = self.feeds.budget.charge(Part::Subscribers).of(bytes.len());
         Block::Shared(Arc::new((bytes, charge)))
     }
 
@@ -175,11 +196,11 @@ impl Feed {
         &self,
         mut block: Cow<'_, Block>,
         kind: Kind,
-        mut wait: Option<Wait>,
+        mut on_sent: Option<OnSent>,
         is_wanted: impl FnOnce() -> bool,
     ) {
-        let (config, now) = (&self.door.config, time::now());
-        let all = usize::try_from(self.door.metrics.backlog_bytes.get()).unwrap_or(0);
+        let (config, now) = (&self.feeds.config, time::now());
+        let all = usize::try_from(self.feeds.metrics.backlog_bytes.get()).unwrap_or(0);
         let length = block.bytes().len();
         if length > BLOCK_BYTES {
             // Copied here and not under the lock.
@@ -212,8 +233,8 @@ impl Feed {
                 }
                 _ => blocks.push_back(block.into_owned()),
             }
-            if let Some(wait) = wait.take() {
-                waiting.waits.insert(waiting.blocks.len() - 1, wait);
+            if let Some(on_sent) = on_sent.take() {
+                waiting.waits.insert(waiting.blocks.len() - 1, on_sent);
             }
             waiting.bytes = together;
             waiting.charge();
@@ -222,7 +243,7 @@ impl Feed {
         match is_too_much {
             None => {}
             Some(false) => {
-                self.door.metrics.backlog_bytes.add(length as i64);
+                self.feeds.metrics.backlog_bytes.add(length as i64);
                 if self.account.is_evicted() {
                     // Its fiber may not run before many more messages are delivered.
                     self.give_up();
@@ -257,14 +278,14 @@ impl Feed {
                 continue;
             }
             for (place, block) in blocks.into_iter().enumerate() {
-                let patience = self.door.config.time_to_send(block.bytes().len());
+                let patience = self.feeds.config.time_to_send(block.bytes().len());
                 stream.set_write_deadline(Some(time::now() + patience));
                 if stream.write_all(block.bytes()).and_then(|()| stream.flush()).is_err() {
                     self.give_up();
                     return self.fiber.cancel();
                 }
-                if let Some(wait) = waits.remove(&place) {
-                    wait.note_sent();
+                if let Some(on_sent) = waits.remove(&place) {
+                    on_sent();
                 }
                 if self.note_sent(block) == State::Broken {
                     return;
@@ -286,7 +307,7 @@ impl Feed {
             }
             (counted, waiting.state)
         });
-        self.door.metrics.backlog_bytes.add(-(counted as i64));
+        self.feeds.metrics.backlog_bytes.add(-(counted as i64));
         state
     }
 
@@ -302,7 +323,7 @@ impl Feed {
             );
             (unsent, std::mem::take(&mut waiting.bytes), state)
         });
-        self.door.metrics.backlog_bytes.add(-(bytes as i64));
+        self.feeds.metrics.backlog_bytes.add(-(bytes as i64));
         drop(unsent);
         state != State::Broken
     }
@@ -315,31 +336,43 @@ pub(super) struct Feeding {
     /// `None` once [`Feeding::finish`] waits for its end.
     sender: Option<JoinHandle<()>>,
     sending: Fiber,
+    monitors: Arc<Monitors>,
 }
 
 impl Feeding {
     /// Called on the fiber of the connection.
-    pub(super) fn begin(door: &Arc<Door>, account: &Account, stream: &Stream, connection: u64) -> Feeding {
+    pub(super) fn begin(
+        feeds: &Arc<Feeds>,
+        monitors: &Arc<Monitors>,
+        account: &Account,
+        stream: &Stream,
+        connection: u64,
+    ) -> Feeding {
         let charges = Some((account.charge(Part::Backlogs), account.stake()));
         let feed = Arc::new(Feed {
             connection,
             fiber: fiber_runtime::current(),
-            door: Arc::clone(door),
+            feeds: Arc::clone(feeds),
             account: account.clone(),
             waiting: Spin::new(Waiting { charges, ..Waiting::default() }),
             changed: Notify::new(),
         });
-        door.feeds.lock(|feeds| feeds.insert(connection, Arc::clone(&feed)));
+        feeds.all.lock(|all| all.insert(connection, Arc::clone(&feed)));
         let (own, stream) = (Arc::clone(&feed), stream.share());
         let sender = FiberBuilder::new().name("client-feed").spawn_local(move || own.send(&stream));
-        Feeding { feed, sending: sender.fiber().clone(), sender: Some(sender) }
+        Feeding {
+            feed,
+            monitors: Arc::clone(monitors),
+            sending: sender.fiber().clone(),
+            sender: Some(sender),
+        }
     }
 
     /// From now on, the client is shown all commands. No reply leaves before that: the sender runs
     /// on this worker.
     pub(super) fn monitor(&self) {
         self.feed.waiting.lock(|waiting| waiting.is_monitor = true);
-        self.feed.door.monitors.add(self.feed.connection, self.feed.clone());
+        self.monitors.add(self.feed.connection, self.feed.clone());
     }
 
     /// Adds replies after what was pushed so far.
@@ -350,8 +383,8 @@ impl Feeding {
     }
 
     /// The same for the reply of a blocking command, which it holds until that is sent.
-    pub(super) fn push_taken(&self, reply: &mut Output, wait: Wait) {
-        self.feed.add(Cow::Owned(Block::Own(reply.take())), Kind::Replies, Some(wait), || true);
+    pub(super) fn push_taken(&self, reply: &mut Output, on_sent: OnSent) {
+        self.feed.add(Cow::Owned(Block::Own(reply.take())), Kind::Replies, Some(on_sent), || true);
     }
 
     /// Makes all output wait, or ends that.
@@ -377,7 +410,7 @@ impl Feeding {
 
     /// Shows nothing more, and waits until the client has taken everything. False if it does not.
     pub(super) fn finish(mut self) -> bool {
-        self.feed.door.monitors.remove(self.feed.connection);
+        self.monitors.remove(self.feed.connection);
         self.feed.waiting.lock(|waiting| {
             if waiting.state != State::Broken {
                 waiting.state = State::Complete;
@@ -391,9 +424,9 @@ impl Feeding {
 
 impl Drop for Feeding {
     fn drop(&mut self) {
-        let (door, connection) = (&self.feed.door, self.feed.connection);
-        door.monitors.remove(connection);
-        drop(door.feeds.lock(|feeds| feeds.remove(&connection)));
+        let (feeds, connection) = (&self.feed.feeds, self.feed.connection);
+        self.monitors.remove(connection);
+        drop(feeds.all.lock(|all| all.remove(&connection)));
         // Also if this connection was ended while it waited for the sender.
         self.sending.cancel();
         self.feed.give_up();

@@ -5,22 +5,17 @@
 
 use std::collections::VecDeque;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use fiber_runtime::sync::Spin;
-use kv_store::date::unix_time;
 use kv_store::redis::{self, Spec};
 
-use super::decode::Arguments;
-use super::local::Client;
-use super::server::Door;
-use super::settings::Setting;
-use crate::front::Connection;
 use crate::metrics::{Distribution, Histogram};
 
 /// Seconds with a spike that are kept, as in Redis.
-const SPIKES: usize = 160;
+pub(super) const SPIKES: usize = 160;
 
 /// The figures of one row since the start, or since `CONFIG RESETSTAT`.
 #[derive(Default)]
@@ -103,50 +98,5 @@ impl Latencies {
         let rows = redis::rows().iter().zip(&self.rows);
         let all = rows.filter_map(|(spec, row)| Some((spec, row.histogram.get()?.distribution())));
         all.filter(|(_, distribution)| distribution.count() > 0)
-    }
-}
-
-impl Door {
-    /// Counts a request that was executed alone, and keeps it if it was slow.
-    pub(super) fn note_call(
-        &self,
-        connection: &Connection<Client>,
-        (spec, words): (&'static Spec, Arguments<'_>),
-        took: Duration,
-        has_failed: bool,
-    ) {
-        self.latencies.count_call(spec, took, has_failed);
-        self.note_if_slow(connection, spec, words, took);
-    }
-
-    /// Keeps a request in the slow log and as a spike, if it has taken long enough.
-    pub(super) fn note_if_slow(
-        &self,
-        connection: &Connection<Client>,
-        spec: &Spec,
-        words: Arguments<'_>,
-        took: Duration,
-    ) {
-        if u64::try_from(self.settings.get(Setting::SlowThreshold))
-            .is_ok_and(|it| took.as_micros() as u64 >= it)
-        {
-            let secret = match spec.name {
-                "auth" | "hello" => 1,
-                "acl|setuser" | "config|set" => 3,
-                _ => usize::MAX,
-            };
-            self.slow.note((spec.name, words, secret), took, connection.peer, connection.data.name());
-            self.slow.trim(self.settings.get(Setting::SlowEntries) as usize);
-        }
-        let took = took.as_millis() as u64;
-        if (1..=took).contains(&(self.settings.get(Setting::LatencyThreshold) as u64)) {
-            let second = unix_time().as_secs();
-            self.latencies.spikes.lock(|Spikes { samples, longest }| {
-                *longest = took.max(*longest);
-                let before = samples.pop_back_if(|(last, _)| *last == second).map_or(0, |(_, took)| took);
-                samples.push_back((second, took.max(before)));
-                samples.drain(..samples.len().saturating_sub(SPIKES));
-            });
-        }
     }
 }

@@ -20,6 +20,14 @@
 
 pub mod server;
 
+mod state;
+
+mod config;
+
+mod metrics;
+
+mod client;
+
 mod connection;
 
 mod pipeline;
@@ -43,6 +51,10 @@ mod slow;
 mod feed;
 
 mod lease;
+
+mod leases;
+
+mod orphans;
 
 mod relay;
 
@@ -72,4 +84,4 @@ pub use decode::{Limits, ProtocolError};
 pub use encode::Version;
 
 pub use server::{Config, Server, ServerHandle};
-pub(crate) use statistics::{CommandTotals, SlowCommand};
+pub(crate) use statistics::{CommandTotals, SlowCommand, Statistics};

@@ -15,7 +15,7 @@ use std::time::Instant;
 use fiber_runtime::time;
 use kv_protocol::command::{Error, Refusal};
 
-use super::server::Door;
+use super::config::Timeouts;
 
 #[derive(Debug, Default)]
 pub(super) enum Pipeline {
@@ -36,10 +36,10 @@ impl Pipeline {
     ///
     /// # Errors
     /// That request is refused.
-    pub(super) fn deadline(&mut self, door: &Door) -> Result<Instant, Error> {
+    pub(super) fn deadline(&mut self, timeouts: &Timeouts) -> Result<Instant, Error> {
         match self {
             Pipeline::Ready => {
-                let deadline = time::now() + door.request_timeout();
+                let deadline = time::now() + timeouts.request();
                 *self = Pipeline::Waiting { deadline };
                 Ok(deadline)
             }
@@ -52,10 +52,10 @@ impl Pipeline {
     /// Executes one such request until the deadline, unless it is refused.
     pub(super) fn run<T>(
         &mut self,
-        door: &Door,
+        timeouts: &Timeouts,
         request: impl FnOnce(Instant) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let answer = self.deadline(door).and_then(request);
+        let answer = self.deadline(timeouts).and_then(request);
         self.note(answer.as_ref().err());
         answer
     }

@@ -4,53 +4,59 @@
 //! A leader leaves out the messages without a subscriber here. So an answer that is in flight may
 //! lack those of a new subscription. Once that is confirmed or counted, such an answer is dropped.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
 use kv_protocol::command::Error;
-use kv_protocol::wire::proto::{RelayRequest, RelayResponse};
+use kv_protocol::wire::proto::RelayRequest;
 use kv_store::keyspace::notices::Notice;
 
-use super::lease::{Lease, PERIOD};
-use super::server::Door;
+use super::blocked::Blocked;
+use super::caches::Caches;
+use super::client::Client;
+use super::config::{REMOTE_TIME, Timeouts};
+use super::delivery::Delivery;
+use super::lease::{Lease, PAUSE, PERIOD, Relayed, late};
+use super::subscriptions::Subscriptions;
+use crate::api::{NodeApi, not_replicated};
 use crate::background::Job;
+use crate::front::Front;
+use crate::stop::Stop;
 
-/// How long a subscriber waits for another shard in the same data centre.
-const REMOTE_TIME: Duration = Duration::from_secs(1);
-
-/// What this node knows of the relay of another shard.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Relayed {
-    /// The ID of the log that it reads, or 0.
-    cluster: u64,
-    /// The version of this node's [interest](kv_store::keyspace::interest) that the leader has.
-    known: u64,
-    /// The subscriptions up to this version must miss no message.
-    promised: u64,
+pub(super) struct Relay {
+    node: Arc<dyn NodeApi>,
+    timeouts: Arc<Timeouts>,
+    front: Arc<Front<Client>>,
+    stop: Arc<Stop>,
+    blocked: Arc<Blocked>,
+    subscriptions: Arc<Subscriptions>,
+    caches: Arc<Caches>,
+    delivery: Arc<Delivery>,
 }
 
-impl Relayed {
-    /// Notes a response, and returns whether it may be delivered. The interest has `version` now.
-    fn accept(&mut self, request: &RelayRequest, response: &RelayResponse, version: u64) -> bool {
-        let covered = response.interest_version.unwrap_or(version);
-        if covered < self.promised || request.cluster != self.cluster {
-            return false;
-        }
-        self.promised = covered;
-        if response.cluster == 0 {
-            // A leader of 0.3.0 has no use for the names.
-            self.known = version;
-        } else {
-            self.known = response.interest_version.unwrap_or(0);
-            self.cluster = response.cluster;
-        }
-        true
-    }
-}
-
-impl Door {
-    pub(super) fn remote_timeout(&self) -> Duration {
-        REMOTE_TIME + self.request_timeout() - self.config.request_timeout
+impl Relay {
+    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
+    pub(super) fn new(
+        node: &Arc<dyn NodeApi>,
+        timeouts: &Arc<Timeouts>,
+        front: &Arc<Front<Client>>,
+        stop: &Arc<Stop>,
+        blocked: &Arc<Blocked>,
+        subscriptions: &Arc<Subscriptions>,
+        caches: &Arc<Caches>,
+        delivery: &Arc<Delivery>,
+    ) -> Arc<Relay> {
+        Arc::new(Relay {
+            node: Arc::clone(node),
+            timeouts: Arc::clone(timeouts),
+            front: Arc::clone(front),
+            stop: Arc::clone(stop),
+            blocked: Arc::clone(blocked),
+            subscriptions: Arc::clone(subscriptions),
+            caches: Arc::clone(caches),
+            delivery: Arc::clone(delivery),
+        })
     }
 
     /// Delivers the notices of another shard after `index` from now on, unless it does already.
@@ -58,7 +64,7 @@ impl Door {
         let mut delivered = lease.delivered.lock();
         if delivered.is_none() {
             self.subscriptions.disconnect("a shard was not reached, and its messages may be missing");
-            self.invalidate_all();
+            self.caches.invalidate_all();
             *delivered = Some(index);
             lease.opened.notify_one();
         }
@@ -87,7 +93,7 @@ impl Door {
         if until < after || (cluster != 0 && ![0, cluster].contains(&response.cluster)) {
             // The log of the shard has gone back, or is another one.
             *delivered = Some(until);
-            self.deliver(lease, vec![(until, Notice::Gap)]);
+            self.delivery.deliver(lease, vec![(until, Notice::Gap)]);
             return Ok(until);
         }
         // Another fiber may have fetched some of them meanwhile.
@@ -96,7 +102,7 @@ impl Door {
             // A client has begun to cache meanwhile.
             notices.push((until, Notice::Flushed));
         }
-        self.deliver(lease, notices);
+        self.delivery.deliver(lease, notices);
         *delivered = delivered.max(Some(until));
         Ok(delivered.unwrap_or(until))
     }
@@ -119,15 +125,15 @@ impl Door {
         let Some(group) = self.node.raft_group() else { return };
         let mut failing_since = None;
         let mut has_sent_away = false;
-        while self.keeps(lease) {
+        while !self.stop.has_begun() && !lease.is_removed() {
             let start = time::now();
             if lease.delivered.lock().is_none() {
-                self.note_job(Job::Relay, lease, None);
+                lease.note_job(&self.front.failures, Job::Relay, None);
                 lease.opened.wait_until(start + REMOTE_TIME);
                 continue;
             }
-            let fetched = self.fetch(lease, PERIOD, start + 2 * self.remote_timeout());
-            self.note_job(Job::Relay, lease, fetched.as_ref().err());
+            let fetched = self.fetch(lease, PERIOD, start + 2 * self.timeouts.remote());
+            lease.note_job(&self.front.failures, Job::Relay, fetched.as_ref().err());
             if fetched.is_ok() {
                 failing_since = None;
                 has_sent_away = false;
@@ -136,15 +142,32 @@ impl Door {
             let since = *failing_since.get_or_insert(start);
             if time::now() > since + 2 * group.max_lag() {
                 tracing::debug!("the notices of another shard are overdue");
-                self.invalidate_all();
+                self.caches.invalidate_all();
                 if !has_sent_away {
                     self.subscriptions.disconnect("this node does not get the messages of another shard");
                 }
                 failing_since = None;
                 has_sent_away = true;
             }
-            self.leases.stop.sleep(PERIOD);
+            self.stop.sleep(PERIOD);
         }
-        self.note_job(Job::Relay, lease, None);
+        lease.note_job(&self.front.failures, Job::Relay, None);
+    }
+
+    /// Waits until the clients of this node were told of all entries of a shard up to `index`.
+    pub(super) fn await_delivery(&self, lease: &Lease, index: u64, deadline: Instant) -> Result<(), Error> {
+        let notices = &self.node.raft_group().ok_or_else(not_replicated)?.store.notices;
+        let is_delivered = || match lease.shard {
+            None => Ok(notices.has_delivered(index)),
+            Some(_) if lease.delivered.lock().is_none_or(|delivered| delivered >= index) => Ok(true),
+            Some(_) => self.fetch(lease, Duration::ZERO, deadline).map(|delivered| delivered >= index),
+        };
+        while !is_delivered()? {
+            if time::now() >= deadline {
+                return Err(late());
+            }
+            time::sleep(PAUSE);
+        }
+        Ok(())
     }
 }

@@ -4,8 +4,6 @@
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use super::server::Door;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Setting {
     /// Microseconds from which on a command goes into the slow log; -1 for none.
@@ -59,25 +57,14 @@ impl Settings {
         self.0[setting as usize].load(Ordering::Relaxed)
     }
 
+    /// Returns whether the value has changed.
+    pub(super) fn set(&self, place: usize, value: i64) -> bool {
+        self.0[place].swap(value, Ordering::Relaxed) != value
+    }
+
     /// All names, each with its value.
     pub(super) fn all(&self) -> impl Iterator<Item = (&'static str, i64)> {
         let rows = ROWS.into_iter().zip(&self.0);
         rows.flat_map(|(row, value)| row.names.iter().map(|name| (*name, value.load(Ordering::Relaxed))))
-    }
-}
-
-impl Door {
-    /// Takes over what `CONFIG SET` has changed at any node.
-    pub(super) fn follow_settings(&self) {
-        for (place, Row { names, .. }) in ROWS.iter().enumerate() {
-            self.node.setting(names[0]).into_iter().for_each(|value| self.change_setting(place, value));
-        }
-    }
-
-    pub(super) fn change_setting(&self, place: usize, value: i64) {
-        if self.settings.0[place].swap(value, Ordering::Relaxed) != value {
-            self.slow.trim(self.settings.get(Setting::SlowEntries) as usize);
-            self.trim_caches();
-        }
     }
 }

@@ -1,37 +1,24 @@
-//! The statistics of the listener for the rest of the node: scripts add their calls, and the
-//! dashboard reads them.
+//! `Statistics`: what the listener counts for `INFO`, `SLOWLOG`, `LATENCY` and the dashboard.
 
 use std::collections::BTreeMap;
-use std::sync::Weak;
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use kv_store::redis::session::Listener;
+use fiber_runtime::sync::Spin;
+use fiber_runtime::time;
+use kv_store::date::unix_time;
 use kv_store::redis::{self, Spec};
 use serde::{Deserialize, Serialize};
 
-use super::local::information;
-use super::server::{Door, ServerHandle};
-
-pub(super) struct ForScripts {
-    /// Weak: the listener holds the node, which holds this.
-    pub(super) door: Weak<Door>,
-    pub(super) port: u16,
-}
-
-impl Listener for ForScripts {
-    fn info(&self, sections: &[String]) -> Option<String> {
-        Some(information::text(&*self.door.upgrade()?, self.port, sections))
-    }
-
-    fn note_call(&self, spec: &Spec, took: Duration, has_failed: bool) {
-        self.door.upgrade().inspect(|door| door.latencies.count_call(spec, took, has_failed));
-    }
-
-    fn note_error(&self, message: &str) {
-        let code = message.split(' ').next().unwrap_or_default();
-        self.door.upgrade().inspect(|door| door.errors.note(vec![code.into()]));
-    }
-}
+use super::client::Client;
+use super::decode::Arguments;
+use super::latency::{Latencies, SPIKES, Spikes};
+use super::metrics::Metrics;
+use super::settings::{Setting, Settings};
+use super::slow::SlowLog;
+use super::totals::{Errors, Totals};
+use crate::api::NodeApi;
+use crate::front::{Connection, Front};
 
 /// An entry of the slow log without anything that the client has chosen.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -45,10 +32,42 @@ pub(crate) struct SlowCommand {
 /// For each command that was requested: the requests, and their time together in microseconds.
 pub(crate) type CommandTotals = BTreeMap<String, (u64, u64)>;
 
-impl ServerHandle {
+pub(crate) struct Statistics {
+    node: Arc<dyn NodeApi>,
+    settings: Arc<Settings>,
+    metrics: Arc<Metrics>,
+    front: Arc<Front<Client>>,
+    pub(super) slow: SlowLog,
+    pub(super) latencies: Latencies,
+    pub(super) errors: Errors,
+    rate: Spin<Rate>,
+    /// The counts at the last `CONFIG RESETSTAT`.
+    reset_at: Spin<Arc<Totals>>,
+}
+
+impl Statistics {
+    pub(super) fn new(
+        node: &Arc<dyn NodeApi>,
+        settings: &Arc<Settings>,
+        metrics: &Arc<Metrics>,
+        front: &Arc<Front<Client>>,
+    ) -> Arc<Statistics> {
+        Arc::new(Statistics {
+            node: Arc::clone(node),
+            settings: Arc::clone(settings),
+            metrics: Arc::clone(metrics),
+            front: Arc::clone(front),
+            slow: SlowLog::default(),
+            latencies: Latencies::default(),
+            errors: Errors::default(),
+            rate: Spin::new(Rate { at: time::now(), commands: 0, per_second: 0 }),
+            reset_at: Spin::default(),
+        })
+    }
+
     /// The newest entries of the slow log, newest first.
     pub(crate) fn slow_commands(&self, count: usize) -> Vec<SlowCommand> {
-        let entries = self.door.slow.newest(count).into_iter();
+        let entries = self.slow.newest(count).into_iter();
         entries
             .map(|it| SlowCommand {
                 time_ms: it.time * 1000,
@@ -59,15 +78,111 @@ impl ServerHandle {
     }
 
     pub(crate) fn clients(&self) -> u64 {
-        self.door.front.len() as u64
+        self.front.len() as u64
     }
 
     /// Since the start.
     pub(crate) fn command_totals(&self) -> CommandTotals {
-        let metrics = &self.door.metrics;
+        let metrics = &self.metrics;
         let all = redis::commands().zip(metrics.requests.iter().zip(&metrics.times));
         all.filter(|(_, (requests, _))| requests.get() > 0)
             .map(|(spec, (requests, time))| (spec.name.to_owned(), (requests.get(), time.get() / 1000)))
             .collect()
     }
+
+    /// Counts a request that was executed alone, and keeps it if it was slow.
+    pub(super) fn note_call(
+        &self,
+        connection: &Connection<Client>,
+        (spec, words): (&'static Spec, Arguments<'_>),
+        took: Duration,
+        has_failed: bool,
+    ) {
+        self.latencies.count_call(spec, took, has_failed);
+        self.note_if_slow(connection, spec, words, took);
+    }
+
+    /// Keeps a request in the slow log and as a spike, if it has taken long enough.
+    pub(super) fn note_if_slow(
+        &self,
+        connection: &Connection<Client>,
+        spec: &Spec,
+        words: Arguments<'_>,
+        took: Duration,
+    ) {
+        if u64::try_from(self.settings.get(Setting::SlowThreshold))
+            .is_ok_and(|it| took.as_micros() as u64 >= it)
+        {
+            let secret = match spec.name {
+                "auth" | "hello" => 1,
+                "acl|setuser" | "config|set" => 3,
+                _ => usize::MAX,
+            };
+            self.slow.note((spec.name, words, secret), took, connection.peer, connection.data.name());
+            self.slow.trim(self.settings.get(Setting::SlowEntries) as usize);
+        }
+        let took = took.as_millis() as u64;
+        if (1..=took).contains(&(self.settings.get(Setting::LatencyThreshold) as u64)) {
+            let second = unix_time().as_secs();
+            self.latencies.spikes.lock(|Spikes { samples, longest }| {
+                *longest = took.max(*longest);
+                let before = samples.pop_back_if(|(last, _)| *last == second).map_or(0, |(_, took)| took);
+                samples.push_back((second, took.max(before)));
+                samples.drain(..samples.len().saturating_sub(SPIKES));
+            });
+        }
+    }
+
+    /// What `INFO` shows.
+    pub(super) fn totals(&self) -> Totals {
+        let totals = self.since_start();
+        let earlier = self.reset_at.lock(|earlier| earlier.clone());
+        totals.since(&earlier)
+    }
+
+    /// From now on `INFO` counts from zero.
+    pub(super) fn reset_totals(&self) {
+        self.errors.reset();
+        self.latencies.reset();
+        let totals = Arc::new(self.since_start());
+        let old = self.reset_at.lock(|earlier| std::mem::replace(earlier, totals));
+        drop(old);
+    }
+
+    fn since_start(&self) -> Totals {
+        let metrics = &self.metrics;
+        Totals {
+            commands: metrics.commands(),
+            received_bytes: self.front.traffic.received.get(),
+            sent_bytes: self.front.traffic.sent.get(),
+            connections: self.front.accepted.get(),
+            refused: self.front.refused.get(),
+            protocol_errors: metrics.protocol_errors.get(),
+            hits: metrics.hits.get(),
+            misses: metrics.misses.get(),
+            ended_keys: self.node.ended_keys(),
+            lazily_freed: kv_store::value::lazily_freed().1,
+        }
+    }
+
+    /// Commands per second of late.
+    pub(super) fn commands_per_second(&self) -> u64 {
+        let (now, commands) = (time::now(), self.metrics.commands());
+        self.rate.lock(|rate| {
+            let since = now.saturating_duration_since(rate.at).as_millis() as u64;
+            if since >= 1000 {
+                let per_second = (commands - rate.commands) * 1000 / since;
+                *rate = Rate { at: now, commands, per_second };
+            }
+            rate.per_second
+        })
+    }
+}
+
+/// Commands per second between two looks that are at least a second apart.
+#[derive(Debug)]
+pub(super) struct Rate {
+    at: Instant,
+    commands: u64,
+    per_second: u64,
 }

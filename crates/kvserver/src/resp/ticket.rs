@@ -19,9 +19,9 @@ use kv_store::redis::blocking::{self, AWAIT, GIVE_BACK, decode_reply, encode_rep
 use kv_store::redis::{Needs, give_back};
 
 use super::blocked::{End, Mailbox};
-use super::lease::{Grant, Lease, number, unexpected};
+use super::lease::{Grant, Lease, number};
+use super::leases::{Leases, unexpected};
 use super::reply::Answer;
-use super::server::Door;
 use crate::shards::Port;
 
 /// The first and the longest pause after a request that has found a frozen slot, or no leader.
@@ -55,7 +55,7 @@ enum Purpose {
 }
 
 pub(super) struct Ticket {
-    door: Arc<Door>,
+    leases: Arc<Leases>,
     mailbox: Arc<Mailbox>,
     port: Port,
     slot: Option<u16>,
@@ -86,18 +86,18 @@ impl State {
 
 impl Ticket {
     pub(super) fn new(
-        door: &Arc<Door>,
+        leases: &Arc<Leases>,
         mailbox: Arc<Mailbox>,
         port: Port,
         slot: Option<u16>,
         call: Call,
     ) -> Ticket {
-        let lease = door.lease_in(slot.and_then(|slot| door.routes()?.owner(slot)));
+        let lease = leases.lease_in(slot.and_then(|slot| leases.node.routes()?.owner(slot)));
         lease.waiters.fetch_add(1, Ordering::Relaxed);
-        door.metrics.tickets.add(1);
+        leases.metrics.tickets.add(1);
         Ticket {
-            door: Arc::clone(door),
-            number: door.blocked.register(&mailbox),
+            leases: Arc::clone(leases),
+            number: leases.blocked.register(&mailbox),
             mailbox,
             port,
             slot,
@@ -134,7 +134,7 @@ impl Ticket {
     pub(super) fn run(&mut self, until: Option<Instant>, idle: &mut dyn FnMut()) -> Result<Answer, End> {
         if self.purpose == Purpose::Wait
             && self.lease.shard.is_none()
-            && let Err(error) = self.door.check_forwarding()
+            && let Err(error) = self.leases.check_forwarding()
         {
             return Ok(Err(error));
         }
@@ -145,11 +145,11 @@ impl Ticket {
             if let Some(reply) = self.read_notice() {
                 return Ok(Ok(reply));
             }
-            if self.door.leases.stop.has_begun() {
+            if self.leases.stop.has_begun() {
                 return Err(End::Gone);
             }
             let end = self.end(until);
-            let mut deadline = time::now() + self.door.request_timeout();
+            let mut deadline = time::now() + self.leases.timeouts.request();
             match end {
                 None => {}
                 Some(End::Gone) => return Err(End::Gone),
@@ -201,12 +201,10 @@ impl Ticket {
                 Ok(Reply::Error(error)) if error.starts_with("ERR unknown command") => self.push_back(reply),
                 answer => answer,
             };
-            if self.door.leases.stop.has_begun()
-                || matches!(answer, Ok(_) | Err(Error::OutcomeUnknown { .. }))
-            {
+            if self.leases.stop.has_begun() || matches!(answer, Ok(_) | Err(Error::OutcomeUnknown { .. })) {
                 return answer;
             }
-            self.door.leases.stop.sleep(FULL_PAUSE);
+            self.leases.stop.sleep(FULL_PAUSE);
         }
     }
 
@@ -216,13 +214,13 @@ impl Ticket {
             return Ok(Reply::Error("ERR the leader runs an older release".into()));
         };
         let push = Program::Single(Call { database: self.call.database, words });
-        let deadline = time::now() + self.door.request_timeout();
-        self.door.node.run_one(push, deadline)
+        let deadline = time::now() + self.leases.timeouts.request();
+        self.leases.node.run_one(push, deadline)
     }
 
     fn end(&self, until: Option<Instant>) -> Option<End> {
         match self.purpose {
-            Purpose::Wait if self.writes() && self.door.blocked.sockets.has_left(self.number) => {
+            Purpose::Wait if self.writes() && self.leases.blocked.sockets.has_left(self.number) => {
                 Some(End::Gone)
             }
             Purpose::Wait => {
@@ -276,7 +274,7 @@ impl Ticket {
     }
 
     fn set_since(&mut self, since: Option<u64>) {
-        let count = &self.door.blocked.count;
+        let count = &self.leases.blocked.count;
         match (self.since, since) {
             (None, Some(_)) => drop(count.fetch_add(1, Ordering::Relaxed)),
             (Some(_), None) => drop(count.fetch_sub(1, Ordering::Relaxed)),
@@ -295,7 +293,7 @@ impl Ticket {
     ) -> Result<Option<Reply>, Error> {
         let Some(grant) = self.lease.grant() else {
             // That may take long, so the caller looks at the client again.
-            return self.door.open(&self.lease, deadline).map(|_| None);
+            return self.leases.open(&self.lease, deadline).map(|_| None);
         };
         let Some(former) = self.state.grant() else { return self.ask(grant, deadline) };
         if former != grant && !former.keeps_replies {
@@ -327,7 +325,7 @@ impl Ticket {
         let start = [name.into(), number(grant.id), number(self.number), argument];
         let words = start.into_iter().chain(self.call.words.iter().cloned()).collect();
         let answer =
-            self.door.ask_under(&self.lease, grant, Call { database: self.call.database, words }, deadline);
+            self.leases.ask_under(&self.lease, grant, Call { database: self.call.database, words }, deadline);
         let mut parts = match answer {
             Ok(Reply::Array(parts)) => parts,
             Ok(Reply::Null) => return Ok(None),
@@ -367,7 +365,7 @@ impl Ticket {
         self.state = State::InDoubt(grant);
         self.must_ask = false;
         let call = blocking::presence("cancel", [grant.id, self.number].map(number));
-        match self.door.ask_under(&self.lease, grant, call, deadline) {
+        match self.leases.ask_under(&self.lease, grant, call, deadline) {
             Ok(Reply::Array(mut kept)) => return Ok(kept.pop().map(|reply| self.finish(grant, reply))),
             Ok(Reply::Integer(0)) if !grant.keeps_replies && self.is_accepted => {
                 self.state = State::Served(grant)
@@ -376,14 +374,14 @@ impl Ticket {
                 self.state = State::Free
             }
             Err(error @ Error::NotExecuted { .. }) => return Err(error),
-            _ => self.door.end_lease(&self.lease, Some(grant)),
+            _ => self.lease.end(Some(grant)),
         }
         Ok(None)
     }
 
     /// Finds out what a leader that keeps no replies has done under an earlier lease.
     fn search_log(&mut self, grant: Grant, deadline: Instant) -> Result<(), Error> {
-        self.door.await_delivery(&self.lease, grant.index, deadline)?;
+        self.leases.relay.await_delivery(&self.lease, grant.index, deadline)?;
         let (has_notice, has_gap) = self.mailbox.mail.lock(|mail| (mail.notice.is_some(), mail.has_gap));
         if has_notice {
             return Ok(());
@@ -405,7 +403,9 @@ impl Ticket {
                 self.turn_to(Some(*shard));
             }
             Error::NotExecuted { reason, .. } => {
-                let Some((routes, shard)) = self.door.routes().zip(self.lease.shard) else { return Ok(()) };
+                let Some((routes, shard)) = self.leases.node.routes().zip(self.lease.shard) else {
+                    return Ok(());
+                };
                 if shard <= routes.map.last_id && !routes.map.shards.contains_key(&shard) {
                     if self.state != State::Free && self.writes() {
                         return Err(unknown("its shard has left the cluster"));
@@ -425,11 +425,11 @@ impl Ticket {
     /// Goes on in a shard, with a new number: notices for the former one may still arrive.
     fn turn_to(&mut self, shard: Option<ShardId>) {
         assert_eq!(self.state, State::Free, "ticket {} leaves a leader that may serve it", self.number);
-        let former = std::mem::replace(&mut self.lease, self.door.lease_in(shard));
+        let former = std::mem::replace(&mut self.lease, self.leases.lease_in(shard));
         self.lease.waiters.fetch_add(1, Ordering::Relaxed);
         former.waiters.fetch_sub(1, Ordering::Relaxed);
-        let former = std::mem::replace(&mut self.number, self.door.blocked.register(&self.mailbox));
-        self.door.blocked.unregister(former);
+        let former = std::mem::replace(&mut self.number, self.leases.blocked.register(&self.mailbox));
+        self.leases.blocked.unregister(former);
         self.mailbox.mail.lock(|mail| mail.notice = None);
         self.must_ask = true;
     }
@@ -439,8 +439,8 @@ impl Drop for Ticket {
     fn drop(&mut self) {
         self.set_since(None);
         self.lease.waiters.fetch_sub(1, Ordering::Relaxed);
-        self.door.blocked.unregister(self.number);
-        self.door.metrics.tickets.add(-1);
+        self.leases.blocked.unregister(self.number);
+        self.leases.metrics.tickets.add(-1);
     }
 }
 

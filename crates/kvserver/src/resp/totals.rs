@@ -1,12 +1,10 @@
 //! What `INFO` counts: since the start, or since `CONFIG RESETSTAT`. `/metrics` only grows.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use fiber_runtime::sync::Spin;
 
 use super::encode::OTHER_CODE;
-use super::server::Door;
 
 /// The counts at one moment, or the difference between two.
 #[derive(Debug, Default)]
@@ -24,25 +22,9 @@ pub(super) struct Totals {
 }
 
 impl Totals {
-    fn since_start(door: &Door) -> Totals {
-        let metrics = &door.metrics;
-        Totals {
-            commands: metrics.commands(),
-            received_bytes: door.front.traffic.received.get(),
-            sent_bytes: door.front.traffic.sent.get(),
-            connections: door.front.accepted.get(),
-            refused: door.front.refused.get(),
-            protocol_errors: metrics.protocol_errors.get(),
-            hits: metrics.hits.get(),
-            misses: metrics.misses.get(),
-            ended_keys: door.node.ended_keys(),
-            lazily_freed: kv_store::value::lazily_freed().1,
-        }
-    }
-
     /// The counts since `earlier`. None is below zero: another client may have reset them
     /// meanwhile.
-    fn since(mut self, earlier: &Totals) -> Totals {
+    pub(super) fn since(mut self, earlier: &Totals) -> Totals {
         fn subtract(count: &mut u64, earlier: u64) {
             *count = count.saturating_sub(earlier);
         }
@@ -85,26 +67,8 @@ impl Errors {
         self.0.lock(|counts| counts.clone())
     }
 
-    fn reset(&self) {
+    pub(super) fn reset(&self) {
         let old = self.0.lock(std::mem::take);
-        drop(old);
-    }
-}
-
-impl Door {
-    /// What `INFO` shows.
-    pub(super) fn totals(&self) -> Totals {
-        let totals = Totals::since_start(self);
-        let earlier = self.reset_at.lock(|earlier| earlier.clone());
-        totals.since(&earlier)
-    }
-
-    /// From now on `INFO` counts from zero.
-    pub(super) fn reset_totals(&self) {
-        self.errors.reset();
-        self.latencies.reset();
-        let totals = Arc::new(Totals::since_start(self));
-        let old = self.reset_at.lock(|earlier| std::mem::replace(earlier, totals));
         drop(old);
     }
 }

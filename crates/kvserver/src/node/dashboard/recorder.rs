@@ -2,6 +2,7 @@
 //! each period, and then fetches the samples of the other members.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_rpc::Channel;
@@ -15,7 +16,7 @@ use super::events::{self, Look, Standing};
 use super::history::{PERIOD_MS, Report, Sample, Update};
 use crate::metrics::process;
 use crate::node::survey::{Heard, survey};
-use crate::resp::{CommandTotals, ServerHandle};
+use crate::resp::{CommandTotals, Statistics};
 
 const TICK: Duration = Duration::from_secs(1);
 
@@ -30,7 +31,7 @@ const SLOW_COMMANDS: usize = 10;
 
 impl Dashboard {
     /// Returns when the node stops. `listener` is the one for Redis clients.
-    pub(crate) fn record_history(&self, listener: Option<ServerHandle>) {
+    pub(crate) fn record_history(&self, listener: Option<Arc<Statistics>>) {
         self.journal.note_event(format!(
             "Node {} started with version {}.",
             self.group.id(),
@@ -86,7 +87,7 @@ impl Dashboard {
 
 struct Recorder<'a> {
     dashboard: &'a Dashboard,
-    listener: Option<ServerHandle>,
+    listener: Option<Arc<Statistics>>,
     look: Look,
     /// The counts from the start to the last sample.
     counted: Sample,
@@ -152,8 +153,8 @@ impl Recorder<'_> {
     }
 
     fn report(&mut self) {
-        let (dashboard, listener) = (self.dashboard, self.listener.as_ref());
-        let totals = listener.map(ServerHandle::command_totals).unwrap_or_default();
+        let (dashboard, listener) = (self.dashboard, self.listener.as_deref());
+        let totals = listener.map(Statistics::command_totals).unwrap_or_default();
         let mut commands = totals.clone();
         commands.retain(|name, (requests, time_us)| {
             let earlier = self.commands[0].get(name).copied().unwrap_or_default();
@@ -172,7 +173,7 @@ impl Recorder<'_> {
             usable_memory: process::usable_memory_bytes(),
             disk_free: dashboard.space.free_bytes(),
             disk_total: dashboard.space.total_bytes(),
-            redis_clients: listener.map_or(0, ServerHandle::clients),
+            redis_clients: listener.map_or(0, Statistics::clients),
             certificate_expiry_ms: dashboard
                 .certificates
                 .certificate_expiry()

@@ -125,9 +125,9 @@ impl Serving<'_> {
         let mut planned = Planned::with_capacity(batch.len());
         let mut request = 0;
         if self.session.tracking.is_some()
-            && let Ok(deadline) = self.session.pipeline.deadline(self.door)
+            && let Ok(deadline) = self.session.pipeline.deadline(&self.door.timeouts)
         {
-            self.door.await_invalidations(deadline);
+            self.door.leases.await_invalidations(deadline);
         }
         self.hold_pushes(self.session.tracking.is_some());
         while request < batch.len() && !self.session.quit {
@@ -208,7 +208,12 @@ impl Serving<'_> {
         let (start, errors) = (time::now(), self.output.error_count());
         execute(self)?;
         let took = time::now().saturating_duration_since(start);
-        self.door.note_call(self.connection, (spec, words), took, self.output.error_count() > errors);
+        self.door.statistics.note_call(
+            self.connection,
+            (spec, words),
+            took,
+            self.output.error_count() > errors,
+        );
         Ok(())
     }
 
@@ -226,7 +231,7 @@ impl Serving<'_> {
         let node = &*self.door.node;
         let options = self.options(deadline, mode);
         if let Some(local) = &mut self.session.local_reads
-            && self.door.knew_users()
+            && self.door.access.knew_users()
             && let Some(answers) = node.read_local(programs, local, options)
         {
             return answers;
@@ -376,7 +381,7 @@ impl Serving<'_> {
 
     /// Answers a request that is not executed.
     fn refuse(&mut self, words: Arguments<'_>, mut error: String, planned: &mut Planned) {
-        redis::find(&words).into_iter().for_each(|spec| self.door.latencies.count_rejected(spec));
+        redis::find(&words).into_iter().for_each(|spec| self.door.statistics.latencies.count_rejected(spec));
         let is_exec = words.len() > 0 && words.get(0).eq_ignore_ascii_case(b"exec");
         if is_exec {
             let reason = error.trim_start_matches("ERR ");
@@ -400,7 +405,7 @@ impl Serving<'_> {
         let queued = match self.door.node.refusal_to_queue() {
             Some(error) => {
                 self.session.fail_transaction();
-                self.door.latencies.count_rejected(spec);
+                self.door.statistics.latencies.count_rejected(spec);
                 Err(error)
             }
             None => self.session.queue(words, limit),
@@ -477,7 +482,7 @@ impl Serving<'_> {
                 }
             }
         };
-        self.door.latencies.count_call(spec, Duration::ZERO, true);
+        self.door.statistics.latencies.count_call(spec, Duration::ZERO, true);
         planned.reply(&mut self.output, |out| out.error(error));
         Next::Request
     }
@@ -512,7 +517,7 @@ impl Serving<'_> {
         let door = self.door;
         let count = |(spec, requests): (&Spec, u64)| {
             door.metrics.times[spec.command_id].add(took.as_nanos() as u64 * requests);
-            door.latencies.count(spec, took, requests);
+            door.statistics.latencies.count(spec, took, requests);
         };
         // All workers share the counters, and a pipeline mostly repeats one command.
         let mut repeated: Option<(&Spec, u64)> = None;
@@ -523,18 +528,18 @@ impl Serving<'_> {
                 Step::Node { transaction, version, request, spec } => {
                     let answer = answers.next().expect("the step was taken because there is an answer");
                     if std::mem::take(&mut is_first) {
-                        door.note_if_slow(self.connection, spec, batch.request(request), took);
+                        door.statistics.note_if_slow(self.connection, spec, batch.request(request), took);
                     }
                     if reply::is_refusal(&answer) {
                         door.metrics.times[spec.command_id].add(took.as_nanos() as u64);
-                        door.latencies.count_rejected(spec);
+                        door.statistics.latencies.count_rejected(spec);
                     } else {
                         match &mut repeated {
                             Some((last, requests)) if last.id == spec.id => *requests += 1,
                             other => other.replace((spec, 1)).into_iter().for_each(count),
                         }
                         if matches!(answer, Ok(Reply::Error(_)) | Err(_)) {
-                            door.latencies.count_failed(spec);
+                            door.statistics.latencies.count_failed(spec);
                         }
                     }
                     if spec.has(LOOKUP) {
@@ -550,7 +555,11 @@ impl Serving<'_> {
                             let Transaction { parts, database, mut shown } = *transaction;
                             if let Ok(Reply::Array(replies)) = &answer {
                                 for (spec, reply) in parts.iter().filter_map(Part::command).zip(replies) {
-                                    door.latencies.count_call(spec, took, matches!(reply, Reply::Error(_)));
+                                    door.statistics.latencies.count_call(
+                                        spec,
+                                        took,
+                                        matches!(reply, Reply::Error(_)),
+                                    );
                                 }
                             }
                             if !reply::encode_transaction(&mut self.output, version, &answer, parts) {

@@ -30,7 +30,7 @@ impl Serving<'_> {
     /// # Errors
     /// The first one is refused.
     pub(super) fn admit(&mut self, programs: &[Program]) -> Result<(usize, Instant), Error> {
-        let deadline = self.session.pipeline.deadline(self.door)?;
+        let deadline = self.session.pipeline.deadline(&self.door.timeouts)?;
         let Some(outage) = &self.outage else { return Ok((programs.len(), deadline)) };
         match programs.iter().take_while(|it| it.slots().within(&outage.slots).is_empty()).count() {
             0 => Err(Error::refused(Refusal::Skipped)),
@@ -109,7 +109,7 @@ impl Serving<'_> {
         if !has_input {
             self.session.pipeline = Pipeline::Ready;
             self.outage = None;
-        } else if time::now() > since + self.door.request_timeout() {
+        } else if time::now() > since + self.door.timeouts.request() {
             tracing::warn!(peer = %self.connection.peer, "client disconnected: its refused pipeline does not end");
             self.session.quit = true;
         }

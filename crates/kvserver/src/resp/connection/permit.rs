@@ -11,19 +11,19 @@ use kv_store::redis::{self, Local, Run, Spec};
 
 use super::{Gone, Serving};
 use crate::resp::decode::Arguments;
-use crate::resp::server::Door;
 use crate::resp::settings::Setting;
+use crate::resp::state::Door;
 use crate::resp::{access, local};
 
 impl Serving<'_> {
     /// Takes over what has changed about the users.
     pub(super) fn follow_users(&mut self) -> Result<(), Gone> {
         self.has_newest_users = self.door.node.knows_users();
-        let changes = self.door.user_changes().filter(|_| self.has_newest_users);
+        let changes = self.door.access.user_changes().filter(|_| self.has_newest_users);
         if std::mem::replace(&mut self.user_changes, changes) == changes && changes.is_some() {
             return Ok(());
         }
-        let is_there = self.session.login.follow(&self.door.users(), self.has_newest_users);
+        let is_there = self.session.login.follow(&self.door.access.users(), self.has_newest_users);
         // Redis ends the connections of a user that is deleted, too.
         if is_there { Ok(()) } else { Err(Gone) }
     }
@@ -82,7 +82,7 @@ impl Serving<'_> {
     /// gets what is left of the deadline.
     fn await_users(&mut self) -> Result<Arc<Directory>, Error> {
         let began = time::now();
-        let users = self.door.newest_users(self.session.pipeline.deadline(self.door)?)?;
+        let users = self.door.access.newest_users(self.session.pipeline.deadline(&self.door.timeouts)?)?;
         if self.has_left_since(began) { Err(Error::refused(Refusal::NoLeader)) } else { Ok(users) }
     }
 
@@ -112,10 +112,10 @@ impl Serving<'_> {
         match spec.run {
             Run::Local(Local::Subscribe(_)) => true,
             Run::Local(_) | Run::Plain(_) => {
-                !spec.has(DIAGNOSTIC) && spec.is_in("dangerous") && !self.door.knew_users()
+                !spec.has(DIAGNOSTIC) && spec.is_in("dangerous") && !self.door.access.knew_users()
             }
             // Nothing but this node's own state can answer it, and that is as old as its users.
-            Run::Read(_) if self.session.local_reads.is_some() && self.door.knew_users() => {
+            Run::Read(_) if self.session.local_reads.is_some() && self.door.access.knew_users() => {
                 self.door.node.reaches_leader()
             }
             _ => true,

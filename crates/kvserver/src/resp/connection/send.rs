@@ -19,7 +19,7 @@ impl Serving<'_> {
         if let Some(first) = errors.first() {
             self.first_error.get_or_insert_with(|| known_code(first));
             self.door.metrics.error_replies.add(errors.len() as u64);
-            self.door.errors.note(errors);
+            self.door.statistics.errors.note(errors);
         }
         if self.replies != Replies::Sent {
             self.output = Output::new();
@@ -35,8 +35,14 @@ impl Serving<'_> {
         }
         match self.output.send(&mut AtOnce(self.stream)) {
             Ok(()) if self.stream.has_unsent() && !self.is_stranger() => {
-                self.backlog =
-                    Some(Backlog::start(self.door, &self.memory.account, self.stream, Output::new()));
+                self.backlog = Some(Backlog::start(
+                    &self.door.config,
+                    &self.door.metrics,
+                    &self.door.budget,
+                    &self.memory.account,
+                    self.stream,
+                    Output::new(),
+                ));
                 Ok(())
             }
             Ok(()) => Ok(()),
@@ -44,7 +50,14 @@ impl Serving<'_> {
             Err(_) if self.is_stranger() => Err(Gone),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 let rest = std::mem::take(&mut self.output);
-                self.backlog = Some(Backlog::start(self.door, &self.memory.account, self.stream, rest));
+                self.backlog = Some(Backlog::start(
+                    &self.door.config,
+                    &self.door.metrics,
+                    &self.door.budget,
+                    &self.memory.account,
+                    self.stream,
+                    rest,
+                ));
                 Ok(())
             }
             Err(_) => Err(Gone),
@@ -84,7 +97,13 @@ impl Serving<'_> {
         // One fiber at a time writes to the socket.
         self.end_backlog()?;
         let feeding = self.feeding.get_or_insert_with(|| {
-            Feeding::begin(self.door, &self.memory.account, self.stream, self.connection.id)
+            Feeding::begin(
+                &self.door.feeds,
+                &self.door.monitors,
+                &self.memory.account,
+                self.stream,
+                self.connection.id,
+            )
         });
         Ok(Arc::clone(&feeding.feed))
     }

@@ -40,8 +40,11 @@ impl Serving<'_> {
         if let Some(barrier) = &self.barrier {
             return barrier.clone();
         }
-        let deadline =
-            self.session.pipeline.deadline(self.door).map_err(|error| self.error_line(words, &error));
+        let deadline = self
+            .session
+            .pipeline
+            .deadline(&self.door.timeouts)
+            .map_err(|error| self.error_line(words, &error));
         let barrier = deadline.and_then(|deadline| self.await_earlier_messages(words, deadline));
         match &barrier {
             Err(error) if !error.starts_with("ERR ") && !error.starts_with("MOVED ") => {
@@ -55,16 +58,16 @@ impl Serving<'_> {
     fn await_earlier_messages(&self, words: Arguments<'_>, deadline: Instant) -> Barrier {
         let door = self.door;
         let text = |error: &_| self.moved(words, error).unwrap_or_else(|| reply::error_text(error));
-        door.check_forwarding().map_err(|error| text(&error))?;
-        door.await_current_log()?;
+        door.leases.check_forwarding().map_err(|error| text(&error))?;
+        door.delivery.await_current_log()?;
         loop {
-            let indices = door.in_all_shards(deadline, |lease, deadline| {
-                let index = door.renew(lease, deadline)?;
-                door.await_delivery(lease, index, deadline).map(|()| index)
+            let indices = door.leases.in_all_shards(deadline, |lease, deadline| {
+                let index = door.leases.renew(lease, deadline)?;
+                door.relay.await_delivery(lease, index, deadline).map(|()| index)
             });
             indices[0].1.as_ref().map_err(text)?;
             // The log may have brought further shards.
-            door.follow_map();
+            door.leases.follow_map();
             if door.leases.all().len() <= indices.len() {
                 return Ok(indices
                     .into_iter()
@@ -78,13 +81,13 @@ impl Serving<'_> {
     pub(super) fn end_subscribing(&mut self) {
         let Some(barrier) = self.barrier.take() else { return };
         let door = self.door;
-        door.need_leases();
+        door.leases.need_leases();
         if barrier.is_ok() {
             // Messages arrive either way, and a later renewal reports it.
-            let deadline = time::now() + door.request_timeout();
-            door.in_all_shards(deadline, |lease, deadline| {
-                door.announce_interest(lease, deadline);
-                door.report_subscribers(lease, deadline)
+            let deadline = time::now() + door.timeouts.request();
+            door.leases.in_all_shards(deadline, |lease, deadline| {
+                door.relay.announce_interest(lease, deadline);
+                door.leases.report_subscribers(lease, deadline)
             });
         }
         self.feeding.iter().for_each(|feeding| feeding.cork(false));

@@ -14,10 +14,11 @@ use kv_store::budget::{Charge, Part};
 use kv_store::redis::{self, CROSS_SLOT, Route, Run, Spec};
 
 use super::{BATCH_BYTES, Gone, MIN_READ, Serving};
-use crate::resp::blocked::{End, Mailbox, Wait};
+use crate::resp::blocked::{End, Mailbox};
 use crate::resp::decode::Arguments;
-use crate::resp::local::Replies;
-use crate::resp::{local, reply};
+use crate::resp::local::{self, Replies};
+use crate::resp::orphans::Wait;
+use crate::resp::reply;
 use crate::shards::Port;
 use crate::stream::Stream;
 
@@ -85,7 +86,7 @@ impl Serving<'_> {
         self.end_backlog()?;
         self.hold_pushes(false);
         let call = local::call(self.session.database, words);
-        let slot = match self.door.routes().map(|_| spec.route(call.database, &words)) {
+        let slot = match self.door.node.routes().map(|_| spec.route(call.database, &words)) {
             Some(Route::Slot(slot)) if self.port() == Port::Plain => Some(slot),
             Some(Route::Refused) => {
                 self.output.error(CROSS_SLOT);
@@ -108,7 +109,7 @@ impl Serving<'_> {
         }
         self.connection.data.note_blocked(Some(call.words.clone()));
         let socket = Arc::new(self.stream.share());
-        let mut wait = Wait::new(self.door, (self.connection.id, self.port()), &socket, slot, call);
+        let mut wait = Wait::new(&self.door.orphans, (self.connection.id, self.port()), &socket, slot, call);
         let mailbox = Arc::clone(&wait.mailbox);
         let mut reader = None;
         let mut blocked_at = None;
@@ -132,10 +133,10 @@ impl Serving<'_> {
         };
         self.note_answer(&program, answer.as_ref().err());
         if reply::is_refusal(&answer) {
-            self.door.latencies.count_rejected(spec);
+            self.door.statistics.latencies.count_rejected(spec);
         } else {
             let has_failed = matches!(answer, Ok(Reply::Error(_)) | Err(_));
-            self.door.note_call(self.connection, (spec, words), took, has_failed);
+            self.door.statistics.note_call(self.connection, (spec, words), took, has_failed);
         }
         let error = answer.as_ref().err().inspect(|error| self.door.metrics.note_error(error));
         match error.and_then(|error| self.moved(words, error)) {
@@ -151,7 +152,7 @@ impl Serving<'_> {
             return Err(Gone);
         }
         if let (Some(feeding), Replies::Sent) = (&self.feeding, self.replies) {
-            feeding.push_taken(&mut self.output, wait);
+            feeding.push_taken(&mut self.output, Box::new(move || wait.note_sent()));
             return Ok(());
         }
         self.send()?;

@@ -7,15 +7,16 @@ use kv_store::redis::spec::{INTERNAL, MISSING};
 use kv_store::redis::{self, Acl, too_many_arguments};
 
 use super::client::describe;
-use super::{Client, Context, lower, moved};
+use super::{Context, lower, moved};
 use crate::front::Connection;
 use crate::resp::access::Login;
+use crate::resp::client::Client;
 use crate::resp::decode::Arguments;
 use crate::resp::denials::Entry;
 use crate::resp::encode::Output;
 use crate::resp::reply::error_text;
-use crate::resp::server::Door;
 use crate::resp::settings::Setting;
+use crate::resp::state::Door;
 
 /// Most bits of a password that `ACL GENPASS` makes.
 const MAX_BITS: i64 = 4096;
@@ -42,7 +43,7 @@ fn fail(context: &mut Context<'_>, words: Arguments<'_>, error: &Error) {
 
 /// `ACL USERS`, and `ACL LIST` with rules.
 fn list(context: &mut Context<'_>, words: Arguments<'_>, has_rules: bool) {
-    match context.ask_cluster(Door::newest_users) {
+    match context.ask_cluster(|door, deadline| door.access.newest_users(deadline)) {
         Ok(users) => {
             context.out.array(users.users().len());
             for (name, user) in users.users() {
@@ -56,7 +57,7 @@ fn list(context: &mut Context<'_>, words: Arguments<'_>, has_rules: bool) {
 /// `ACL GETUSER username`
 fn get_user(context: &mut Context<'_>, words: Arguments<'_>) {
     let version = context.session.version;
-    let users = match context.ask_cluster(Door::newest_users) {
+    let users = match context.ask_cluster(|door, deadline| door.access.newest_users(deadline)) {
         Ok(users) => users,
         Err(error) => return fail(context, words, &error),
     };
@@ -92,7 +93,7 @@ fn set_user(context: &mut Context<'_>, words: Arguments<'_>) {
     let rules: Vec<Vec<u8>> = words.tail(3).map(<[u8]>::to_vec).collect();
     let name = words.get(2);
     match context.ask_cluster(|door, deadline| {
-        door.change_users(deadline, |users| Ok((Some(users.change(name, &rules)?), ())))
+        door.access.change_users(deadline, |users| Ok((Some(users.change(name, &rules)?), ())))
     }) {
         Ok((users, ())) => {
             tracing::info!(user = %String::from_utf8_lossy(name), by = %by(context), "user changed");
@@ -109,7 +110,7 @@ fn set_user(context: &mut Context<'_>, words: Arguments<'_>) {
 fn delete_users(context: &mut Context<'_>, words: Arguments<'_>) {
     let names: Vec<Vec<u8>> = words.tail(2).map(<[u8]>::to_vec).collect();
     let removed = context.ask_cluster(|door, deadline| {
-        door.change_users(deadline, |users| {
+        door.access.change_users(deadline, |users| {
             let (changed, count) = users.remove(&names)?;
             Ok(((count > 0).then_some(changed), count))
         })
@@ -151,7 +152,7 @@ fn generate(context: &mut Context<'_>, words: Arguments<'_>) {
 
 /// `ACL DRYRUN username command [argument ...]`
 fn dry_run(context: &mut Context<'_>, words: Arguments<'_>) {
-    let users = match context.ask_cluster(Door::newest_users) {
+    let users = match context.ask_cluster(|door, deadline| door.access.newest_users(deadline)) {
         Ok(users) => users,
         Err(error) => return fail(context, words, &error),
     };

@@ -12,11 +12,12 @@ use kv_protocol::command::since::COMPATIBLE_REDIS;
 use kv_store::acl::DEFAULT;
 use kv_store::redis::Client as Subcommand;
 
-use super::{Client, Context, Replies, Session, Shown, lower, tracking};
+use super::{Context, Replies, Session, lower, tracking};
 use crate::api::LocalReads;
 use crate::front::Connection;
 use crate::resp::access::Login;
 use crate::resp::blocked::End;
+use crate::resp::client::{Client, Shown};
 use crate::resp::decode::Arguments;
 use crate::resp::encode::Version;
 
@@ -31,7 +32,7 @@ const BAD_NAME: &str = "ERR Client names cannot contain spaces, newlines or spec
 /// `AUTH password` and `AUTH user password`.
 pub(super) fn auth(context: &mut Context<'_>, words: Arguments<'_>) {
     let (name, password): (&[u8], _) = match words.len() {
-        2 if context.door.users().default_user().takes_any_password() => {
+        2 if context.door.access.users().default_user().takes_any_password() => {
             return context.out.error(NO_PASSWORD);
         }
         2 => (DEFAULT, words.get(1)),
@@ -44,7 +45,7 @@ pub(super) fn auth(context: &mut Context<'_>, words: Arguments<'_>) {
 /// Lets the client act for a user. False if the password is wrong: then the client stays who it
 /// was.
 fn log_in(context: &mut Context<'_>, name: &[u8], password: &[u8]) -> bool {
-    match Login::find(context.door, &mut context.session.pipeline, name, password) {
+    match Login::find(&context.door.access, &mut context.session.pipeline, name, password) {
         Some(login) => {
             context.connection.data.note_login(&login);
             context.session.login = login;
@@ -70,7 +71,7 @@ pub(super) fn reset(context: &mut Context<'_>) {
     context.door.monitors.remove(context.connection.id);
     context.session.end_pushes(context.door, context.connection);
     let pipeline = std::mem::take(&mut context.session.pipeline);
-    *context.session = Session { pipeline, ..Session::new(Login::new(context.door)) };
+    *context.session = Session { pipeline, ..Session::new(Login::new(&context.door.access)) };
     context.connection.data.note_login(&context.session.login);
     context.connection.data.shown.lock(|shown| {
         shown.name = Bytes::new();
@@ -339,7 +340,7 @@ fn kill(context: &mut Context<'_>, words: Arguments<'_>) {
     let filter = if is_old_form {
         Ok(Filter { address: Some(text(words, 2)), skips_caller: false, ..Filter::default() })
     } else {
-        Filter::parse(words, |name| context.door.users().user(name).is_some())
+        Filter::parse(words, |name| context.door.access.users().user(name).is_some())
     };
     let filter = match filter {
         Ok(filter) => filter,

@@ -9,12 +9,13 @@ use kv_protocol::command::{Call, Error, Health, Program, Refusal, Reply, Role};
 use kv_protocol::slots::{Elsewhere, FIRST_SHARD, SLOTS, slot};
 use kv_store::redis::{self, Cluster};
 
+use super::Context;
 use super::layout::{Endpoint, Layout, name_in};
-use super::{Client, Context};
 use crate::front::Connection;
+use crate::resp::client::Client;
 use crate::resp::decode::Arguments;
 use crate::resp::reply::error_text;
-use crate::resp::server::Door;
+use crate::resp::state::Door;
 use crate::resp::ticket::FROZEN_PAUSE;
 use crate::runtime::at_once;
 use crate::shards::{Port, word};
@@ -47,14 +48,14 @@ fn await_replicas(context: &mut Context<'_>, wanted: usize, timeout: Option<Dura
     let wanted = wanted.min(health.up_except(id).count());
     // The members of this shard say nothing about a write to another one.
     let is_of_one_shard =
-        door.routes().is_none() || door.port_of(context.connection.local.port()) == Port::Cluster;
+        door.node.routes().is_none() || door.port_of(context.connection.local.port()) == Port::Cluster;
     if count >= wanted || !is_of_one_shard || context.session.is_in_exec {
         return count;
     }
     if door.node.raft_group().is_none() {
         return count;
     }
-    let Ok(deadline) = context.session.pipeline.deadline(door) else { return count };
+    let Ok(deadline) = context.session.pipeline.deadline(&door.timeouts) else { return count };
     let end = timeout.and_then(|it| time::now().checked_add(it)).map_or(deadline, |end| end.min(deadline));
     let index = door.node.shown_index();
     loop {
@@ -68,7 +69,7 @@ fn await_replicas(context: &mut Context<'_>, wanted: usize, timeout: Option<Dura
 }
 
 pub(super) fn cluster(context: &mut Context<'_>, subcommand: Cluster, words: Arguments<'_>) {
-    let shard = context.door.routes().map_or(FIRST_SHARD, |routes| routes.own.shard);
+    let shard = context.door.node.routes().map_or(FIRST_SHARD, |routes| routes.own.shard);
     match subcommand {
         Cluster::Info => info(context),
         Cluster::MyId => context.out.bulk(name_in(shard, context.door.node.status().id).as_bytes()),
@@ -211,7 +212,7 @@ fn keys_in_slot(context: &mut Context<'_>, words: Arguments<'_>) {
     };
     let door = context.door;
     let is_plain = door.port_of(context.connection.local.port()) == Port::Plain;
-    let mut shard = door.routes().filter(|_| is_plain).and_then(|routes| routes.owner(slot));
+    let mut shard = door.node.routes().filter(|_| is_plain).and_then(|routes| routes.owner(slot));
     let call = Call {
         database: context.session.database,
         words: vec!["shardkeys".into(), word(slot), word(count.unwrap_or(0))],
@@ -296,7 +297,7 @@ pub(in crate::resp) fn moved(
         _ => return None,
     };
     let status = door.node.status();
-    let nodes = match door.routes().filter(|_| door.port_of(connection.local.port()) == Port::Cluster) {
+    let nodes = match door.node.routes().filter(|_| door.port_of(connection.local.port()) == Port::Cluster) {
         Some(routes) => Layout::of(door, connection, routes.own.shard)?.nodes,
         None => Endpoint::list(connection, &status),
     };

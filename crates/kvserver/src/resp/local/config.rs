@@ -10,11 +10,10 @@ use kv_protocol::command::glob;
 use kv_protocol::command::program::DATABASES;
 use kv_store::redis::{Config, wrong_arguments};
 
-use super::integer;
-use super::{Context, lower};
+use super::{Context, integer, lower};
 use crate::group::{POLICIES, POLICY_SETTING};
 use crate::resp::decode::Arguments;
-use crate::resp::server::Door;
+use crate::resp::state::Door;
 use crate::resp::{reply, settings};
 use crate::shards::Port;
 
@@ -36,13 +35,6 @@ const ENCODINGS: &[(&str, i64)] = &[
     ("stream-node-max-entries", 100), ("stream-node-max-bytes", 0), ("hll-sparse-max-bytes", 3000),
 ];
 
-impl Door {
-    /// The name of the policy of eviction.
-    pub(super) fn policy(&self) -> &'static str {
-        POLICIES.get(self.node.setting(POLICY_SETTING).unwrap_or(0) as usize).unwrap_or(&POLICIES[0]).0
-    }
-}
-
 pub(super) fn config(context: &mut Context<'_>, subcommand: Config, words: Arguments<'_>) {
     match subcommand {
         Config::Get => get(context, words),
@@ -52,7 +44,7 @@ pub(super) fn config(context: &mut Context<'_>, subcommand: Config, words: Argum
             Err(error) => context.out.error(&error),
         },
         Config::ResetStat => {
-            context.door.reset_totals();
+            context.door.statistics.reset_totals();
             context.out.ok();
         }
     }
@@ -61,7 +53,8 @@ pub(super) fn config(context: &mut Context<'_>, subcommand: Config, words: Argum
 /// All settings with their values.
 fn all(context: &Context<'_>) -> Vec<(&'static str, String)> {
     context.door.follow_settings();
-    let Door { config, settings, latencies, .. } = &**context.door;
+    let Door { config, settings, statistics, .. } = &**context.door;
+    let latencies = &statistics.latencies;
     let percentiles: Vec<String> = latencies.percentiles.lock(|all| all.iter().map(f64::to_string).collect());
     let own = vec![
         (TRACKING, if latencies.is_tracking.load(Ordering::Relaxed) { "yes" } else { "no" }.into()),
@@ -146,7 +139,7 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
         changes.extend(value.map(|value| (kept_as, value)));
     }
     keep(context, changes)?;
-    let latencies = &context.door.latencies;
+    let latencies = &context.door.statistics.latencies;
     is_tracking.into_iter().for_each(|is_on| latencies.is_tracking.store(is_on, Ordering::Relaxed));
     percentiles.into_iter().for_each(|new| latencies.percentiles.lock(|own| *own = new));
     Ok(())

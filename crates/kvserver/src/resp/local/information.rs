@@ -15,7 +15,7 @@ use super::{Context, lower};
 use crate::background::Job;
 use crate::metrics::process::{self, kernel_bytes};
 use crate::resp::decode::Arguments;
-use crate::resp::server::Door;
+use crate::resp::state::Door;
 use crate::shards::Port;
 
 pub(super) fn time(context: &mut Context<'_>) {
@@ -135,7 +135,7 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
     budget.parts().for_each(|(name, bytes)| put(&format!("mem_budget_{name}"), &bytes));
     put("mem_fragmentation_ratio", &format_args!("{:.2}", resident as f64 / used.max(1) as f64));
     put("lazyfree_pending_objects", &kv_store::value::lazily_freed().0);
-    put("lazyfreed_objects", &source.door.totals().lazily_freed);
+    put("lazyfreed_objects", &source.door.statistics.totals().lazily_freed);
 }
 
 fn current_budget(door: &Door) -> &Budget {
@@ -194,18 +194,18 @@ fn persistence_section(source: &Source<'_>, put: Put<'_>) {
 }
 
 fn stats_section(source: &Source<'_>, put: Put<'_>) {
-    let totals = source.door.totals();
+    let totals = source.door.statistics.totals();
     put("total_connections_received", &totals.connections);
     put("rejected_connections", &totals.refused);
     put("total_commands_processed", &totals.commands);
     put("total_net_input_bytes", &totals.received_bytes);
     put("total_net_output_bytes", &totals.sent_bytes);
     put("protocol_errors", &totals.protocol_errors);
-    put("instantaneous_ops_per_sec", &source.door.commands_per_second());
+    put("instantaneous_ops_per_sec", &source.door.statistics.commands_per_second());
     put("keyspace_hits", &totals.hits);
     put("keyspace_misses", &totals.misses);
     put("expired_keys", &totals.ended_keys);
-    put("total_error_replies", &source.door.errors.all().values().sum::<u64>());
+    put("total_error_replies", &source.door.statistics.errors.all().values().sum::<u64>());
     put("evicted_clients", &source.door.budget.evicted_clients());
     put("budget_refused_commands", &source.door.budget.refused_commands());
     put(
@@ -263,7 +263,7 @@ fn cpu_section(_: &Source<'_>, put: Put<'_>) {
 
 /// How often each command was called, and how long the node took for it.
 fn commands_section(source: &Source<'_>, put: Put<'_>) {
-    for (spec, row) in redis::rows().iter().zip(&source.door.latencies.rows) {
+    for (spec, row) in redis::rows().iter().zip(&source.door.statistics.latencies.rows) {
         let [calls, nanoseconds, rejected, failed] =
             [&row.calls, &row.nanoseconds, &row.rejected, &row.failed]
                 .map(|count| count.load(Ordering::Relaxed));
@@ -280,7 +280,7 @@ fn commands_section(source: &Source<'_>, put: Put<'_>) {
 
 /// The percentiles of the time of each command.
 fn latencies_section(source: &Source<'_>, put: Put<'_>) {
-    let latencies = &source.door.latencies;
+    let latencies = &source.door.statistics.latencies;
     let percentiles = latencies.percentiles.lock(|percentiles| percentiles.clone());
     if !latencies.is_tracking.load(Ordering::Relaxed) {
         return;
@@ -299,7 +299,7 @@ fn latencies_section(source: &Source<'_>, put: Put<'_>) {
 
 /// How often clients got each error.
 fn errors_section(source: &Source<'_>, put: Put<'_>) {
-    for (code, count) in source.door.errors.all() {
+    for (code, count) in source.door.statistics.errors.all() {
         put(&format!("errorstat_{}", code.replace(['\r', '\n', ':'], "_")), &format_args!("count={count}"));
     }
 }

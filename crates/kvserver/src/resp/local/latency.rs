@@ -14,7 +14,7 @@ const EVENT: &str = "command";
 pub(super) fn latency(context: &mut Context<'_>, subcommand: Latency, words: Arguments<'_>) {
     let (door, version) = (context.door, context.session.version);
     let is_meant = words.len() == 2 || (2..words.len()).any(|place| lower(words, place) == EVENT);
-    let Spikes { samples, longest } = door.latencies.spikes.lock(|spikes| match subcommand {
+    let Spikes { samples, longest } = door.statistics.latencies.spikes.lock(|spikes| match subcommand {
         _ if !is_meant => Spikes::default(),
         Latency::Reset => std::mem::take(spikes),
         _ => spikes.clone(),
@@ -75,7 +75,8 @@ fn histograms(context: &mut Context<'_>, words: Arguments<'_>) {
         (2..words.len()).map(|place| lower(words, place)).collect();
     let is_meant =
         |row: &Spec| names.is_empty() || names.contains(row.name) || names.contains(row.command().name);
-    let all: Vec<_> = context.door.latencies.distributions().filter(|(row, _)| is_meant(row)).collect();
+    let all: Vec<_> =
+        context.door.statistics.latencies.distributions().filter(|(row, _)| is_meant(row)).collect();
     let (out, version) = (&mut *context.out, context.session.version);
     out.map(all.len(), version);
     for (row, distribution) in all {

@@ -7,9 +7,9 @@ use kv_protocol::command::{Member, NodeStatus};
 use kv_protocol::slots::{FIRST_SHARD, Lineup, Move, Ownership, Phase, Routes, ShardId, Slots};
 use kv_protocol::wire::shards::Description;
 
-use super::Client;
 use crate::front::Connection;
-use crate::resp::server::Door;
+use crate::resp::client::Client;
+use crate::resp::state::Door;
 use crate::runtime::at_once;
 
 /// One shard, as cluster clients see it.
@@ -27,7 +27,7 @@ impl Layout {
     /// All shards that serve Redis clients. Each slot is in one of them at most, also during a
     /// move.
     pub(super) fn all(door: &Door, connection: &Connection<Client>) -> Vec<Layout> {
-        let Some(routes) = door.routes() else {
+        let Some(routes) = door.node.routes() else {
             let own = Description::of(door.node.status(), &door.node.health());
             let layout = Layout::new(connection, FIRST_SHARD, own.lineup(), Some(own.node));
             return vec![Layout { slots: Slots::all(), ..layout }];

@@ -17,7 +17,7 @@ mod latency;
 
 mod layout;
 
-mod sentinel;
+pub(super) mod sentinel;
 
 mod tools;
 
@@ -25,60 +25,26 @@ mod tracking;
 
 mod transaction;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
-use bytes::Bytes;
-use fiber_runtime::sync::Spin;
 use kv_protocol::command::events::Topic;
 use kv_protocol::command::{Error, ReadMode};
 use kv_store::redis::{Failure, Local, Run, Spec, Words};
 
 use super::access::Login;
 use super::caches::Tracking;
+use super::client::Client;
 use super::decode::Arguments;
 use super::encode::{Output, Version};
 use super::pipeline::Pipeline;
-use super::server::Door;
+use super::state::Door;
 use crate::api::LocalReads;
 use crate::front::Connection;
 
 pub(super) use acl::note_refusal;
 pub(super) use cluster::moved;
 pub(super) use transaction::{Taken, call};
-
-/// What other connections may see of one (`CLIENT LIST`).
-#[derive(Default)]
-pub(crate) struct Client {
-    shown: Spin<Shown>,
-    /// Bytes of the requests that are executed.
-    input_bytes: AtomicUsize,
-    login: Spin<Option<Login>>,
-    subscriptions: Spin<Names>,
-    /// The command in which it is blocked.
-    blocked_in: Spin<Option<Vec<Bytes>>>,
-}
-
-/// What a client subscribes to, for each topic.
-type Names = [BTreeSet<Bytes>; Topic::ALL.len()];
-
-#[derive(Clone, Default)]
-struct Shown {
-    name: Bytes,
-    library: Bytes,
-    library_version: Bytes,
-    command: &'static str,
-    resp3: bool,
-    database: u8,
-    /// The client is shown the commands of others.
-    is_monitor: bool,
-    /// How many commands wait for EXEC, in a transaction.
-    queued: Option<usize>,
-    /// See [`tracking::redirection`].
-    redirect: Option<i64>,
-}
 
 impl Client {
     /// Notes the command that came last, and the state of the connection before it.
@@ -89,49 +55,6 @@ impl Client {
             shown.queued = session.queued();
             shown.redirect = Some(tracking::redirection(session));
         });
-    }
-
-    /// Notes the bytes of the requests that are executed.
-    pub(super) fn note_input(&self, bytes: usize) {
-        // Relaxed: no other data depends on it.
-        self.input_bytes.store(bytes, Ordering::Relaxed);
-    }
-
-    /// Notes who the client is.
-    pub(super) fn note_login(&self, login: &Login) {
-        let old = self.login.lock(|own| own.replace(login.clone()));
-        drop(old);
-    }
-
-    /// Who the client is. Nothing before its connection is served.
-    pub(super) fn login(&self) -> Option<Login> {
-        self.login.lock(|login| login.clone())
-    }
-
-    pub(super) fn change_subscriptions<T>(&self, change: impl FnOnce(&mut Names) -> T) -> T {
-        self.subscriptions.lock(change)
-    }
-
-    pub(super) fn note_blocked(&self, words: Option<Vec<Bytes>>) {
-        drop(self.blocked_in.lock(|own| std::mem::replace(own, words)));
-    }
-
-    /// The requests for which the client needs its rights as long as it is connected.
-    pub(super) fn lasting_requests(&self) -> Vec<Vec<Bytes>> {
-        let all = ["subscribe", "psubscribe", "ssubscribe"]
-            .into_iter()
-            .zip(self.subscriptions.lock(|all| all.clone()));
-        let subscriptions =
-            all.flat_map(|(command, names)| names.into_iter().map(move |name| vec![command.into(), name]));
-        subscriptions
-            .chain(self.shown.lock(|shown| shown.is_monitor).then(|| vec!["monitor".into()]))
-            .chain(self.blocked_in.lock(|words| words.clone()))
-            .collect()
-    }
-
-    /// The name that the client has given itself.
-    pub(super) fn name(&self) -> Bytes {
-        self.shown.lock(|shown| shown.name.clone())
     }
 }
 
@@ -237,10 +160,11 @@ impl Session {
             {
                 names.iter().for_each(|name| door.subscriptions.remove(topic, name, connection.id));
             }
-            door.wake_leases();
+            door.leases.wake_leases();
         }
         if self.tracking.take().is_some() {
-            door.track(connection.id, None);
+            door.caches.track(connection.id, None);
+            door.leases.need_leases();
         }
     }
 }
@@ -259,7 +183,7 @@ impl Context<'_> {
         &mut self,
         request: impl FnOnce(&Door, Instant) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.session.pipeline.run(self.door, |deadline| request(self.door, deadline))
+        self.session.pipeline.run(&self.door.timeouts, |deadline| request(self.door, deadline))
     }
 
     fn fail(&mut self, failure: Failure) {
@@ -283,7 +207,12 @@ pub(super) fn execute(context: &mut Context<'_>, spec: &'static Spec, words: Arg
         context.out.error("ERR internal error in a command, see the log of the node");
     }
     let took = fiber_runtime::time::now().saturating_duration_since(start);
-    context.door.note_call(context.connection, (spec, words), took, context.out.error_count() > errors);
+    context.door.statistics.note_call(
+        context.connection,
+        (spec, words),
+        took,
+        context.out.error_count() > errors,
+    );
 }
 
 fn answer(context: &mut Context<'_>, spec: &Spec, words: Arguments<'_>) {

@@ -1,7 +1,8 @@
 //! `SENTINEL`: every node is a Sentinel of one master, which has the name of the cluster and the
 //! address of the leader. An old answer is harmless, because every node forwards.
 
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fiber_runtime::time;
@@ -11,11 +12,14 @@ use kv_store::redis::Sentinel;
 
 use super::Context;
 use super::layout::{Endpoint, node_name};
-use crate::api::not_replicated;
+use crate::api::{NodeApi, not_replicated};
+use crate::front::Front;
+use crate::resp::client::{Client, Names};
+use crate::resp::config::Timeouts;
 use crate::resp::decode::Arguments;
 use crate::resp::encode::{Output, Version};
 use crate::resp::reply::error_text;
-use crate::resp::server::Door;
+use crate::resp::subscriptions::Subscriptions;
 
 /// The setting which records that a client has asked any node for the master.
 const IN_USE: &str = "sentinel";
@@ -133,7 +137,31 @@ fn write_all(out: &mut Output, version: Version, all: Vec<Fields>) {
     all.iter().for_each(|fields| write(out, version, fields));
 }
 
-impl Door {
+pub(in crate::resp) struct SentinelWatch {
+    node: Arc<dyn NodeApi>,
+    timeouts: Arc<Timeouts>,
+    front: Arc<Front<Client>>,
+    is_sentinel: Arc<AtomicBool>,
+    subscriptions: Arc<Subscriptions>,
+}
+
+impl SentinelWatch {
+    pub(in crate::resp) fn new(
+        node: &Arc<dyn NodeApi>,
+        timeouts: &Arc<Timeouts>,
+        front: &Arc<Front<Client>>,
+        is_sentinel: &Arc<AtomicBool>,
+        subscriptions: &Arc<Subscriptions>,
+    ) -> Arc<SentinelWatch> {
+        Arc::new(SentinelWatch {
+            node: Arc::clone(node),
+            timeouts: Arc::clone(timeouts),
+            front: Arc::clone(front),
+            is_sentinel: Arc::clone(is_sentinel),
+            subscriptions: Arc::clone(subscriptions),
+        })
+    }
+
     /// Announces each new leader to this node's subscribers. If the cluster has Sentinel clients, a
     /// node that is cut off closes its connections once, because only that makes them ask again.
     /// Returns when the server stops.
@@ -149,7 +177,7 @@ impl Door {
                 }
                 if is_asked && self.node.has_types() && !is_recorded() {
                     // After an error the next round tries again.
-                    let _ = self.node.keep_settings(&[(IN_USE, 1)], time::now() + self.request_timeout());
+                    let _ = self.node.keep_settings(&[(IN_USE, 1)], time::now() + self.timeouts.request());
                 }
                 (has_closed, led_at) = (false, time::now());
             } else if !has_closed
@@ -169,7 +197,7 @@ impl Door {
     }
 
     fn announce_master(&self, name: &str, old_and_new: [u64; 2]) {
-        let subscribes = |names: &mut super::Names| names.iter().any(|names| !names.is_empty());
+        let subscribes = |names: &mut Names| names.iter().any(|names| !names.is_empty());
         let Some(subscriber) =
             self.front.list().into_iter().find(|it| it.data.change_subscriptions(subscribes))
         else {

@@ -7,10 +7,11 @@ use kv_store::redis::Spec;
 use kv_store::redis::spec::{LUA, READONLY};
 
 use super::{Context, Session, integer, lower};
+use crate::api::not_replicated;
 use crate::resp::caches::Tracking;
 use crate::resp::decode::Arguments;
 use crate::resp::reply;
-use crate::resp::server::Door;
+use crate::resp::state::Door;
 
 /// Most prefixes of one client. Each new one is compared with all others.
 const MAX_PREFIXES: usize = 1024;
@@ -28,7 +29,7 @@ impl Session {
             tracking.prefixes.is_none() && tracking.opts_in.is_none_or(|it| it == self.has_opted)
         };
         if self.tracking.as_ref().is_some_and(caches) && spec.has(READONLY | LUA) {
-            spec.keys_of(&words).for_each(|(place, _)| door.note_read(connection, words.get(place)));
+            spec.keys_of(&words).for_each(|(place, _)| door.caches.note_read(connection, words.get(place)));
         }
     }
 }
@@ -37,7 +38,8 @@ pub(super) fn tracking(context: &mut Context<'_>, words: Arguments<'_>) {
     match read(context, words) {
         Ok(tracking) => {
             (context.session.tracking, context.session.has_opted) = (tracking.map(Arc::new), false);
-            context.door.track(context.connection.id, context.session.tracking.as_ref());
+            context.door.caches.track(context.connection.id, context.session.tracking.as_ref());
+            context.door.leases.need_leases();
             context.out.ok();
         }
         Err(error) => context.out.error(&error),
@@ -68,8 +70,13 @@ fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>,
     }
     match lower(words, 2).as_str() {
         "on" => {
-            context.door.group().map_err(|error| reply::error_text(&error))?;
-            context.door.await_current_log()?;
+            context
+                .door
+                .node
+                .raft_group()
+                .ok_or_else(not_replicated)
+                .map_err(|error| reply::error_text(&error))?;
+            context.door.delivery.await_current_log()?;
         }
         "off" => return Ok(None),
         _ => return Err(SYNTAX.into()),

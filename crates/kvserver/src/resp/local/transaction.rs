@@ -16,12 +16,13 @@ use kv_store::budget::{self, Account, Charge};
 use kv_store::redis::monitor::Line;
 use kv_store::redis::{self, Local, Run, Spec};
 
-use super::{Client, Context, Session, note_refusal};
+use super::{Context, Session, note_refusal};
 use crate::front::Connection;
+use crate::resp::client::Client;
 use crate::resp::decode::{Arguments, Kept};
 use crate::resp::encode::Output;
 use crate::resp::reply::Part;
-use crate::resp::server::Door;
+use crate::resp::state::Door;
 
 /// The code tells client libraries that the transaction had no effect.
 const DISCARDED: &str = "EXECABORT Transaction discarded because of previous errors.";

@@ -1,0 +1,86 @@
+//! `Client`: the part of a connection that other fibers see.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use fiber_runtime::sync::Spin;
+use kv_protocol::command::events::Topic;
+
+use super::access::Login;
+
+/// What other connections may see of one (`CLIENT LIST`).
+#[derive(Default)]
+pub(crate) struct Client {
+    pub(super) shown: Spin<Shown>,
+    /// Bytes of the requests that are executed.
+    pub(super) input_bytes: AtomicUsize,
+    login: Spin<Option<Login>>,
+    pub(super) subscriptions: Spin<Names>,
+    /// The command in which it is blocked.
+    blocked_in: Spin<Option<Vec<Bytes>>>,
+}
+
+/// What a client subscribes to, for each topic.
+pub(super) type Names = [BTreeSet<Bytes>; Topic::ALL.len()];
+
+#[derive(Clone, Default)]
+pub(super) struct Shown {
+    pub(super) name: Bytes,
+    pub(super) library: Bytes,
+    pub(super) library_version: Bytes,
+    pub(super) command: &'static str,
+    pub(super) resp3: bool,
+    pub(super) database: u8,
+    /// The client is shown the commands of others.
+    pub(super) is_monitor: bool,
+    /// How many commands wait for EXEC, in a transaction.
+    pub(super) queued: Option<usize>,
+    /// See [`tracking::redirection`].
+    pub(super) redirect: Option<i64>,
+}
+
+impl Client {
+    /// Notes the bytes of the requests that are executed.
+    pub(super) fn note_input(&self, bytes: usize) {
+        // Relaxed: no other data depends on it.
+        self.input_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Notes who the client is.
+    pub(super) fn note_login(&self, login: &Login) {
+        let old = self.login.lock(|own| own.replace(login.clone()));
+        drop(old);
+    }
+
+    /// Who the client is. Nothing before its connection is served.
+    pub(super) fn login(&self) -> Option<Login> {
+        self.login.lock(|login| login.clone())
+    }
+
+    pub(super) fn change_subscriptions<T>(&self, change: impl FnOnce(&mut Names) -> T) -> T {
+        self.subscriptions.lock(change)
+    }
+
+    pub(super) fn note_blocked(&self, words: Option<Vec<Bytes>>) {
+        drop(self.blocked_in.lock(|own| std::mem::replace(own, words)));
+    }
+
+    /// The requests for which the client needs its rights as long as it is connected.
+    pub(super) fn lasting_requests(&self) -> Vec<Vec<Bytes>> {
+        let all = ["subscribe", "psubscribe", "ssubscribe"]
+            .into_iter()
+            .zip(self.subscriptions.lock(|all| all.clone()));
+        let subscriptions =
+            all.flat_map(|(command, names)| names.into_iter().map(move |name| vec![command.into(), name]));
+        subscriptions
+            .chain(self.shown.lock(|shown| shown.is_monitor).then(|| vec!["monitor".into()]))
+            .chain(self.blocked_in.lock(|words| words.clone()))
+            .collect()
+    }
+
+    /// The name that the client has given itself.
+    pub(super) fn name(&self) -> Bytes {
+        self.shown.lock(|shown| shown.name.clone())
+    }
+}

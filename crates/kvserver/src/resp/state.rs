@@ -1,0 +1,213 @@
+//! `Door`: the parts that all connections of the listener share. It builds them in order.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use kv_store::acl::Directory;
+use kv_store::budget::Budget;
+use kv_store::redis::monitor::Monitors;
+
+use super::access::{Access, Login};
+use super::blocked::Blocked;
+use super::caches::Caches;
+use super::client::Client;
+use super::config::{Config, Timeouts};
+use super::delivery::Delivery;
+use super::feed::Feeds;
+use super::lease::Lease;
+use super::leases::Leases;
+use super::metrics::Metrics;
+use super::orphans::Orphans;
+use super::pause::Pause;
+use super::relay::Relay;
+use super::settings::{ROWS, Row, Setting, Settings};
+use super::subscriptions::Subscriptions;
+use super::{Statistics, client_ids};
+use crate::api::NodeApi;
+use crate::front::Front;
+use crate::group::{POLICIES, POLICY_SETTING};
+use crate::metrics::Registry;
+use crate::shards::Port;
+use crate::stop::Stop;
+use crate::traces::Traces;
+
+/// How often connections are looked at whose user may be gone.
+const PERIOD: Duration = Duration::from_millis(100);
+
+/// The same while there are no clients.
+const IDLE_PERIOD: Duration = Duration::from_secs(1);
+
+pub(super) struct Door {
+    pub(super) node: Arc<dyn NodeApi>,
+    pub(super) config: Arc<Config>,
+    pub(super) timeouts: Arc<Timeouts>,
+    pub(super) settings: Arc<Settings>,
+    pub(super) budget: Arc<Budget>,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) front: Arc<Front<Client>>,
+    pub(super) statistics: Arc<Statistics>,
+    pub(super) blocked: Arc<Blocked>,
+    pub(super) subscriptions: Arc<Subscriptions>,
+    pub(super) feeds: Arc<Feeds>,
+    pub(super) caches: Arc<Caches>,
+    pub(super) delivery: Arc<Delivery>,
+    pub(super) relay: Arc<Relay>,
+    pub(super) leases: Arc<Leases>,
+    pub(super) orphans: Arc<Orphans>,
+    pub(super) access: Access,
+    pub(super) pause: Pause,
+    pub(super) monitors: Arc<Monitors>,
+    /// There if commands are traced.
+    pub(super) traces: Option<Traces>,
+    /// A client has asked for the master.
+    pub(super) is_sentinel: Arc<AtomicBool>,
+    /// The memory that the process had taken before it had data or clients.
+    pub(super) startup_bytes: u64,
+    /// It differs for each start of a node. Tools notice a restart by it.
+    pub(super) run_id: u64,
+    /// The listener for plain clients.
+    pub(super) address: SocketAddr,
+    first_client_id: u64,
+}
+
+impl Door {
+    pub(super) fn new(
+        address: SocketAddr,
+        config: Config,
+        node: Arc<dyn NodeApi>,
+        front: Arc<Front<Client>>,
+        registry: &Registry,
+    ) -> Door {
+        let group = node.raft_group();
+        let first_client_id = group.map_or(1, |group| client_ids::first(group.id().0));
+        front.number_from(first_client_id);
+        let budget = group.map(|group| Arc::clone(group.current_budget())).unwrap_or_default();
+        let config = Arc::new(config);
+        let timeouts = Timeouts::new(&node, &config);
+        let settings = Arc::<Settings>::default();
+        let metrics = Arc::new(Metrics::new(registry));
+        let access = Access::new(&node, &timeouts);
+        let statistics = Statistics::new(&node, &settings, &metrics, &front);
+
+        let stop = Arc::<Stop>::default();
+        let blocked =
+            Arc::new(Blocked::new(group.map(|group| Arc::clone(&group.sockets)).unwrap_or_default()));
+        let subscriptions = Arc::<Subscriptions>::default();
+        let own = Lease::new(None, &blocked);
+        let feeds = Feeds::new(&config, &budget, &metrics);
+        let caches = Caches::new(&node, &settings, &budget, &front, &feeds);
+        let delivery = Delivery::new(&node, &front, &stop, &blocked, &subscriptions, &own, &caches);
+        let relay = Relay::new(&node, &timeouts, &front, &stop, &blocked, &subscriptions, &caches, &delivery);
+        let leases = Leases::new(
+            &node,
+            &timeouts,
+            &metrics,
+            &front,
+            &stop,
+            &blocked,
+            &subscriptions,
+            &own,
+            &caches,
+            &relay,
+        );
+        let orphans = Orphans::new(&metrics, &front, &stop, &leases);
+        Door {
+            node,
+            config,
+            timeouts,
+            settings,
+            budget,
+            metrics,
+            front,
+            statistics,
+            blocked,
+            subscriptions,
+            feeds,
+            caches,
+            delivery,
+            relay,
+            leases,
+            orphans,
+            access,
+            pause: Pause::default(),
+            monitors: Arc::default(),
+            traces: None,
+            is_sentinel: Arc::default(),
+            startup_bytes: crate::metrics::process::kernel_bytes("/proc/self/status", "RssAnon:"),
+            run_id: fiber_runtime::random(),
+            address,
+            first_client_id,
+        }
+    }
+
+    /// See [`client_ids::check`].
+    pub(super) fn check_client_id(&self, id: u64) -> Result<(), String> {
+        client_ids::check(id, self.first_client_id..self.front.next_id())
+    }
+
+    /// What `INFO` and `HELLO` call the mode of the listener with a port.
+    pub(super) fn mode_of(&self, port: u16) -> &'static str {
+        if self.port_of(port) == Port::Cluster { "cluster" } else { "standalone" }
+    }
+
+    /// Which listener has a port.
+    pub(super) fn port_of(&self, port: u16) -> Port {
+        if port == self.address.port() { Port::Plain } else { Port::Cluster }
+    }
+
+    /// The most bytes that keys and values may take; 0 is no limit.
+    pub(super) fn max_memory(&self) -> u64 {
+        self.node.max_memory().unwrap_or(self.config.max_memory as u64)
+    }
+
+    /// The name of the policy of eviction.
+    pub(super) fn policy(&self) -> &'static str {
+        POLICIES.get(self.node.setting(POLICY_SETTING).unwrap_or(0) as usize).unwrap_or(&POLICIES[0]).0
+    }
+
+    /// Ends the connections whose user is gone, or has lost the right to what they monitor, wait
+    /// for or subscribe to, but for the one with the number `except`.
+    pub(super) fn end_gone(&self, users: &Directory, except: Option<u64>) {
+        for connection in self.front.list() {
+            let lasting = connection.data.lasting_requests();
+            let is_over = |login: Login| {
+                login.is_gone(users) || lasting.iter().any(|request| login.has_lost(users, request))
+            };
+            if Some(connection.id) != except && connection.data.login().is_some_and(is_over) {
+                connection.kill();
+            }
+        }
+    }
+
+    /// Does so whenever the users change, and follows the settings, until the server stops.
+    pub(super) fn follow_users(&self) {
+        let mut last = self.access.users();
+        while !self.front.is_stopping() {
+            // Without clients there is no connection to end.
+            self.front.pause(if self.front.len() == 0 { IDLE_PERIOD } else { PERIOD });
+            self.access.knew_users();
+            self.follow_settings();
+            let users = self.access.users();
+            if !Arc::ptr_eq(&last, &users) {
+                self.end_gone(&users, None);
+                last = users;
+            }
+        }
+    }
+
+    /// Takes over what `CONFIG SET` has changed at any node.
+    pub(super) fn follow_settings(&self) {
+        for (place, Row { names, .. }) in ROWS.iter().enumerate() {
+            self.node.setting(names[0]).into_iter().for_each(|value| self.change_setting(place, value));
+        }
+    }
+
+    pub(super) fn change_setting(&self, place: usize, value: i64) {
+        if self.settings.set(place, value) {
+            self.statistics.slow.trim(self.settings.get(Setting::SlowEntries) as usize);
+            self.caches.trim_caches();
+        }
+    }
+}
