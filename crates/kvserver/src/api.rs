@@ -15,7 +15,8 @@ use kv_protocol::wire::proto::{RelayRequest, RelayResponse};
 use kv_protocol::wire::shards::Description;
 use kv_store::keyspace::notices::Notice;
 
-use crate::config::Settings;
+use crate::conf::Settings;
+use crate::forward::reads::LocalReads;
 use crate::group::{Answer, Forwarding, Group, RequestOptions};
 use crate::hazards::Hazards;
 use crate::shards::Port;
@@ -251,13 +252,4 @@ impl dyn NodeApi {
 pub(crate) fn not_replicated() -> Error {
     let message = "this server has no blocking commands, no pub/sub and no client-side caching";
     Error::Rejected { message: message.to_owned() }
-}
-
-/// What `READONLY STALE` has asked for.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct LocalReads {
-    /// A read sees all that was acknowledged so long before it.
-    pub(crate) staleness: Duration,
-    /// An index that no reply to the connection has gone beyond. `None` after one of the leader.
-    pub(crate) seen: Option<u64>,
 }

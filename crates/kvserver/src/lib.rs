@@ -6,30 +6,48 @@
 //! answers in the same order.
 #![deny(unsafe_code)]
 
-pub mod config;
 #[doc(hidden)]
 pub mod ctl;
 pub mod http;
 pub mod logging;
 pub mod metrics;
-pub mod node;
 pub mod resp;
 pub mod service;
 pub mod traces;
 
+mod admin;
 mod api;
+mod auth;
 mod background;
+mod check_result;
 mod compat;
+mod conf;
+mod daemon;
 mod durable;
-mod front;
+mod error;
+mod forward;
 mod group;
 mod hazards;
+mod listener;
 mod members;
 mod panics;
 mod peers;
 mod runtime;
 mod shards;
 mod stop;
+mod storage;
 mod stream;
+mod telemetry;
+mod topology;
 
-pub use compat::{clerk, command, store};
+pub use compat::{clerk, command, config, node, store};
+
+/// For the programs of this package and their tests. Any release may change it.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::auth::certificates::check_certificates;
+    pub use crate::conf::{Config, Settings, redis};
+    #[cfg(feature = "sim")]
+    pub use crate::daemon::sim;
+    pub use crate::daemon::{Recovery, check, run_reloading, warnings};
+}

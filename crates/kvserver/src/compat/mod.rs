@@ -2,10 +2,12 @@
 
 mod backend;
 mod error;
-mod node;
+
 mod servers;
 
 pub mod command;
+pub mod config;
+pub mod node;
 pub mod store;
 
 /// The Rust client. A program that needs no more depends on the crate `kv-client` instead.

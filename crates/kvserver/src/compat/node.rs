@@ -1,4 +1,10 @@
-//! The released API of a node.
+//! Runs one node of a cluster.
+
+pub use crate::auth::certificates::check_certificates;
+pub use crate::daemon::{Node, Options, stop_signals};
+pub use crate::daemon::{Recovery, check, run, run_reloading, run_with, warnings};
+pub use crate::error::NodeError;
+pub use crate::members::{Occasion, RecoverError, Survivor, Undone, VOTE_FLAG};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +18,6 @@ use kv_protocol::wire::proto;
 
 use super::backend::Backend;
 use super::error::{KvError, convert};
-use crate::node::Node;
 use crate::service::KvService;
 use crate::shards::Port;
 

@@ -15,7 +15,7 @@ use super::operations::{self, duration};
 use super::pages::Pages;
 use super::shards::ShardCommand;
 use super::tls::TlsArguments;
-use crate::config::Config;
+use crate::conf::Config;
 
 #[derive(Parser)]
 #[command(

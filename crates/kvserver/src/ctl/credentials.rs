@@ -8,7 +8,7 @@ use kv_client::Credentials;
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
 
 use super::terminal::CTRL_C;
-use crate::config::{ClusterSecret, Config, Password, Settings};
+use crate::conf::{ClusterSecret, Config, Password, Settings};
 
 const USER_VARIABLE: &str = "KVCTL_USER";
 const PASSWORD_VARIABLE: &str = "KVCTL_PASSWORD";

@@ -8,7 +8,7 @@ use kv_client::BlockingClerk;
 use kv_protocol::command::{Health, NodeStatus};
 use kv_protocol::wire::shards::Report;
 
-use crate::config::{Config, is_place, look_up, node_lines};
+use crate::conf::{Config, is_place, look_up, node_lines};
 
 /// How long a port may take to show what it is for.
 const PATIENCE: Duration = Duration::from_millis(300);

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use fiber_rpc::tls::ClientTls;
 
-use crate::config::{Config, Settings, TlsClients};
+use crate::conf::{Config, Settings, TlsClients};
 
 #[derive(Args)]
 #[command(next_help_heading = "TLS, if it is not as in the conf file")]

@@ -20,7 +20,7 @@ use kv_store::script::{self, Patience};
 
 use super::Group;
 use super::operation::Context;
-use crate::config::Password;
+use crate::conf::Password;
 use crate::hazards::Hazards;
 
 /// Batches whose scripts only read, at a time. Others wait.

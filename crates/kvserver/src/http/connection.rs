@@ -10,7 +10,7 @@ use super::request::{self, BadRequest, Method, Request};
 use super::response::Response;
 use super::routes::Pages;
 use super::server::Config;
-use crate::front::{self, Connection};
+use crate::listener::{self, Connection};
 use crate::stream::Stream;
 
 /// Bytes of one read.
@@ -56,7 +56,7 @@ impl Serving<'_> {
             self.send(&response.encode(request.method != Method::Head, request.keep_alive))?;
             connection.end();
             if !request.keep_alive {
-                front::linger(self.stream);
+                listener::linger(self.stream);
                 return Ok(());
             }
         }
@@ -130,7 +130,7 @@ impl Serving<'_> {
 
     fn refuse(&self, response: &Response) -> io::Result<()> {
         self.send(&response.encode(true, false))?;
-        front::linger(self.stream);
+        listener::linger(self.stream);
         Ok(())
     }
 }

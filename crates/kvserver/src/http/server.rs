@@ -12,7 +12,7 @@ use fiber_runtime::time;
 use super::connection;
 use super::routes::Pages;
 use crate::api::NodeApi;
-use crate::front::{Front, Full, Terms};
+use crate::listener::{Front, Full, Terms};
 use crate::metrics::Registry;
 
 /// Settings of the HTTP listener.

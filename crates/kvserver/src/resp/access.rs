@@ -21,7 +21,7 @@ use super::decode::Limits;
 use super::denials::Denials;
 use super::pipeline::Pipeline;
 use crate::api::NodeApi;
-use crate::config::Password;
+use crate::conf::Password;
 
 /// What the client of another machine is told in protected mode. Redis' error begins in the same
 /// way.

@@ -31,7 +31,7 @@ use kv_store::budget::{Account, Budget, Charge, Part};
 use super::config::Config;
 use super::encode::Output;
 use super::metrics::Metrics;
-use super::orphans::Wait;
+use super::push::orphans::Wait;
 use crate::stream::Stream;
 
 /// Bytes read at a time, and the size of the pieces in which requests wait.

@@ -31,10 +31,10 @@ use super::backlog::{self, Backlog};
 use super::client::Client;
 use super::decode::{Batch, Decoder};
 use super::encode::Output;
-use super::feed::Feeding;
 use super::local::{Replies, Session};
+use super::push::queue::Feeding;
 use super::state::Door;
-use crate::front::Connection;
+use crate::listener::Connection;
 use crate::stream::Stream;
 
 /// Bytes of the first read, and of reads from a client that sends little.

@@ -11,9 +11,7 @@
 //! A client may send any number of requests before it reads the replies: `backlog` has what waits
 //! then, and its limits.
 //!
-//! What a client has not just asked for comes from this node's own log: `delivery` gives it to
-//! `blocked` clients, `subscriptions` and `caches`, and a `feed` sends it. `lease` registers such
-//! clients at the leader, and a `ticket` follows one blocking command there.
+//! `push` has blocked clients, subscribers and client-side caching.
 //!
 //! `docs/redis-commands.md` lists the commands. Every node takes every command. `-MOVED` is sent
 //! only by a follower that does not forward (`forward=off`).
@@ -48,25 +46,7 @@ mod reply;
 
 mod slow;
 
-mod feed;
-
-mod lease;
-
-mod leases;
-
-mod orphans;
-
-mod relay;
-
-mod delivery;
-
-mod blocked;
-
-mod ticket;
-
-mod subscriptions;
-
-mod caches;
+mod push;
 
 mod pause;
 

@@ -18,7 +18,7 @@ use super::settings::{Setting, Settings};
 use super::slow::SlowLog;
 use super::totals::{Errors, Totals};
 use crate::api::NodeApi;
-use crate::front::{Connection, Front};
+use crate::listener::{Connection, Front};
 
 /// An entry of the slow log without anything that the client has chosen.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -25,8 +25,8 @@ use kv_store::redis;
 
 use super::login::{Caller, Claim, Identity, identity};
 use super::server::DEFAULT_DEADLINE;
+use crate::auth::users::Auth;
 use crate::metrics::{Counter, Registry};
-use crate::node::openings::Auth;
 
 /// What a user needs for a method.
 enum Needs {

@@ -9,27 +9,27 @@ use kv_protocol::command::{Error, Program, Refusal, Request};
 use kv_protocol::slots::{Ownership, ShardId};
 use kv_store::redis::Route;
 
-use crate::config::Config;
+use crate::admin::members::MemberChanges;
+use crate::auth::users::Auth;
+use crate::conf::Config;
+use crate::forward::barrier::ReadBarrier;
+use crate::forward::batch::Routed;
+use crate::forward::dispatcher::Dispatcher;
+use crate::forward::forwarder::Forwarder;
+use crate::forward::leaders::{LeaderCache, identity};
+use crate::forward::scan::Scanner;
 use crate::group::{Answer, Forwarding, Group, RequestOptions};
 use crate::hazards::Hazards;
 use crate::metrics::clerks::ClerkMetrics;
-use crate::node::channels::{Peers, peer};
-use crate::node::dashboard::journal::Journal;
-use crate::node::execute::Dispatcher;
-use crate::node::forwarder::Forwarder;
-use crate::node::health::FailureDetector;
-use crate::node::members::MemberChanges;
-use crate::node::moment::ReadBarrier;
-use crate::node::openings::Auth;
-use crate::node::routes::Routed;
-use crate::node::scan::Scanner;
-use crate::node::shards::backup::Dumper;
-use crate::node::shards::leaders::{LeaderCache, identity};
-use crate::node::shards::requests::ClerkRouter;
-use crate::node::status::StatusReporter;
-use crate::node::view::MemberView;
+use crate::peers::connections::{Peers, peer};
+use crate::peers::health::FailureDetector;
 use crate::peers::ticks::TickClock;
+use crate::peers::view::MemberView;
+use crate::shards::clerks::ClerkRouter;
 use crate::shards::{Port, Shards};
+use crate::telemetry::dashboard::journal::Journal;
+use crate::telemetry::status::StatusReporter;
+use crate::topology::backup::Dumper;
 
 /// Serves the services of `kv.proto` for a node.
 #[derive(Clone)]

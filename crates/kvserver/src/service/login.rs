@@ -15,8 +15,8 @@ use kv_protocol::wire::proto::{
 };
 use kv_store::acl::{Directory, hash};
 
+use crate::auth::users::Auth;
 use crate::group::Group;
-use crate::node::openings::Auth;
 
 /// Most bytes of a user's name, which a connection keeps.
 const MAX_NAME_BYTES: usize = 16 << 10;

@@ -10,6 +10,8 @@ mod watch;
 
 pub(crate) mod gate;
 pub(crate) mod login;
+pub(crate) mod peers;
+pub(crate) mod shards;
 
 pub use kv_protocol::wire::proto;
 

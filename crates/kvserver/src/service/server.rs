@@ -22,7 +22,7 @@ use kv_store::budget::Part;
 
 use super::kv::KvService;
 use super::{gate, proto};
-use crate::config::Settings;
+use crate::conf::Settings;
 use crate::group::{Forwarding, RequestOptions};
 use crate::traces::{Traces, names};
 

@@ -16,6 +16,7 @@
 //!   `outbox` sends them at the target's `pace`.
 
 mod admission;
+pub(crate) mod clerks;
 mod driver;
 mod export;
 mod mirror;
@@ -41,8 +42,8 @@ use kv_protocol::slots::{Move, Routes, ShardId};
 use kv_store::keyspace::RESERVED_DATABASE;
 use serde::{Deserialize, Serialize};
 
+use crate::forward::dispatcher::Dispatcher;
 use crate::group::{Answer, Group, RequestOptions};
-use crate::node::execute::Dispatcher;
 use crate::runtime::spawn_for;
 use shared::KnownScripts;
 

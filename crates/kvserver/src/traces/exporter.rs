@@ -26,7 +26,7 @@ use super::environment::Environment;
 use super::otlp::{self, Clock, ExportResponse, KeyValue};
 use super::post::{Answer, gzip, post};
 use crate::background::{Failures, Job};
-use crate::config::Settings;
+use crate::conf::Settings;
 use crate::metrics::{Counter, Registry};
 
 /// Spans that may wait for the exporter.

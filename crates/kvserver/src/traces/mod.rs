@@ -23,6 +23,9 @@ mod post;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub use crate::conf::endpoint::Endpoint;
+pub use crate::conf::share::Share;
+
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -30,10 +33,7 @@ use fiber_rpc::intercept::{IncomingCall, Interceptor, Next};
 use fiber_rpc::trace::{ClientTracing, OpenSpan, ServerTracing, SpanKind, SpanSink, TraceContext};
 use fiber_rpc::{Bytes, Status};
 
-pub use crate::config::endpoint::Endpoint;
-pub use crate::config::share::Share;
-
-use crate::config::Settings;
+use crate::conf::Settings;
 use crate::metrics::Registry;
 use environment::{Environment, variable};
 use exporter::{Exporter, Target};

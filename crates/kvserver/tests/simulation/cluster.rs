@@ -12,8 +12,8 @@ use fiber_runtime::time;
 use kvserver::clerk::{Clerk, ClerkConfig};
 use kvserver::command::Role;
 use kvserver::config::Config;
+use kvserver::internal::sim::slot;
 use kvserver::node::Options;
-use kvserver::node::sim::slot;
 use kvserver::service::proto::{
     ChangeMemberRequest, KvShardsClient, MemberChange, MemberEntry, ShardsRequest,
 };

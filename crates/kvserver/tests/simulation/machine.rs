@@ -9,7 +9,7 @@ use fiber_runtime::sim::{Host, random_u64};
 use fiber_runtime::sync::Spin;
 use kvserver::command::{Backend, NodeStatus};
 use kvserver::config::Config;
-use kvserver::node::sim::{Process, open_recovery};
+use kvserver::internal::sim::{Process, open_recovery};
 use kvserver::node::{Node, Options};
 use raft_core::sim::SimDisk;
 

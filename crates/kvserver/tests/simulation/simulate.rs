@@ -23,7 +23,7 @@ pub(crate) fn simulate(seed: u64, body: impl FnOnce() + Send) -> Trace {
     let run = move || {
         // Simulations on other threads share the locks of statics, such as the table of commands.
         let sim = Sim::new(seed).hooks(false).stack_size(Settings::default().stack_bytes);
-        kvserver::node::sim::shrink_limits(0);
+        kvserver::internal::sim::shrink_limits(0);
         sim.run(|| {
             trace::start_clock();
             network::set_latency(Duration::ZERO..=Duration::ZERO);

@@ -7,7 +7,7 @@ use fiber_runtime::{FiberBuilder, time};
 use kv_store::budget::{Account, Charge, Part};
 
 use super::{MAX_READ, Serving};
-use crate::front;
+use crate::listener;
 use crate::resp::decode::Batch;
 
 /// How long an evicted client may take to accept its error.
@@ -66,7 +66,7 @@ impl Serving<'_> {
             let send = move || {
                 stream.set_write_deadline(Some(time::now() + ERROR_TIMEOUT));
                 if (&stream).write_all(error.as_bytes()).is_ok() {
-                    front::linger(&stream);
+                    listener::linger(&stream);
                 }
             };
             FiberBuilder::new().name("client-linger").spawn_local(send).detach();

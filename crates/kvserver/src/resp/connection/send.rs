@@ -4,12 +4,12 @@ use std::io::{self, IoSlice, Write};
 use std::sync::Arc;
 
 use super::{Gone, Serving};
-use crate::front;
+use crate::listener;
 use crate::resp::backlog::{Backlog, End};
 use crate::resp::decode::Arguments;
 use crate::resp::encode::{Output, known_code};
-use crate::resp::feed::{Feed, Feeding};
 use crate::resp::local::Replies;
+use crate::resp::push::queue::{Feed, Feeding};
 use crate::stream::Stream;
 
 impl Serving<'_> {
@@ -156,7 +156,7 @@ impl Serving<'_> {
             return Err(Gone);
         }
         match self.backlog.take() {
-            None => front::linger(self.stream),
+            None => listener::linger(self.stream),
             Some(backlog) => {
                 if backlog.drain() {
                     backlog.linger(self.stream, self.door.config.partial_timeout);

@@ -16,8 +16,8 @@ use kv_store::redis::{self, Local, Run, Spec};
 
 use super::{Gone, Serving};
 use crate::resp::decode::Arguments;
+use crate::resp::push::subscriptions::Entry;
 use crate::resp::reply;
-use crate::resp::subscriptions::Entry;
 
 /// The last entry of each shard before a series, or the error for its subscriptions.
 pub(super) type Barrier = Result<Arc<[Entry]>, String>;

@@ -14,10 +14,10 @@ use kv_store::budget::{Charge, Part};
 use kv_store::redis::{self, CROSS_SLOT, Route, Run, Spec};
 
 use super::{BATCH_BYTES, Gone, MIN_READ, Serving};
-use crate::resp::blocked::{End, Mailbox};
 use crate::resp::decode::Arguments;
 use crate::resp::local::{self, Replies};
-use crate::resp::orphans::Wait;
+use crate::resp::push::blocked::{End, Mailbox};
+use crate::resp::push::orphans::Wait;
 use crate::resp::reply;
 use crate::shards::Port;
 use crate::stream::Stream;

@@ -8,7 +8,7 @@ use kv_store::redis::{self, Acl, too_many_arguments};
 
 use super::client::describe;
 use super::{Context, lower, moved};
-use crate::front::Connection;
+use crate::listener::Connection;
 use crate::resp::access::Login;
 use crate::resp::client::Client;
 use crate::resp::decode::Arguments;

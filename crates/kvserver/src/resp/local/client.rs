@@ -13,13 +13,13 @@ use kv_store::acl::DEFAULT;
 use kv_store::redis::Client as Subcommand;
 
 use super::{Context, Replies, Session, lower, tracking};
-use crate::api::LocalReads;
-use crate::front::Connection;
+use crate::forward::reads::LocalReads;
+use crate::listener::Connection;
 use crate::resp::access::Login;
-use crate::resp::blocked::End;
 use crate::resp::client::{Client, Shown};
 use crate::resp::decode::Arguments;
 use crate::resp::encode::Version;
+use crate::resp::push::blocked::End;
 
 /// Longest name a connection can be given.
 const NAME_BYTES: usize = 256;

@@ -11,12 +11,12 @@ use kv_store::redis::{self, Cluster};
 
 use super::Context;
 use super::layout::{Endpoint, Layout, name_in};
-use crate::front::Connection;
+use crate::listener::Connection;
 use crate::resp::client::Client;
 use crate::resp::decode::Arguments;
+use crate::resp::push::request::FROZEN_PAUSE;
 use crate::resp::reply::error_text;
 use crate::resp::state::Door;
-use crate::resp::ticket::FROZEN_PAUSE;
 use crate::runtime::at_once;
 use crate::shards::{Port, word};
 

@@ -7,7 +7,7 @@ use kv_protocol::command::{Member, NodeStatus};
 use kv_protocol::slots::{FIRST_SHARD, Lineup, Move, Ownership, Phase, Routes, ShardId, Slots};
 use kv_protocol::wire::shards::Description;
 
-use crate::front::Connection;
+use crate::listener::Connection;
 use crate::resp::client::Client;
 use crate::resp::state::Door;
 use crate::runtime::at_once;

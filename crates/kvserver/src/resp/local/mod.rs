@@ -33,14 +33,14 @@ use kv_protocol::command::{Error, ReadMode};
 use kv_store::redis::{Failure, Local, Run, Spec, Words};
 
 use super::access::Login;
-use super::caches::Tracking;
 use super::client::Client;
 use super::decode::Arguments;
 use super::encode::{Output, Version};
 use super::pipeline::Pipeline;
+use super::push::tracking::Tracking;
 use super::state::Door;
-use crate::api::LocalReads;
-use crate::front::Connection;
+use crate::forward::reads::LocalReads;
+use crate::listener::Connection;
 
 pub(super) use acl::note_refusal;
 pub(super) use cluster::moved;

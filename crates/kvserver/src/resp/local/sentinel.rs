@@ -13,13 +13,13 @@ use kv_store::redis::Sentinel;
 use super::Context;
 use super::layout::{Endpoint, node_name};
 use crate::api::{NodeApi, not_replicated};
-use crate::front::Front;
+use crate::listener::Front;
 use crate::resp::client::{Client, Names};
 use crate::resp::config::Timeouts;
 use crate::resp::decode::Arguments;
 use crate::resp::encode::{Output, Version};
+use crate::resp::push::subscriptions::Subscriptions;
 use crate::resp::reply::error_text;
-use crate::resp::subscriptions::Subscriptions;
 
 /// The setting which records that a client has asked any node for the master.
 const IN_USE: &str = "sentinel";

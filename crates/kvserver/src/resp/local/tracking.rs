@@ -1,4 +1,4 @@
-//! `CLIENT TRACKING` and its relatives, see [`caches`](crate::resp::caches).
+//! `CLIENT TRACKING` and its relatives, see [`caches`](crate::resp::push::tracking).
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use kv_store::redis::spec::{LUA, READONLY};
 
 use super::{Context, Session, integer, lower};
 use crate::api::not_replicated;
-use crate::resp::caches::Tracking;
 use crate::resp::decode::Arguments;
+use crate::resp::push::tracking::Tracking;
 use crate::resp::reply;
 use crate::resp::state::Door;
 

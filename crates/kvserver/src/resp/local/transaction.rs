@@ -17,7 +17,7 @@ use kv_store::redis::monitor::Line;
 use kv_store::redis::{self, Local, Run, Spec};
 
 use super::{Context, Session, note_refusal};
-use crate::front::Connection;
+use crate::listener::Connection;
 use crate::resp::client::Client;
 use crate::resp::decode::{Arguments, Kept};
 use crate::resp::encode::Output;

@@ -13,7 +13,7 @@ use std::time::Duration;
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kvserver::command::Role;
-use kvserver::node::sim::{serves, slot};
+use kvserver::internal::sim::{serves, slot};
 
 use super::operator::Operator;
 use crate::client::{Client, Value};

@@ -83,7 +83,7 @@ fn request_for(row: &[Value], key: &str) -> String {
         "scan" => "0",
         _ => &arguments_by_key_specs(row),
     };
-    let slot = kvserver::node::sim::slot(key).to_string();
+    let slot = kvserver::internal::sim::slot(key).to_string();
     format!("{} {}", name.replace('|', " "), arguments.replace("KEY", key).replace("SLOT", &slot))
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fiber_rpc::{Channel, ChannelConfig};
 use fiber_runtime::sim::network;
 use fiber_runtime::time;
-use kvserver::node::sim::slot;
+use kvserver::internal::sim::slot;
 use kvserver::service::proto::{KvShardsClient, ShardsRequest};
 use serde_json::{Value as Json, json};
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use fiber_runtime::time;
 use kvserver::config::Config;
+use kvserver::internal::sim::slot;
 use kvserver::node::Options;
-use kvserver::node::sim::slot;
 use serde_json::json;
 
 use super::scenario;

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
-use kvserver::node::sim::Model;
+use kvserver::internal::sim::Model;
 
 use super::session::{Outcome, Session, ask_healthy};
 use crate::client::{Value, words};

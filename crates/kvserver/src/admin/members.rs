@@ -1,0 +1,222 @@
+//! The way of a change of the members or of the leadership to the leader. A change whose answer is
+//! lost is made again by the present leader.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use fiber_rpc::{CallError, Channel, Code, Status};
+use fiber_runtime::with_deadline;
+use kv_protocol::command::since::lowest_version;
+use kv_protocol::command::{Error, Refusal};
+use kv_protocol::wire::proto::{ChangeMemberRequest, KvMembersClient, MemberChange, TransferRequest};
+use kv_store::machine::KvMachine;
+use raft_core::core::{NodeId, TransferRefused};
+use raft_core::replica::leader::Failed;
+use raft_core::replica::{Replica, TransferError};
+
+use crate::conf::{Config, is_place, look_up};
+use crate::forward::decision::Retry;
+use crate::forward::forwarder::{Destination, Forwarder, LeaderCall, LeaderRequest};
+use crate::group::{Forwarding, Group, RequestOptions};
+use crate::members::{self, Change, Question, Roster};
+use crate::peers::connections::{Counted, Peers};
+use crate::peers::view::MemberView;
+
+/// The version of the application that looks up names of members.
+const NAMES_SINCE: u16 = 2;
+
+/// Why an attempt at a change has failed.
+type Failure = Failed<Status>;
+
+pub(crate) struct MemberChanges {
+    config: Arc<Config>,
+    roster: Arc<Roster<KvMachine>>,
+    peers: Arc<Peers>,
+    group: Arc<Group>,
+    members: Arc<MemberView>,
+    forwarder: Arc<Forwarder>,
+}
+
+impl MemberChanges {
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        roster: &Arc<Roster<KvMachine>>,
+        peers: &Arc<Peers>,
+        group: &Arc<Group>,
+        members: &Arc<MemberView>,
+        forwarder: &Arc<Forwarder>,
+    ) -> Arc<MemberChanges> {
+        Arc::new(MemberChanges {
+            config: Arc::clone(config),
+            roster: Arc::clone(roster),
+            peers: Arc::clone(peers),
+            group: Arc::clone(group),
+            members: Arc::clone(members),
+            forwarder: Arc::clone(forwarder),
+        })
+    }
+
+    /// Makes a change on the leader, wherever that is.
+    pub(crate) fn change_member(
+        &self,
+        request: &ChangeMemberRequest,
+        deadline: Instant,
+    ) -> Result<(), Status> {
+        let forward = |channel: Counted| {
+            let request = ChangeMemberRequest { no_forward: true, ..request.clone() };
+            KvMembersClient::new(channel).change(&request, deadline).map(drop)
+        };
+        let here = |replica: &Replica<KvMachine>| self.change_here(replica, request, deadline);
+        self.on_leader(request.no_forward, deadline, here, forward)
+    }
+
+    /// Makes another node the leader.
+    pub(crate) fn move_leadership(&self, request: &TransferRequest, deadline: Instant) -> Result<(), Status> {
+        let to = NodeId(request.to);
+        let forward = |channel: Counted| {
+            let request = TransferRequest { no_forward: true, ..*request };
+            KvMembersClient::new(channel).transfer(&request, deadline).map(drop)
+        };
+        let here = |replica: &Replica<KvMachine>| match replica.transfer_to(to, deadline) {
+            Ok(()) => Ok(()),
+            Err(error @ TransferError::Refused(TransferRefused::NotLeader { .. })) => Err(again(error)),
+            Err(error) => Err(refused(error)),
+        };
+        self.on_leader(request.no_forward, deadline, here, forward)
+    }
+
+    /// Runs `here` if this node leads, else `forward` with a channel to the leader, until one of
+    /// them succeeds or refuses.
+    fn on_leader(
+        &self,
+        must_lead: bool,
+        deadline: Instant,
+        here: impl Fn(&Replica<KvMachine>) -> Result<(), Failure>,
+        forward: impl Fn(Counted) -> Result<(), CallError>,
+    ) -> Result<(), Status> {
+        let forwarding = if must_lead { Forwarding::Off } else { Forwarding::ToLeader };
+        let options = RequestOptions { forwarding, ..RequestOptions::until(deadline) };
+        let here = || here(self.group.replica());
+        let there = |channel| forward(self.peers.counted(channel)).map_err(from_leader);
+        self.forwarder.send(Destination::Own, &Attempts { here: &here, there: &there }, options).map_err(
+            |error| {
+                let message = match error {
+                    Error::OutcomeUnknown { reason } => reason,
+                    Error::NotExecuted { reason: Refusal::NotLeader, .. } => {
+                        "this node does not lead".to_owned()
+                    }
+                    Error::NotExecuted { reason: Refusal::NoLeader, .. } => "no leader is known".to_owned(),
+                    error => error.to_string(),
+                };
+                Status::new(Code::Unavailable, message)
+            },
+        )?
+    }
+
+    fn change_here(
+        &self,
+        replica: &Replica<KvMachine>,
+        request: &ChangeMemberRequest,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let entry = request.member.clone().unwrap_or_default();
+        let id = NodeId(entry.id);
+        let change = match request.change() {
+            MemberChange::Add => {
+                check_place(replica, &entry.rpc, deadline)?;
+                if self.config.nodes.len() == 1 {
+                    tracing::warn!(
+                        "the conf file names no other node. Add node {id} to it, so that this node finds its cluster if it loses its disk"
+                    );
+                }
+                Change::Add { addresses: vec![entry.rpc.clone(), entry.resp, entry.http], votes: entry.votes }
+            }
+            MemberChange::Remove => Change::Remove,
+            MemberChange::Promote => Change::Promote,
+            MemberChange::Demote => Change::Demote,
+            MemberChange::Prioritize => Change::Prioritize(
+                i8::try_from(entry.priority)
+                    .map_err(|_| refused(format!("{} is no priority from -128 to 127", entry.priority)))?,
+            ),
+        };
+        let ask =
+            |id, place: &str, end| Ok(self.members.ask_peer(id, place, &Question::default(), end)?.node);
+        members::change(&self.roster, &ask, id, change, request.force, deadline).map_err(|failure| {
+            match failure {
+                members::Failure::Again(reason) => again(reason),
+                members::Failure::Refused(reason) => refused(reason),
+            }
+        })
+    }
+}
+
+/// The two ways to make one change.
+struct Attempts<'a> {
+    here: &'a dyn Fn() -> Result<(), Failure>,
+    there: &'a dyn Fn(Channel) -> Result<(), Failure>,
+}
+
+impl LeaderRequest for Attempts<'_> {
+    /// The error is the leader's refusal.
+    type Output = Result<(), Status>;
+
+    const IS_PERSISTENT: bool = true;
+
+    fn retry(&self) -> Retry {
+        Retry::Always
+    }
+
+    fn local(&self, _: RequestOptions) -> Result<Self::Output, Error> {
+        outcome((self.here)())
+    }
+
+    fn remote(&self, call: &LeaderCall<'_>) -> Result<Self::Output, Error> {
+        outcome((self.there)(call.channel.clone()))
+    }
+}
+
+fn outcome(attempt: Result<(), Failure>) -> Result<Result<(), Status>, Error> {
+    match attempt {
+        Ok(()) => Ok(Ok(())),
+        Err(Failed::Final(refusal)) => Ok(Err(refusal)),
+        Err(Failed::Retry(status)) => Err(Error::OutcomeUnknown { reason: status.message().to_owned() }),
+    }
+}
+
+/// Refuses an address that some member could not use.
+fn check_place(replica: &Replica<KvMachine>, place: &str, deadline: Instant) -> Result<(), Failure> {
+    if !is_place(place) {
+        return Err(refused(format!("{place:?} is not an address IP:PORT or NAME:PORT")));
+    }
+    if place.parse::<SocketAddr>().is_err() && lowest_version(&replica.members()) < NAMES_SINCE {
+        return Err(refused(format!(
+            "some members run version 0.1, which cannot look up {place:?}. Name an IP address, or upgrade them first"
+        )));
+    }
+    match with_deadline(deadline, || look_up(place)) {
+        Ok(Err(error)) => Err(refused(format!("cannot look up {place}: {error}"))),
+        _ => Ok(()),
+    }
+}
+
+fn again(reason: impl ToString) -> Failure {
+    Failed::Retry(Status::new(Code::Unavailable, reason.to_string()))
+}
+
+fn refused(reason: impl ToString) -> Failure {
+    Failed::Final(Status::application(reason.to_string()))
+}
+
+/// Converts the error of a forwarded change.
+fn from_leader(error: CallError) -> Failure {
+    match error {
+        CallError::Remote(status) if matches!(status.code(), Code::Application | Code::InvalidArgument) => {
+            Failed::Final(status)
+        }
+        CallError::Remote(status) if matches!(status.code(), Code::UnknownService | Code::UnknownMethod) => {
+            refused("the leader runs 0.1.0, which cannot change members")
+        }
+        error => again(error),
+    }
+}

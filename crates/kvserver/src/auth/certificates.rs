@@ -1,0 +1,111 @@
+//! The certificates of a node: tried before it starts, reloaded, and shown in its metrics.
+//!
+//! Nodes trust the same CA, so a node that rejects its own certificate knows that its peers will.
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use fiber_rpc::tls::TlsError;
+
+use crate::conf::{Config, NodeTls};
+use crate::error::NodeError;
+use crate::metrics::Text;
+
+/// Loads the certificates of node `id`, and refuses those with which no cluster forms.
+pub(crate) fn load(config: &Config, id: u64) -> Result<Option<NodeTls>, NodeError> {
+    let tls = config.node_tls(id).map_err(refused)?;
+    match tls.as_ref().and_then(flaw) {
+        None => {}
+        // Redis clients may accept what peers would not, such as a self-signed certificate.
+        Some(flaw) if config.nodes.len() == 1 => {
+            tracing::warn!(%flaw, "kvctl and other nodes cannot connect with this certificate");
+        }
+        Some(flaw) => return Err(refused(flaw)),
+    }
+    Ok(tls)
+}
+
+/// Refuses certificates that work for no node of `config`. Returns a remark for each node for which
+/// they do not: without `tls_name`, each machine may have files of its own.
+///
+/// # Errors
+/// A file cannot be used, or peers would reject the certificate.
+pub fn check_certificates(config: &Config) -> Result<Vec<String>, NodeError> {
+    let mut flaws = Vec::new();
+    for id in config.nodes.keys() {
+        let tls = config.node_tls(*id).map_err(refused)?;
+        flaws.extend(tls.as_ref().and_then(flaw).map(|flaw| (id, flaw)));
+    }
+    if flaws.len() == config.nodes.len() {
+        return Err(refused(flaws.swap_remove(0).1));
+    }
+    Ok(flaws.iter().map(|(id, flaw)| format!("node {id} needs a certificate of its own; {flaw}")).collect())
+}
+
+fn flaw(tls: &NodeTls) -> Option<TlsError> {
+    tls.rpc.status().flaw
+}
+
+fn refused(error: TlsError) -> NodeError {
+    NodeError::System { action: "set up TLS", source: io::Error::new(io::ErrorKind::InvalidInput, error) }
+}
+
+pub(crate) struct Certificates {
+    /// `None` without TLS.
+    tls: Option<NodeTls>,
+}
+
+impl Certificates {
+    pub(crate) fn new(tls: Option<NodeTls>) -> Arc<Certificates> {
+        Arc::new(Certificates { tls })
+    }
+
+    /// Reads the files again, and logs why if the old ones stay in use.
+    pub(crate) fn reload_certificates(&self) {
+        let Some(NodeTls { clients, rpc, peers }) = self.tls.as_ref() else { return };
+        if let Some(error) =
+            [clients.reload(), rpc.reload(), peers.reload()].into_iter().find_map(Result::err)
+        {
+            tracing::error!(%error, "cannot reload the certificates; the old ones stay in use");
+        }
+    }
+
+    /// Why the files cannot be used, if they have changed.
+    pub(crate) fn certificate_error(&self) -> Option<String> {
+        let NodeTls { clients, rpc, peers } = self.tls.as_ref()?;
+        [clients.status(), rpc.status(), peers.status()]
+            .into_iter()
+            .find_map(|it| Some(it.error?.to_string()))
+    }
+
+    /// When the first of the certificate chains in use expires, since 1970.
+    pub(crate) fn certificate_expiry(&self) -> Option<Duration> {
+        let NodeTls { clients, rpc, peers } = self.tls.as_ref()?;
+        let first =
+            [clients.status(), rpc.status(), peers.status()].iter().filter_map(|it| it.expires).min()?;
+        Some(first.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())
+    }
+
+    /// Writes the metrics of the certificates. Without TLS they have no samples.
+    pub(crate) fn write_certificates(&self, text: &mut Text<'_>) {
+        let has_failed = self.tls.as_ref().map(|_| self.certificate_error().is_some());
+        for (name, help, value) in [
+            (
+                "kv_tls_certificate_expiry_timestamp_seconds",
+                "When the certificate chain in use expires, since 1970.",
+                self.certificate_expiry().map(|expiry| expiry.as_secs()),
+            ),
+            (
+                "kv_tls_reload_failed",
+                "1 if the TLS files have changed and cannot be used.",
+                has_failed.map(u64::from),
+            ),
+        ] {
+            match value {
+                Some(value) => text.gauge(name, help, value),
+                None => text.family(name, help, "gauge"),
+            }
+        }
+    }
+}

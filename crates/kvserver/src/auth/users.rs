@@ -1,0 +1,173 @@
+//! What the listeners ask their clients for: the cluster secret, and the users. `/status` and the
+//! dashboard name the listeners that accept any client.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use fiber_runtime::sync::Spin;
+use kv_protocol::command::{Error, Program};
+use kv_store::acl::{Cache, Directory, record};
+use raft_core::core::Role;
+
+use crate::conf::{ClusterSecret, Password, Settings, TlsClients};
+use crate::error::NodeError;
+use crate::forward::dispatcher::Dispatcher;
+use crate::group::{Group, RequestOptions};
+
+/// What a node knows about its listeners from its start on.
+#[derive(Debug)]
+pub(crate) struct Openings {
+    /// The listener for other nodes, if it needs neither a certificate nor a login.
+    rpc: Option<SocketAddr>,
+    /// The listener for Redis clients, if it needs at most the password of the user `default`.
+    resp: Option<SocketAddr>,
+    password: Spin<Password>,
+    secret: ClusterSecret,
+    users: Cache,
+}
+
+impl Openings {
+    /// Makes the openings of a node that listens on these addresses.
+    pub(crate) fn new(
+        settings: &Settings,
+        password: Password,
+        secret: ClusterSecret,
+        rpc: SocketAddr,
+        resp: Option<SocketAddr>,
+    ) -> Openings {
+        let (has_tls, clients) = (settings.has_tls(), settings.tls_clients);
+        let is_open = !secret.is_required() && (!has_tls || clients == TlsClients::None);
+        let asks_for_certificate = has_tls && clients == TlsClients::All;
+        let asks_for_password = !settings.protected_mode && !asks_for_certificate;
+        Openings {
+            rpc: is_open.then_some(rpc),
+            resp: resp.filter(|address| asks_for_password && is_elsewhere(address)),
+            password: Spin::new(password),
+            secret,
+            users: Cache::default(),
+        }
+    }
+}
+
+fn is_elsewhere(address: &SocketAddr) -> bool {
+    !address.ip().to_canonical().is_loopback()
+}
+
+/// The cluster secret and the users.
+pub(crate) struct Auth {
+    group: Arc<Group>,
+    dispatcher: Arc<Dispatcher>,
+    openings: Openings,
+}
+
+impl Auth {
+    pub(crate) fn new(group: &Arc<Group>, dispatcher: &Arc<Dispatcher>, openings: Openings) -> Arc<Auth> {
+        Arc::new(Auth { group: Arc::clone(group), dispatcher: Arc::clone(dispatcher), openings })
+    }
+
+    pub(crate) fn has_conf_password(&self) -> bool {
+        self.openings.password.lock(|password| password.reveal().is_some())
+    }
+
+    /// Equal for nodes whose configuration files have the same password.
+    pub(crate) fn password_proof(&self, nonce: &[u8; 32]) -> Vec<u8> {
+        let password = self.openings.password.lock(|password| password.clone());
+        let key =
+            ring::hmac::Key::new(ring::hmac::HMAC_SHA256, password.reveal().unwrap_or_default().as_bytes());
+        ring::hmac::sign(&key, nonce).as_ref().to_vec()
+    }
+
+    /// Notes another password of the conf file.
+    pub(crate) fn note_password(&self, password: &Password) {
+        let old = self.openings.password.lock(|own| std::mem::replace(own, password.clone()));
+        drop(old);
+    }
+
+    /// The secrets that the node has started with.
+    pub(crate) fn cluster_secret(&self) -> &ClusterSecret {
+        &self.openings.secret
+    }
+
+    /// The users as this node has applied them.
+    pub(crate) fn known_users(&self) -> Arc<Directory> {
+        let Openings { password, users, .. } = &self.openings;
+        users.directory(self.group.store.view().users(), &password.lock(|password| password.clone()))
+    }
+
+    /// The users after all acknowledged changes. A node that does not lead asks the leader.
+    pub(crate) fn current_users(&self, deadline: Instant) -> Result<Arc<Directory>, Error> {
+        let leads =
+            self.group.replica.get().is_some_and(|it| it.standing().0 == Role::Leader && it.caught_up());
+        if leads || !self.group.understands(Program::SINCE) {
+            return Ok(self.known_users());
+        }
+        let options = RequestOptions::until(deadline);
+        let record = record::read(|program| self.dispatcher.execute_first(&[program], options).remove(0))?;
+        record::parse(record.as_ref(), &self.openings.password.lock(|password| password.clone()))
+            .map(Arc::new)
+    }
+
+    /// Returns what is unsafe about the peer port.
+    pub(crate) fn peer_port_warning(&self) -> Option<&'static str> {
+        self.openings.secret.warning(!self.known_users().default_user().is_open())
+    }
+
+    /// Returns the listeners through which any client that reaches them can read and write. One on
+    /// a loopback address counts only if it gets around a password.
+    pub(crate) fn open_listeners(&self) -> Vec<String> {
+        let Openings { rpc, resp, .. } = &self.openings;
+        let has_password = !self.known_users().default_user().is_open();
+        let rpc = rpc.filter(|address| has_password || is_elsewhere(address));
+        let rpc = rpc.map(|address| format!("rpc {address}"));
+        let resp = resp.filter(|_| !has_password).map(|address| format!("resp {address}"));
+        rpc.into_iter().chain(resp).collect()
+    }
+}
+
+pub(crate) fn load_password(settings: &Settings) -> Result<Password, NodeError> {
+    settings.client_password().map_err(|source| NodeError::System { action: "read the password", source })
+}
+
+pub(crate) fn load_secret(settings: &Settings) -> Result<ClusterSecret, NodeError> {
+    settings
+        .read_cluster_secret()
+        .map_err(|source| NodeError::System { action: "read the cluster secret", source })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::conf::Config;
+
+    #[test]
+    fn only_listeners_that_other_machines_reach_and_that_ask_for_nothing_are_open() {
+        let openings = |lines: &str| {
+            let text = format!("node0ip=127.0.0.1\nnode0port=1\n{lines}");
+            let (config, _) = Config::parse("test.conf".as_ref(), &text, [], []).unwrap();
+            let own: SocketAddr = "127.0.0.1:1".parse().unwrap();
+            let other: SocketAddr = "10.0.0.1:1".parse().unwrap();
+            assert!(
+                Openings::new(
+                    &config.settings,
+                    Password::default(),
+                    ClusterSecret::default(),
+                    own,
+                    Some(own)
+                )
+                .resp
+                .is_none()
+            );
+            let openings = Openings::new(
+                &config.settings,
+                Password::default(),
+                ClusterSecret::default(),
+                other,
+                Some(other),
+            );
+            (openings.rpc.is_some(), openings.resp.is_some())
+        };
+        assert_eq!(openings(""), (true, true));
+        assert_eq!(openings("protected_mode=on"), (true, false));
+    }
+}

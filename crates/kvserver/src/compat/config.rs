@@ -1,0 +1,3 @@
+//! The configuration of a cluster.
+
+pub use crate::conf::*;

@@ -1,0 +1,323 @@
+//! `Api`: gives each call of the listeners to the part that answers it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use kv_protocol::command::since::USERS_SINCE;
+use kv_protocol::command::stop::OUT_OF_MEMORY;
+use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, Program, Refusal, Request};
+use kv_protocol::slots::{FIRST_SHARD, Lineup, Routes, ShardId, Slots};
+use kv_protocol::wire::programs::ProgramAnswer;
+use kv_protocol::wire::proto::{RelayRequest, RelayResponse};
+use kv_protocol::wire::shards::Description;
+use kv_store::keyspace::notices::Notice;
+
+use crate::admin::settings::StoredSettings;
+use crate::api::NodeApi;
+use crate::auth::users::Auth;
+use crate::conf::{Config, Settings};
+use crate::forward::barrier::ReadBarrier;
+use crate::forward::clients::Clients;
+use crate::forward::dispatcher::Dispatcher;
+use crate::forward::forwarder::Forwarder;
+use crate::forward::leaders::LeaderCache;
+use crate::forward::reads::{FollowerReads, LocalReads};
+use crate::forward::scan::Scanner;
+use crate::group::{Answer, Group, RequestOptions};
+use crate::hazards::Hazards;
+use crate::peers::health::FailureDetector;
+use crate::peers::view::MemberView;
+use crate::shards::clerks::ClerkRouter;
+use crate::shards::{Port, Shards};
+use crate::stream::Stream;
+use crate::telemetry::dashboard::Dashboard;
+use crate::telemetry::status::StatusReporter;
+use crate::topology::lineups::Topology;
+use crate::topology::requests::Resharder;
+
+pub(crate) struct Api {
+    config: Arc<Config>,
+    hazards: Arc<Hazards>,
+    group: Arc<Group>,
+    shards: Arc<Shards>,
+    clients: Arc<Clients>,
+    members: Arc<MemberView>,
+    detector: Arc<FailureDetector>,
+    leaders: Arc<LeaderCache>,
+    forwarder: Arc<Forwarder>,
+    reads: Arc<FollowerReads>,
+    barrier: Arc<ReadBarrier>,
+    dispatcher: Arc<Dispatcher>,
+    scanner: Arc<Scanner>,
+    clerks: Arc<ClerkRouter>,
+    auth: Arc<Auth>,
+    topology: Arc<Topology>,
+    resharder: Arc<Resharder>,
+    reporter: Arc<StatusReporter>,
+    dashboard: Arc<Dashboard>,
+    stored_settings: Arc<StoredSettings>,
+}
+
+impl Api {
+    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        hazards: &Arc<Hazards>,
+        group: &Arc<Group>,
+        shards: &Arc<Shards>,
+        clients: &Arc<Clients>,
+        members: &Arc<MemberView>,
+        detector: &Arc<FailureDetector>,
+        leaders: &Arc<LeaderCache>,
+        forwarder: &Arc<Forwarder>,
+        reads: &Arc<FollowerReads>,
+        barrier: &Arc<ReadBarrier>,
+        dispatcher: &Arc<Dispatcher>,
+        scanner: &Arc<Scanner>,
+        clerks: &Arc<ClerkRouter>,
+        auth: &Arc<Auth>,
+        topology: &Arc<Topology>,
+        resharder: &Arc<Resharder>,
+        reporter: &Arc<StatusReporter>,
+        dashboard: &Arc<Dashboard>,
+        stored_settings: &Arc<StoredSettings>,
+    ) -> Arc<Api> {
+        Arc::new(Api {
+            config: Arc::clone(config),
+            hazards: Arc::clone(hazards),
+            group: Arc::clone(group),
+            shards: Arc::clone(shards),
+            clients: Arc::clone(clients),
+            members: Arc::clone(members),
+            detector: Arc::clone(detector),
+            leaders: Arc::clone(leaders),
+            forwarder: Arc::clone(forwarder),
+            reads: Arc::clone(reads),
+            barrier: Arc::clone(barrier),
+            dispatcher: Arc::clone(dispatcher),
+            scanner: Arc::clone(scanner),
+            clerks: Arc::clone(clerks),
+            auth: Arc::clone(auth),
+            topology: Arc::clone(topology),
+            resharder: Arc::clone(resharder),
+            reporter: Arc::clone(reporter),
+            dashboard: Arc::clone(dashboard),
+            stored_settings: Arc::clone(stored_settings),
+        })
+    }
+}
+
+impl NodeApi for Api {
+    fn run(&self, programs: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>> {
+        self.shards.run(programs, options, port)
+    }
+
+    fn execute(&self, batch: &[Request], options: RequestOptions) -> Vec<Answer<Request>> {
+        self.clerks.route_requests(batch, FIRST_SHARD, options)
+    }
+
+    fn scan(&self, from: u64, limit: u32, options: RequestOptions) -> Result<KeyPage, Error> {
+        self.scanner.scan_keys(from, limit, options)
+    }
+
+    fn read_local(
+        &self,
+        programs: &[Program],
+        local: &mut LocalReads,
+        options: RequestOptions,
+    ) -> Option<Vec<Answer<Program>>> {
+        self.reads.read_locally(programs, local, options)
+    }
+
+    fn takes_programs(&self) -> bool {
+        self.group.understands(Program::SINCE)
+    }
+
+    fn users(&self) -> Option<Bytes> {
+        self.group.store.view().users()
+    }
+
+    fn knows_users(&self) -> bool {
+        self.group.is_caught_up()
+    }
+
+    fn keeps_users(&self) -> Result<(), Error> {
+        let is_known = self.group.version() >= USERS_SINCE;
+        if is_known { Ok(()) } else { Err(self.group.refusal_for_version(USERS_SINCE)) }
+    }
+
+    fn databases(&self) -> Vec<DatabaseCounts> {
+        self.group.databases()
+    }
+
+    fn status(&self) -> NodeStatus {
+        self.reporter.status_now()
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        self.auth.peer_port_warning().into_iter().map(str::to_owned).collect()
+    }
+
+    fn failing_jobs(&self) -> BTreeMap<&'static str, String> {
+        self.group
+            .failures
+            .lasting()
+            .into_iter()
+            .map(|failure| (failure.job.name(), failure.reason))
+            .collect()
+    }
+
+    fn health(&self) -> Health {
+        self.detector.health_now()
+    }
+
+    fn forwards(&self) -> bool {
+        self.config.settings.forward
+    }
+
+    fn cluster(&self) -> Vec<NodeStatus> {
+        self.reporter.overview()
+    }
+
+    fn shards(&self) -> Option<serde_json::Value> {
+        self.group.store.routes().map(|_| serde_json::json!(self.resharder.report_shards(false)))
+    }
+
+    fn remembered_scripts(&self) -> usize {
+        self.group.store.view().scripts() as usize
+    }
+
+    fn ended_keys(&self) -> u64 {
+        self.group.store.summary().ended_keys
+    }
+
+    fn max_memory(&self) -> Option<u64> {
+        Some(self.group.memory_limit())
+    }
+
+    fn refusal_to_queue(&self) -> Option<&'static str> {
+        // With shards, the transaction may be for another one.
+        let is_full = self.group.is_beyond_memory() && self.group.leads();
+        (is_full && self.group.store.routes().is_none()).then_some(OUT_OF_MEMORY)
+    }
+
+    fn set_max_memory(&self, bytes: u64) {
+        self.group.set_own_memory_limit(bytes);
+    }
+
+    fn setting(&self, name: &str) -> Option<i64> {
+        self.group.store.view().setting(name)
+    }
+
+    fn keep_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, Error> {
+        self.stored_settings.store_settings(settings, deadline)
+    }
+
+    fn metrics(&self, out: &mut String) {
+        self.reporter.write_metrics(out);
+    }
+
+    fn ready(&self) -> Result<(), String> {
+        self.reporter.readiness()
+    }
+
+    fn raft_group(&self) -> Option<&Arc<Group>> {
+        Some(&self.group)
+    }
+
+    fn settings(&self) -> Option<&Settings> {
+        Some(&self.config.settings)
+    }
+
+    fn hazards(&self) -> Option<&Hazards> {
+        Some(&self.hazards)
+    }
+
+    fn dashboard_overview(&self) -> Option<serde_json::Value> {
+        Some(self.dashboard.overview_json())
+    }
+
+    fn dashboard_history(&self) -> Option<serde_json::Value> {
+        Some(self.dashboard.history_json())
+    }
+
+    fn leader(&self) -> Option<u64> {
+        Some(self.members.known_leader()?.0)
+    }
+
+    fn reaches_leader(&self) -> bool {
+        self.leader().is_some() || self.members.detour().is_some()
+    }
+
+    fn has_current_log(&self) -> bool {
+        self.detector.has_current_log()
+    }
+
+    fn announce(&self, index: u64) {
+        // Without a leader there is no read under a lease.
+        let _ = self.barrier.await_leader(index);
+    }
+
+    fn shown_index(&self) -> u64 {
+        self.forwarder.newest_shown()
+    }
+
+    fn members_with(&self, index: u64) -> usize {
+        let members = if self.group.leads() {
+            self.detector.health_now().members
+        } else {
+            self.detector
+                .ask_for_health(self.group.replica.get().and_then(|it| it.standing().2))
+                .unwrap_or_default()
+        };
+        members.iter().filter(|member| member.match_index >= index).count()
+    }
+
+    fn outside(&self) -> Option<String> {
+        self.members.outside()
+    }
+
+    fn add_client(&self, client: u64, stream: Stream) {
+        self.clients.add(client, stream);
+    }
+
+    fn remove_client(&self, client: u64) {
+        self.clients.remove(client);
+    }
+
+    fn has_client_left(&self, client: u64, since: Instant) -> bool {
+        self.clients.has_left(client, since)
+    }
+
+    fn describe(&self, shard: ShardId) -> Option<Arc<Description>> {
+        self.topology.describe_for_client(shard)
+    }
+
+    fn lineup(&self, routes: &Routes, shard: ShardId) -> Lineup {
+        self.topology.lineup_of(routes, shard)
+    }
+
+    fn unreached_slots(&self) -> Slots {
+        self.leaders.slots_of_silent_shards()
+    }
+
+    fn run_in(&self, shard: Option<ShardId>, program: Program, deadline: Instant) -> ProgramAnswer {
+        match shard {
+            None => self.shards.run_here(program, deadline),
+            // Until the node has the map, it would take any shard for its own.
+            Some(_) if self.group.store.routes().is_none() => Err(Error::refused(Refusal::Starting)),
+            Some(shard) => self.shards.run_in(shard, &[program], RequestOptions::until(deadline)).remove(0),
+        }
+    }
+
+    fn relayed(
+        &self,
+        shard: ShardId,
+        request: &RelayRequest,
+        deadline: Instant,
+    ) -> Result<(Vec<(u64, Notice)>, RelayResponse), Error> {
+        self.dispatcher.remote_notices(shard, request, deadline)
+    }
+}

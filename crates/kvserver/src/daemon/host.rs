@@ -1,0 +1,248 @@
+//! What the member code needs from a real node: the replica of the store, and the way to its peers.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Instant;
+
+use fiber_runtime::time;
+use kv_protocol::wire::proto::{EndTermRequest, KvPeerClient, ReplaceRequest};
+use kv_store::machine::KvMachine;
+use kv_store::tunable::Tunable;
+use raft_core::core::{NodeId, Term};
+use raft_core::replica::{Origin, Prepared, RaftService, Replica, ReplicaConfig, ReplicaError, Transport};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::options::Options;
+use crate::admin::space::SpaceWatch;
+use crate::conf::{Config, LeaseUse, Settings};
+use crate::error::NodeError;
+use crate::group::Group;
+use crate::members::{Conf, Host, Question, Reply, Roster, Start, StartError, Zone};
+use crate::metrics::Registry;
+use crate::peers::connections::{Peers, target_at};
+use crate::peers::view::MemberView;
+use crate::service::peers::{LateRaftService, START_METADATA};
+use crate::storage::directory;
+use crate::storage::disk::NodeDisk;
+use crate::storage::space::Space;
+
+/// What the agent of the member code works with.
+pub(crate) struct NodeHost {
+    config: Arc<Config>,
+    metrics: Arc<Registry>,
+    space: Arc<Space>,
+    roster: Arc<Roster<KvMachine>>,
+    peers: Arc<Peers>,
+    group: Arc<Group>,
+    members: Arc<MemberView>,
+    space_watch: Arc<SpaceWatch>,
+    raft: LateRaftService,
+}
+
+impl NodeHost {
+    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        metrics: &Arc<Registry>,
+        space: &Arc<Space>,
+        roster: &Arc<Roster<KvMachine>>,
+        peers: &Arc<Peers>,
+        group: &Arc<Group>,
+        members: &Arc<MemberView>,
+        space_watch: &Arc<SpaceWatch>,
+        raft: &LateRaftService,
+    ) -> Arc<NodeHost> {
+        Arc::new(NodeHost {
+            config: Arc::clone(config),
+            metrics: Arc::clone(metrics),
+            space: Arc::clone(space),
+            roster: Arc::clone(roster),
+            peers: Arc::clone(peers),
+            group: Arc::clone(group),
+            members: Arc::clone(members),
+            space_watch: Arc::clone(space_watch),
+            raft: raft.clone(),
+        })
+    }
+}
+
+impl Host for NodeHost {
+    type Machine = KvMachine;
+    type Disk = NodeDisk;
+
+    fn roster(&self) -> &Roster<KvMachine> {
+        &self.roster
+    }
+
+    fn disk(&self) -> Arc<NodeDisk> {
+        Arc::new(NodeDisk::new(self.config.settings.sync, Arc::clone(&self.space), &self.metrics))
+    }
+
+    fn prepare(&self, origin: Origin) -> Result<Prepared<KvMachine, NodeDisk>, ReplicaError> {
+        let id = self.group.id();
+        let config = &self.config;
+        let store = &self.group.store;
+        let path = directory::path(&config.settings.data, id);
+        tracing::info!(%id, data = %path.display(), "recovering");
+        let begin = time::now();
+        let replica = replica_config(&config.settings, id, config, path);
+        let prepared = Replica::prepare(origin, replica, KvMachine::behind(store.clone()), self.disk())?;
+        let (summary, took) = (store.summary(), time::now().saturating_duration_since(begin));
+        tracing::info!(
+            applied_index = summary.applied_index,
+            keys = summary.keys,
+            took_ms = took.as_millis() as u64,
+            "recovered"
+        );
+        let prepared = match config.settings.read_mode {
+            LeaseUse::Never => prepared,
+            LeaseUse::OnRequest | LeaseUse::Always => prepared.with_lease(),
+        };
+        Ok(match self.peers.traces() {
+            None => prepared,
+            Some(traces) => prepared.with_spans(traces.sink()),
+        })
+    }
+
+    fn start(
+        &self,
+        prepared: Prepared<KvMachine, NodeDisk>,
+        start: Start,
+    ) -> Result<Replica<KvMachine>, ReplicaError> {
+        let settings = &self.config.settings;
+        self.peers.transport().add_metadata(START_METADATA, start.encode());
+        let replica = prepared.start(Arc::clone(self.peers.transport()) as Arc<dyn Transport>)?;
+        let group = Arc::downgrade(&self.group);
+        replica.set_read_stamp(move || group.upgrade().map_or(0, |group| group.stamp()));
+        let roster = Arc::clone(&self.roster);
+        let service = RaftService::new(replica.clone(), xxh3_64(settings.cluster.as_bytes()))
+            .with_filter(move |incarnation, message| roster.admits(incarnation, message));
+        self.raft.set(service);
+        assert!(self.group.replica.set(replica.clone()).is_ok(), "a node recovers once");
+        self.space_watch.start();
+        Ok(replica)
+    }
+
+    fn ask(&self, id: NodeId, place: &str, question: &Question, deadline: Instant) -> Result<Reply, String> {
+        self.members.ask_peer(id, place, question, deadline)
+    }
+
+    fn reach(&self, id: NodeId, place: &str) {
+        if let Some(target) = target_at(place) {
+            // A further place stays when the node is not in the list, or the list is an old one.
+            self.peers.transport().set_target(id, target.clone());
+            self.peers.transport().set_further_places(id, Some(target));
+        }
+    }
+
+    fn end_term(&self, id: NodeId, term: Term, deadline: Instant) {
+        if let Some(channel) = self.peers.transport().channel(id) {
+            // It only saves time.
+            let _ = KvPeerClient::new(channel.clone())
+                .end_term(&EndTermRequest { from: self.group.id().0, term }, deadline);
+        }
+    }
+
+    fn ask_to_replace(&self, leader: NodeId, deadline: Instant) {
+        if let (Some(channel), Some(replica)) =
+            (self.peers.transport().channel(leader), self.group.replica.get())
+        {
+            let (id, application) = (self.group.id().0, self.group.config.application.into());
+            let request = ReplaceRequest { id, incarnation: replica.incarnation(), application };
+            // The next round asks again.
+            let _ = KvPeerClient::new(channel.clone()).replace(&request, deadline);
+        }
+    }
+
+    fn numbered(&self) {
+        if let Some(replica) = self.group.replica.get() {
+            let mut identity = replica.identity().clone();
+            identity.members.set_cluster(replica.cluster());
+            self.peers.transport().identify(&identity, replica.incarnation());
+        }
+    }
+}
+
+/// What the conf file and the command line say about the place of node `id`.
+pub(crate) fn conf(config: &Config, id: NodeId, options: Options) -> Conf {
+    let members = config.nodes.keys().filter_map(|id| config.member(*id));
+    let later = config.settings.later();
+    let zone = later.zones.get(&id.0).cloned();
+    Conf {
+        id,
+        name: config.settings.cluster.clone(),
+        nodes: members
+            .map(|member| (NodeId(member.id), vec![member.rpc, member.resp, member.http]))
+            .collect(),
+        application: options.application(),
+        zone: Zone {
+            is_preferred: zone.is_some() && zone == later.preferred_zone,
+            name: zone.unwrap_or_default(),
+        },
+        joins: options.joins,
+        is_forced: options.votes_without_data,
+        occasion: options.occasion,
+    }
+}
+
+/// The error with which this node ends.
+pub(super) fn start_failure(config: &Config, id: NodeId, error: StartError) -> NodeError {
+    let path = directory::path(&config.settings.data, id);
+    match error {
+        StartError::Replica(source) => NodeError::Recover { id: id.0, path, source },
+        StartError::Files(source) => NodeError::Data { path, source },
+        StartError::Refused(reason) => {
+            NodeError::System { action: "take part in the cluster", source: io::Error::other(reason) }
+        }
+    }
+}
+
+/// What a frame with one entry takes beside it, at most.
+const FRAME_OVERHEAD: usize = 64 << 10;
+
+/// Smaller segments of the log would cost more syncs than they free space.
+const SMALLEST_SEGMENT: Tunable = Tunable::new(4 << 20, &[32 << 10]);
+
+/// Alignment of the batches of the log.
+const BLOCK_BYTES: Tunable = Tunable::new(4096, &[512]);
+
+/// A snapshot is due after so many entries, however small they are.
+const SNAPSHOT_ENTRIES: Tunable = Tunable::new(1_000_000, &[1_000_000, 50]);
+
+/// Size of the parts in which a snapshot is sent.
+const CHUNK_BYTES: Tunable = Tunable::new(1 << 20, &[1 << 20, 2 << 10]);
+
+pub(crate) fn replica_config(
+    settings: &Settings,
+    id: NodeId,
+    config: &Config,
+    path: PathBuf,
+) -> ReplicaConfig {
+    let voters = config.nodes.keys().map(|id| NodeId(*id)).collect();
+    let mut replica = ReplicaConfig::new(id, voters, path);
+    replica.tick = settings.tick_ms;
+    replica.snapshot_log_bytes = settings.snapshot_log_bytes as u64;
+    replica.snapshot_entries = SNAPSHOT_ENTRIES.get() as u64;
+    // Whole segments are removed, so several must fit into what is kept.
+    let smallest = SMALLEST_SEGMENT.get() as u64;
+    replica.segment_bytes = (replica.snapshot_log_bytes / 4).clamp(smallest, replica.segment_bytes);
+    replica.fill_bytes = smallest / 4;
+    replica.block_bytes = BLOCK_BYTES.get() as u32;
+    // An older snapshot is of no use without the log after it, which is gone.
+    replica.snapshots.keep = 1;
+    replica.snapshot_wal_bytes = (4 * replica.snapshot_log_bytes).max(2 * replica.segment_bytes);
+    replica.max_pending_bytes = settings.max_inflight_bytes;
+    replica.max_command_bytes = settings.max_frame_bytes - FRAME_OVERHEAD;
+    // A part of a snapshot must fit into a frame.
+    replica.chunk_bytes = CHUNK_BYTES.get().min(settings.max_frame_bytes / 2);
+    replica.core.max_append_bytes = replica.core.max_append_bytes.min(settings.max_frame_bytes / 2);
+    replica.core.heartbeat_ticks = settings.heartbeat_ticks();
+    replica.core.election_ticks = settings.election_ticks();
+    replica.core.trailing_entries = settings.trailing_entries as u64;
+    replica.core.trailing_bytes = settings.trailing_bytes;
+    replica.core.max_uncommitted_bytes = settings.max_inflight_bytes;
+    // Nodes that start together must not campaign together.
+    replica.core.seed = fiber_runtime::random();
+    replica
+}

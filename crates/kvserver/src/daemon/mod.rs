@@ -1,0 +1,366 @@
+//! One node: its replica, its store, its listeners, and the order in which they start and stop.
+//!
+//! ```text
+//!   start:  data directory, listeners ──► HTTP (answers "starting") ──► replica recovers ──► rpc, then Redis clients
+//!   stop:   Redis and HTTP clients ──► hand over leadership ──► rpc ──► replica ──► runtime
+//! ```
+//!
+//! The listeners are opened before anything else, so that a port that is taken is one clear line
+//! and nothing has happened yet.
+
+mod api;
+mod descriptors;
+mod environment;
+mod host;
+mod manager;
+mod names;
+mod options;
+mod process;
+mod recovery;
+mod reload;
+mod repair;
+mod running;
+mod signals;
+mod sizing;
+mod startup;
+mod supervisor;
+
+#[cfg(feature = "sim")]
+#[doc(hidden)]
+pub mod sim;
+
+#[cfg(test)]
+mod tests;
+
+pub use options::Options;
+pub use process::{check, run, run_reloading, run_with, warnings};
+pub use recovery::Recovery;
+pub use signals::stop_signals;
+
+use std::fmt;
+use std::sync::Arc;
+
+use fiber_runtime::time;
+use kv_protocol::slots::Permit;
+use kv_store::machine::KvMachine;
+use kv_store::redis::monitor::Monitors;
+use raft_core::core::NodeId;
+
+use crate::admin::backups::Backups;
+use crate::admin::comparison::ConsistencyCheck;
+use crate::admin::members::MemberChanges;
+use crate::admin::settings::StoredSettings;
+use crate::admin::space::SpaceWatch;
+use crate::api::NodeApi;
+use crate::auth::certificates::Certificates;
+use crate::auth::users::{Auth, Openings, load_password, load_secret};
+use crate::check_result::Findings;
+use crate::conf::{Config, NodeAddresses, NodeTls};
+use crate::error::{NodeError, no_traces};
+use crate::forward::barrier::ReadBarrier;
+use crate::forward::clients::Clients;
+use crate::forward::dispatcher::Dispatcher;
+use crate::forward::forwarder::Forwarder;
+use crate::forward::in_flight::InFlight;
+use crate::forward::leaders::LeaderCache;
+use crate::forward::reads::FollowerReads;
+use crate::forward::receipts::ReplyRecovery;
+use crate::forward::scan::Scanner;
+use crate::group::{Group, Scripts};
+use crate::hazards::Hazards;
+use crate::members::Roster;
+use crate::metrics::Registry;
+use crate::metrics::clerks::ClerkMetrics;
+use crate::peers::connections::Peers;
+use crate::peers::health::FailureDetector;
+use crate::peers::view::MemberView;
+use crate::service::KvService;
+use crate::service::peers::{LateRaftService, PeerService};
+use crate::service::shards::ShardsService;
+use crate::shards::Shards;
+use crate::shards::clerks::ClerkRouter;
+use crate::storage::check::StorageCheck;
+use crate::storage::space::Space;
+use crate::storage::volume::Volume;
+use crate::telemetry::dashboard::Dashboard;
+use crate::telemetry::dashboard::journal::Journal;
+use crate::telemetry::jobs::JobWatch;
+use crate::telemetry::status::StatusReporter;
+use crate::topology::auditor::Auditor;
+use crate::topology::backup::Dumper;
+use crate::topology::corrections::Corrector;
+use crate::topology::inquiries::Inquiries;
+use crate::topology::lineups::Topology;
+use crate::topology::requests::Resharder;
+use crate::traces::Traces;
+use api::Api;
+use environment::Surroundings;
+use host::NodeHost;
+
+/// One node of a cluster. It builds its parts in order, each from those before it.
+pub struct Node {
+    id: NodeId,
+    pub(crate) config: Arc<Config>,
+    group: Arc<Group>,
+    monitors: Arc<Monitors>,
+    metrics: Arc<Registry>,
+    space: Arc<Space>,
+    roster: Arc<Roster<KvMachine>>,
+    peers: Arc<Peers>,
+    members: Arc<MemberView>,
+    detector: Arc<FailureDetector>,
+    leaders: Arc<LeaderCache>,
+    in_flight: Arc<InFlight>,
+    shards: Arc<Shards>,
+    auth: Arc<Auth>,
+    certificates: Arc<Certificates>,
+    topology: Arc<Topology>,
+    inquiries: Arc<Inquiries>,
+    auditor: Arc<Auditor>,
+    dashboard: Arc<Dashboard>,
+    job_watch: Arc<JobWatch>,
+    storage_check: Arc<StorageCheck>,
+    backups: Arc<Backups>,
+    consistency: Arc<ConsistencyCheck>,
+    api: Arc<Api>,
+    host: Arc<NodeHost>,
+    raft: LateRaftService,
+    peer_service: PeerService,
+    shards_service: ShardsService,
+    pub(crate) service: KvService,
+    #[cfg(test)]
+    barrier: Arc<ReadBarrier>,
+    #[cfg(test)]
+    dispatcher: Arc<Dispatcher>,
+    #[cfg(test)]
+    changes: Arc<MemberChanges>,
+}
+
+impl fmt::Debug for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Node").field("id", &self.id).field("stopping", &self.group.is_stopping()).finish()
+    }
+}
+
+impl Node {
+    /// A node that has not recovered yet: it refuses every request.
+    fn new(
+        id: NodeId,
+        options: Options,
+        config: Arc<Config>,
+        volume: Volume,
+        addresses: NodeAddresses,
+        tls: Option<NodeTls>,
+    ) -> Result<Node, NodeError> {
+        let settings = &config.settings;
+        let secret = load_secret(settings)?;
+        let openings =
+            Openings::new(settings, load_password(settings)?, secret.clone(), addresses.rpc, addresses.resp);
+        let metrics = Arc::new(Registry::new());
+        let traces = Traces::start(settings, id.0, &metrics).map_err(no_traces)?;
+        let clerk_metrics = Arc::new(ClerkMetrics::new(&metrics));
+        let hazards = Arc::new(Hazards::new(&metrics));
+        let monitors = Arc::<Monitors>::default();
+        let findings = Arc::<Findings>::default();
+
+        // The Raft group.
+        let path = directory::path(&settings.data, id);
+        let roster = Arc::new(Roster::new(host::conf(&config, id, options), path, Arc::new(volume.clone())));
+        let space = Arc::new(Space::new(volume));
+        let peers = Peers::new(id, &config, tls.as_ref(), secret, traces);
+        let surroundings = Surroundings {
+            id,
+            transport: Arc::clone(peers.transport()),
+            space: Arc::clone(&space),
+            failures: metrics.failures.clone(),
+        };
+        let scripts = Scripts::new(Arc::clone(&monitors), Arc::clone(&hazards));
+        let group = Group::start(surroundings::group_config(settings, id, options), surroundings, scripts);
+        group.confine_budget(settings.budget_range());
+        group.store.changes().set_limit(settings.watch_history_bytes);
+        group.permits.set(Permit::none(), time::now());
+        let members = MemberView::new(&config, &roster, &peers, &group);
+        let detector = FailureDetector::new(&config, &peers, &group, &members);
+
+        // The way of a request, from its end.
+        let clients = Clients::new(&group);
+        let leaders = LeaderCache::new(&peers, &group);
+        let in_flight = InFlight::new(&peers, &group, &members, &leaders);
+        let recovery = ReplyRecovery::new(&peers, &group, &leaders);
+        let forwarder =
+            Forwarder::new(&roster, &peers, &group, &members, &leaders, &in_flight, &recovery, &metrics);
+        let reads = FollowerReads::new(&config, &group, &forwarder, &metrics);
+        let barrier = ReadBarrier::new(&config, &peers, &group, &members, &forwarder);
+        let dispatcher = Dispatcher::new(&config, &peers, &group, &clients, &leaders, &forwarder, &reads);
+        let scanner = Scanner::new(&peers, &group, &forwarder, &barrier);
+        let shards = Shards::new(&group, Arc::<Dispatcher>::clone(&dispatcher));
+        let clerks = ClerkRouter::new(&config, &group, &shards, &forwarder, &dispatcher);
+        let auth = Auth::new(&group, &dispatcher, openings);
+        let certificates = Certificates::new(tls);
+
+        // The owners of slots.
+        let topology = Topology::new(
+            &config, &hazards, &findings, &group, &shards, &members, &detector, &leaders, &auth,
+        );
+        let corrector = Corrector::new(&config, &peers, &group, &shards);
+        let inquiries = Inquiries::new(&config, &peers, &group, &members, &auth, &corrector);
+        let auditor = Auditor::new(&group, &shards, &corrector, &inquiries);
+        let resharder = Resharder::new(
+            &peers, &group, &shards, &leaders, &barrier, &auth, &topology, &corrector, &inquiries,
+        );
+        let dumper = Dumper::new(&peers, &group, &shards, &barrier, &topology, &inquiries);
+
+        // Reports and upkeep.
+        let journal = Journal::new(&group);
+        let reporter = StatusReporter::new(
+            &config,
+            &metrics,
+            &findings,
+            &space,
+            &roster,
+            &peers,
+            &group,
+            &members,
+            &detector,
+            &auth,
+            &certificates,
+            &inquiries,
+        );
+        let dashboard = Dashboard::new(
+            &config,
+            &metrics,
+            &clerk_metrics,
+            &space,
+            &peers,
+            &group,
+            &members,
+            &detector,
+            &certificates,
+            &journal,
+            &reporter,
+        );
+        let job_watch = JobWatch::new(&roster, &group, &certificates);
+        let space_watch = SpaceWatch::new(&config, &space, &group, &members, &journal);
+        let storage_check = StorageCheck::new(&config, &space, &group);
+        let backups = Backups::new(&config, &group, &dumper, &journal, &reporter);
+        let consistency =
+            ConsistencyCheck::new(&config, &findings, &space, &roster, &peers, &group, &reporter);
+        let changes = MemberChanges::new(&config, &roster, &peers, &group, &members, &forwarder);
+        let stored_settings = StoredSettings::new(&config, &group, &shards, &barrier);
+
+        // What the listeners serve.
+        let raft = LateRaftService::new(&roster);
+        let api = Api::new(
+            &config,
+            &hazards,
+            &group,
+            &shards,
+            &clients,
+            &members,
+            &detector,
+            &leaders,
+            &forwarder,
+            &reads,
+            &barrier,
+            &dispatcher,
+            &scanner,
+            &clerks,
+            &auth,
+            &topology,
+            &resharder,
+            &reporter,
+            &dashboard,
+            &stored_settings,
+        );
+        let service = KvService::from_parts(
+            &config,
+            &clerk_metrics,
+            &hazards,
+            &peers,
+            &group,
+            &shards,
+            &members,
+            &detector,
+            &leaders,
+            &forwarder,
+            &barrier,
+            &dispatcher,
+            &scanner,
+            &clerks,
+            &auth,
+            &dumper,
+            &journal,
+            &reporter,
+            &changes,
+        );
+        let shards_service = ShardsService::new(
+            &config, &group, &shards, &recovery, &clerks, &topology, &inquiries, &resharder,
+        );
+        let peer_service = PeerService::new(&roster, &group, &members);
+        let host =
+            NodeHost::new(&config, &metrics, &space, &roster, &peers, &group, &members, &space_watch, &raft);
+        Ok(Node {
+            id,
+            config,
+            group,
+            monitors,
+            metrics,
+            space,
+            roster,
+            peers,
+            members,
+            detector,
+            leaders,
+            in_flight,
+            shards,
+            auth,
+            certificates,
+            topology,
+            inquiries,
+            auditor,
+            dashboard,
+            job_watch,
+            storage_check,
+            backups,
+            consistency,
+            api,
+            host,
+            raft,
+            peer_service,
+            shards_service,
+            service,
+            #[cfg(test)]
+            barrier,
+            #[cfg(test)]
+            dispatcher,
+            #[cfg(test)]
+            changes,
+        })
+    }
+
+    /// Starts the background fibers of the parts. They end after [`Node::begin_stop`].
+    fn start(&self) {
+        self.members.start();
+        self.detector.start();
+        self.in_flight.start();
+        self.job_watch.start();
+        self.storage_check.start();
+        self.backups.start();
+        self.leaders.start();
+        self.shards.start();
+        self.auditor.start();
+        self.inquiries.start();
+        self.topology.start();
+    }
+
+    /// From now on requests are refused.
+    fn begin_stop(&self) {
+        self.group.close();
+        self.roster.stop();
+        self.in_flight.stop();
+    }
+
+    pub(crate) fn api(&self) -> &dyn NodeApi {
+        &*self.api
+    }
+}

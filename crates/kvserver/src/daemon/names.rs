@@ -1,0 +1,67 @@
+//! The addresses on which a node listens. Its own name may have to be looked up first.
+
+use std::io;
+use std::time::Duration;
+
+use fiber_runtime::{time, with_deadline};
+
+use crate::conf::{Config, NodeAddresses, look_up};
+use crate::error::NodeError;
+
+/// How long a node tries to look up its own name before it gives up.
+const OWN_NAME_PATIENCE: Duration = Duration::from_secs(10);
+
+/// Pause between two such lookups.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Returns the address on which node `id` listens. Looks up its own name.
+///
+/// # Errors
+/// If the name is not known.
+pub(super) fn listen_addresses(config: &Config, id: u64) -> Result<NodeAddresses, NodeError> {
+    let mut addresses = config.nodes[&id];
+    let Some(own) = config.settings.advertised.get(&id).filter(|own| own.is_listened_on) else {
+        return Ok(addresses);
+    };
+    let end = time::now() + OWN_NAME_PATIENCE;
+    let mut is_said = false;
+    let ip = loop {
+        match with_deadline(end, || look_up(&own.rpc)).unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(found) => break found[0].ip(),
+            Err(source) if time::now() + PAUSE >= end => {
+                let source = io::Error::new(
+                    source.kind(),
+                    format!(
+                        "cannot look up {}: {source}. node{id}listen can name an IP address to listen on",
+                        own.host
+                    ),
+                );
+                return Err(NodeError::Listen { door: "rpc", address: addresses.rpc, source });
+            }
+            Err(error) => {
+                if !is_said {
+                    tracing::warn!(%error, "cannot look up {}, the own name of this node; it is tried again", own.host);
+                }
+                is_said = true;
+                time::sleep(PAUSE);
+            }
+        }
+    };
+    if ip.is_loopback() && own.host != "localhost" {
+        tracing::warn!(
+            "{} is {ip} on this machine, where no other machine reaches this node; node{id}listen names another address",
+            own.host
+        );
+    }
+    // A listener that has an address of its own keeps it.
+    let place = |port: u16| format!("{}:{port}", own.host);
+    addresses.rpc.set_ip(ip);
+    for (address, advertised) in [(&mut addresses.resp, &own.resp), (&mut addresses.http, &own.http)] {
+        if let Some(address) = address
+            && *advertised == Some(place(address.port()))
+        {
+            address.set_ip(ip);
+        }
+    }
+    Ok(addresses)
+}

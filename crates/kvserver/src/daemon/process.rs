@@ -1,0 +1,228 @@
+//! The process of a node: its logging, signals and runtime.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fiber_runtime::sync::Mutex;
+use fiber_runtime::sync::channel::Sender;
+use fiber_runtime::{FiberBuilder, Runtime};
+use kv_protocol::command::APPLICATION_VERSION;
+use raft_core::core::NodeId;
+use raft_core::replica::ReplicaError;
+use rustix::fs::Mode;
+use signal_hook::consts::{SIGHUP, SIGUSR1};
+use signal_hook::iterator::Signals;
+
+use super::options::Options;
+use super::reload::{self, Reload};
+use super::signals::{Terminal, stop_signals};
+use super::startup::start_on;
+use super::supervisor::{Event, MAX_EVENTS, Stop, supervise};
+use super::{manager, sizing};
+use crate::auth::certificates::check_certificates;
+use crate::auth::users::{load_password, load_secret};
+use crate::conf::{Config, LogFormat, Settings};
+use crate::error::{NodeError, no_traces};
+use crate::logging;
+use crate::members::Occasion;
+use crate::metrics::process::container_memory_bytes;
+use crate::panics::ExitOnPanic;
+use crate::storage::directory;
+use crate::storage::volume::Volume;
+use crate::traces::Traces;
+
+/// Exit status after a second signal, as shells show an interrupted program.
+const INTERRUPTED: i32 = 130;
+
+/// Refuses what a start of the configuration's nodes would refuse before it opens anything.
+///
+/// # Errors
+/// The error of the first such node.
+pub fn check(config: &Config) -> Result<(), NodeError> {
+    check_certificates(config)?;
+    load_password(&config.settings)?;
+    load_secret(&config.settings)?;
+    Traces::check(&config.settings).map_err(no_traces)?;
+    config.nodes.keys().try_for_each(|id| directory::check(&config.settings.data, NodeId(*id)))
+}
+
+/// Returns what is unsafe about a configuration that [`check`] accepts.
+///
+/// # Errors
+/// The password or the cluster secret cannot be read.
+pub fn warnings(config: &Config) -> Result<Vec<String>, NodeError> {
+    let has_password = load_password(&config.settings)?.reveal().is_some();
+    Ok(load_secret(&config.settings)?.warning(has_password).into_iter().map(str::to_owned).collect())
+}
+
+/// Runs node `id` of a configuration until a signal says to stop; with `stop_with_stdin`, also
+/// until standard input is closed. Called by the main thread.
+///
+/// A panic on a fiber or thread of the node exits the process with status 101, unless it is in a
+/// command's function. A panic hook that the program sets later must call the previous one.
+///
+/// # Errors
+/// The node did not start, or could not go on.
+pub fn run(config: Config, id: u64, stop_with_stdin: bool) -> Result<(), NodeError> {
+    run_with(config, id, Options { stop_with_stdin, ..Options::default() })
+}
+
+/// As [`run`], with further options.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_with(config: Config, id: u64, options: Options) -> Result<(), NodeError> {
+    run_node(config, id, options, None)
+}
+
+/// As [`run_with`]. On SIGHUP the node reopens its log file, and reloads the log level, the
+/// password and the certificates from what `read` returns. It stops only if the signal comes from
+/// its terminal being closed, and it has no log file.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_reloading(
+    config: Config,
+    id: u64,
+    options: Options,
+    read: impl FnMut() -> Result<Config, String> + Send + 'static,
+) -> Result<(), NodeError> {
+    run_node(config, id, options, Some(Box::new(read)))
+}
+
+fn run_node(
+    mut config: Config,
+    id: u64,
+    options: Options,
+    read: Option<reload::Read>,
+) -> Result<(), NodeError> {
+    if !config.nodes.contains_key(&id) {
+        let last = *config.nodes.keys().last().expect("a configuration has at least one node");
+        return Err(NodeError::UnknownNode { id, last });
+    }
+    // What this process writes is its users' data: no file of it is for other users of the machine.
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    let settings = config.settings.clone();
+    let format = match settings.log_format {
+        LogFormat::Text => logging::Format::Text,
+        LogFormat::Json => logging::Format::Json,
+    };
+    let (writer, log) = logging::init_with(format, &settings.log_level, settings.log_file.as_deref())?;
+    let writer = Arc::new(writer);
+    let for_panics = Arc::clone(&writer);
+    let exit_on_panic = ExitOnPanic::new(move || for_panics.flush());
+    let (stop, stops) = fiber_runtime::sync::channel::bounded(MAX_EVENTS);
+    let (hangup, hangups) = fiber_runtime::sync::channel::bounded(1);
+    let terminal = Terminal::find().filter(|_| settings.log_file.is_none());
+    listen_for_stop(stop.clone(), options.stop_with_stdin, read.is_some().then_some(hangup), terminal)?;
+    fiber_runtime::diagnostics::dump_on_signal(SIGUSR1)
+        .map_err(|source| NodeError::System { action: "listen for SIGUSR1", source })?;
+
+    if let Some(bytes) = container_memory_bytes() {
+        sizing::fit_into_container(&mut config.settings, bytes);
+    }
+    let runtime = runtime(&settings)?;
+    let running = runtime.block_on(move || start_on(Volume::REAL, config, NodeId(id), options));
+    let running = match running {
+        Ok(running) => running,
+        Err(error) => {
+            drop(exit_on_panic);
+            runtime.stop(Duration::ZERO);
+            return Err(error);
+        }
+    };
+    let reload = read.map(|read| Reload {
+        read,
+        settings: settings.clone(),
+        log,
+        node: Arc::clone(&running.node),
+        resp: running.resp.as_ref().map(|(handle, _)| handle.clone()),
+    });
+    let reload = reload.map(|reload| Arc::new(Mutex::new(reload)));
+    let result = runtime.block_on(move || {
+        manager::tell(manager::READY);
+        manager::keep_telling();
+        if let Some(reload) = reload.clone() {
+            let follow = move || {
+                while hangups.recv().is_ok() {
+                    reload.lock().run();
+                }
+            };
+            FiberBuilder::new().name("reload").spawn(follow).detach();
+        }
+        supervise(running, options, &stop, &stops, reload.as_deref())
+    });
+    // The node has ended. The remaining fibers are cancelled in any order.
+    drop(exit_on_panic);
+    let report = runtime.stop(Duration::from_millis(100));
+    // Fibers that wait for ever are cancelled. One that does not end then holds something up.
+    if report.leftover.is_empty() {
+        tracing::info!("stopped");
+    } else {
+        tracing::warn!(%report, "stopped");
+    }
+    result
+}
+
+fn runtime(settings: &Settings) -> Result<Runtime, NodeError> {
+    /// A fiber that holds its worker for so long delays a heartbeat. With the runtime's 10 ms, the
+    /// monitor would wake an idle node as often as the heartbeats do.
+    const HOG_LIMIT: Duration = Duration::from_millis(50);
+    let builder = Runtime::builder().name("kv").stack_size(settings.stack_bytes).hog_limit(HOG_LIMIT);
+    let builder = if settings.workers == 0 { builder } else { builder.workers(settings.workers) };
+    crate::runtime::start(builder).map_err(|source| NodeError::System { action: "start the runtime", source })
+}
+
+/// Turns signals, and if asked for the end of standard input, into a reason to stop. SIGHUP is sent
+/// to `hangup` instead, and is a reason only if `terminal` is closed.
+fn listen_for_stop(
+    stop: Sender<Event>,
+    stop_with_stdin: bool,
+    hangup: Option<Sender<()>>,
+    terminal: Option<Terminal>,
+) -> Result<(), NodeError> {
+    let system = |action| move |source| NodeError::System { action, source };
+    // `nohup` is there to keep SIGHUP from stopping a node, not from reloading it.
+    let wanted = stop_signals().into_iter().chain(hangup.is_some().then_some(SIGHUP));
+    let mut signals = Signals::new(wanted).map_err(system("listen for signals"))?;
+    let on_signal = stop.clone();
+    std::thread::Builder::new()
+        .name("kv-signals".to_owned())
+        .spawn(move || {
+            let mut asked = false;
+            for signal in signals.forever() {
+                if let Some(hangup) = hangup.as_ref().filter(|_| signal == SIGHUP) {
+                    // Full: the settings are about to be read.
+                    let _ = hangup.try_send(());
+                    if !terminal.as_ref().is_some_and(Terminal::is_closing) {
+                        continue;
+                    }
+                }
+                // The kernel and the shell may both send SIGHUP when a terminal is closed.
+                if asked && signal != SIGHUP {
+                    std::process::exit(INTERRUPTED);
+                }
+                asked = true;
+                // Full or closed: the node is stopping already.
+                let _ = on_signal.try_send(Event::Stop(Stop::Signal(signal)));
+            }
+        })
+        .map_err(system("start the thread for signals"))?;
+    if stop_with_stdin {
+        std::thread::Builder::new()
+            .name("kv-stdin".to_owned())
+            .spawn(move || {
+                // Whatever is written there is not for this program; an error is an end as well.
+                let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
+                let _ = stop.try_send(Event::Stop(Stop::InputClosed));
+            })
+            .map_err(system("start the thread for standard input"))?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

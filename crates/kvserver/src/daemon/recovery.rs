@@ -1,0 +1,158 @@
+//! `kvserver recover`: makes a stopped node the only voter of a new cluster.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fiber_rpc::{ChannelConfig, Pool, PoolConfig};
+use fiber_runtime::{Runtime, time};
+use kv_client::Credentials;
+use kv_protocol::command::random;
+use kv_store::machine::KvMachine;
+use raft_core::core::NodeId;
+
+use super::host::{self, replica_config};
+use super::options::Options;
+use crate::auth::certificates;
+use crate::auth::users::load_secret;
+use crate::conf::Config;
+use crate::error::NodeError;
+use crate::members::{self, Ask, Conf, Question, RecoverError, Recoverable, Survivor, Undone};
+use crate::peers::connections::{channel_config, target_at};
+use crate::peers::introduction::ask_over;
+use crate::storage::directory;
+use crate::storage::volume::Volume;
+
+/// How long another member may take to answer. It may be far away, or busy.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The directory of a stopped node, read and locked. Dropping it changes nothing.
+pub struct Recovery {
+    directory: Recoverable<KvMachine, Volume>,
+    conf: Conf,
+    config: Config,
+    ignores_members: bool,
+}
+
+impl Recovery {
+    /// Reads the directory of node `id`, and applies all entries of its log in memory.
+    ///
+    /// # Errors
+    /// If the node runs, or its directory is empty or damaged.
+    pub fn open(config: &Config, id: u64) -> Result<Recovery, RecoverError> {
+        Recovery::open_on(Volume::REAL, config, id)
+    }
+
+    pub(crate) fn open_on(volume: Volume, config: &Config, id: u64) -> Result<Recovery, RecoverError> {
+        config.nodes.get(&id).ok_or(RecoverError::UnknownNode(id))?;
+        let path = directory::path(&config.settings.data, NodeId(id));
+        let replica = replica_config(&config.settings, NodeId(id), config, path);
+        let directory = Recoverable::open(replica, KvMachine::new(), Arc::new(volume))?;
+        Ok(Recovery {
+            directory,
+            conf: host::conf(config, NodeId(id), Options::default()),
+            config: config.clone(),
+            ignores_members: false,
+        })
+    }
+
+    /// What the directory holds.
+    pub fn survivor(&self) -> &Survivor {
+        &self.directory.survivor
+    }
+
+    /// The number of keys in all databases.
+    pub fn keys(&self) -> u64 {
+        self.directory.machine.store().summary().keys
+    }
+
+    /// Whether the cluster is a shard of a larger store.
+    pub fn is_shard(&self) -> bool {
+        self.directory.machine.store().routes().is_some()
+    }
+
+    /// Whether the node is the only voter already, so that [`Recovery::run`] changes nothing.
+    pub fn is_needless(&self) -> bool {
+        self.directory.is_only_voter(&self.conf)
+    }
+
+    /// Lets the recovery go ahead whatever the other members say. Those that meet the recovered
+    /// node stop, even if they have a leader and later writes.
+    pub fn ignore_members(self) -> Recovery {
+        Recovery { ignores_members: true, ..self }
+    }
+
+    /// Asks the other members whether the cluster needs this recovery.
+    ///
+    /// # Errors
+    /// [`RecoverError::Refused`] if a leader, a majority, a newer log or a recovered node answers.
+    pub fn check(&self) -> Result<(), RecoverError> {
+        if self.ignores_members || self.is_needless() {
+            return Ok(());
+        }
+        let unable =
+            |error: NodeError| RecoverError::Refused(format!("the other members cannot be asked: {error}"));
+        let config = self.config.clone();
+        let own = self.conf.id;
+        let tls = certificates::load(&config, own.0).map_err(unable)?;
+        let channel = channel_config(&config.settings, tls.as_ref());
+        let credentials = Credentials::Secret(load_secret(&config.settings).map_err(unable)?);
+        let check = self.directory.check(&self.conf);
+        let inquire = move || check(asker(config, own, channel, credentials));
+        let objection = match fiber_runtime::try_current() {
+            Some(_) => inquire(),
+            None => {
+                let runtime = crate::runtime::start(Runtime::builder().workers(1))?;
+                let objection = runtime.block_on(inquire);
+                runtime.stop(Duration::ZERO);
+                objection
+            }
+        };
+        objection.map_or(Ok(()), |reason| Err(RecoverError::Refused(reason)))
+    }
+
+    /// Makes the node the only member of a new cluster, at its addresses in the conf file. Returns
+    /// the number of that cluster.
+    ///
+    /// # Errors
+    /// As [`Recovery::check`]. Or the directory cannot be written: it may be recovered again.
+    pub fn run(mut self) -> Result<u64, RecoverError> {
+        self.check()?;
+        self.directory.machine.mark_recovered(self.directory.survivor.last.index + 1, random::nonzero());
+        members::recover(self.directory, &self.conf, self.ignores_members)
+    }
+
+    /// Undoes the recovery that has made `cluster`, in the directory of the stopped node `id`: the
+    /// recovered one, or one that it has stopped. Deletes no data.
+    ///
+    /// # Errors
+    /// The node runs, or its files cannot be moved. Unless it `ignores_members`, also if the
+    /// recovered cluster has further members.
+    pub fn undo(
+        config: &Config,
+        id: u64,
+        cluster: u64,
+        ignores_members: bool,
+    ) -> Result<Undone, RecoverError> {
+        config.nodes.get(&id).ok_or(RecoverError::UnknownNode(id))?;
+        let path = directory::path(&config.settings.data, NodeId(id));
+        let replica = replica_config(&config.settings, NodeId(id), config, path);
+        members::undo(replica, KvMachine::new(), &Arc::new(Volume::REAL), cluster, ignores_members)
+    }
+}
+
+/// Asks as node `own` would, without introducing it. Called in a fiber.
+fn asker(config: Config, own: NodeId, channel: ChannelConfig, credentials: Credentials) -> impl Ask {
+    let pool = Pool::new(PoolConfig { channel, ..PoolConfig::default() });
+    let pool = Arc::new(pool.with_login(credentials.into_login(Some(own.0))));
+    move |id: NodeId, place: &str| {
+        let target = target_at(place).ok_or_else(|| format!("{place:?} is not an address"))?;
+        ask_over(
+            pool.channel_to(&target),
+            &config,
+            own,
+            id,
+            &Question::default(),
+            time::now() + ANSWER_TIMEOUT,
+        )
+    }
+}

@@ -1,0 +1,84 @@
+//! The running parts of a node, and their end.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fiber_rpc::ServerHandle;
+use fiber_runtime::sync::WaitGroup;
+use fiber_runtime::{FiberBuilder, JoinHandle, time};
+
+use super::Node;
+use crate::error::NodeError;
+use crate::{http, resp};
+
+/// Time limit for the calls of other nodes that are in flight.
+const LAST_CALLS: Duration = Duration::from_millis(500);
+
+/// Time limit for the last write to the log, even if the time for stopping is over.
+const LAST_SYNC: Duration = Duration::from_secs(1);
+
+/// Time limit for sending the last spans to the collector.
+const LAST_TRACES: Duration = Duration::from_secs(1);
+
+/// The running parts of a node.
+pub(crate) struct Running {
+    pub(crate) node: Arc<Node>,
+    /// The fiber of the member code. It ends with an error if the node has no place in its cluster.
+    pub(crate) agent: Option<JoinHandle<Result<(), NodeError>>>,
+    /// Counts that fiber.
+    pub(crate) under_way: WaitGroup,
+    /// Ends with a report if the state of the node differs from that of the majority.
+    pub(crate) comparing: Option<JoinHandle<Option<String>>>,
+    pub(crate) resp: Option<(resp::ServerHandle, JoinHandle<()>)>,
+    pub(crate) http: Option<(http::ServerHandle, JoinHandle<()>)>,
+    pub(crate) rpc: ServerHandle,
+}
+
+impl Running {
+    #[cfg(test)]
+    pub(crate) fn node(&self) -> &Arc<Node> {
+        &self.node
+    }
+
+    /// Lets running requests finish, hands the leadership over, and ends everything. Called in a
+    /// fiber.
+    pub(crate) fn stop(self, grace: Duration) {
+        let deadline = time::now() + grace;
+        // The rest is for the hand-over and the log.
+        let grace = grace.mul_f32(0.6);
+        // The clients of this node's listeners finish their requests first. The other nodes are
+        // served meanwhile.
+        let listeners: Vec<JoinHandle<()>> = [
+            self.resp.map(|(handle, served)| shutdown(move || handle.shutdown(grace), served)),
+            self.http.map(|(handle, served)| shutdown(move || handle.shutdown(grace), served)),
+        ]
+        .into_iter()
+        .flatten()
+        .collect();
+        for listener in listeners {
+            // A listener that was cancelled is closed, too.
+            let _ = listener.join();
+        }
+        self.node.group.hand_over(None);
+        self.node.begin_stop();
+        self.rpc.shutdown(deadline.min(time::now() + LAST_CALLS));
+        let last_sync = deadline.max(time::now() + LAST_SYNC);
+        self.under_way.wait_until(last_sync);
+        if let Some(replica) = self.node.group.replica.get() {
+            replica.clone().stop_until(last_sync);
+        }
+        self.node.peers.transport().close();
+        if let Some(traces) = self.node.peers.traces() {
+            traces.finish(time::now() + LAST_TRACES);
+        }
+    }
+}
+
+/// Closes a listener on its own fiber, so that all listeners close at the same time.
+fn shutdown(close: impl FnOnce() + Send + 'static, served: JoinHandle<()>) -> JoinHandle<()> {
+    FiberBuilder::new().name("shutdown").spawn(move || {
+        close();
+        // A listener that was cancelled is closed, too.
+        let _ = served.join();
+    })
+}

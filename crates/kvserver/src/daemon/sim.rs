@@ -1,0 +1,130 @@
+//! Runs a node on a simulated host, and lets the simulator of `tests/simulation/` look at it.
+//!
+//! The node starts, is supervised and stops by the same code as in a process of its own. Only
+//! signals, logging and the runtime are left out.
+
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use fiber_runtime::sync::Spin;
+use fiber_runtime::sync::channel::{Receiver, Sender, bounded};
+use kv_protocol::command::Reply;
+use kv_store::keyspace::{Bounds, Draft, Pending};
+use kv_store::machine::KvMachine;
+use kv_store::{redis, tunable};
+use raft_core::core::NodeId;
+use raft_core::sim::SimDisk;
+use signal_hook::consts::SIGTERM;
+
+use super::startup::start_on;
+use super::supervisor::{Event, MAX_EVENTS, Stop, supervise};
+use super::{Node, Options, Recovery};
+use crate::conf::Config;
+use crate::error::NodeError;
+use crate::members::RecoverError;
+use crate::resp::encode::{Output, Version};
+use crate::storage::volume::Volume;
+
+/// Makes the internal limits of the nodes on this thread tiny. `choice` decides which of them, and
+/// 0 changes only the sizes of files.
+pub fn shrink_limits(choice: u64) {
+    tunable::CHOICE.set(Some(choice));
+}
+
+/// Returns the hash slot of a key.
+pub fn slot(key: &str) -> u16 {
+    kv_protocol::slots::slot(key.as_bytes())
+}
+
+/// One run of a node, from its start to its exit.
+pub struct Process {
+    events: (Sender<Event>, Receiver<Event>),
+    node: Spin<Weak<Node>>,
+}
+
+impl Default for Process {
+    fn default() -> Process {
+        Process { events: bounded(MAX_EVENTS), node: Spin::default() }
+    }
+}
+
+impl Process {
+    /// Runs the node until it stops. Called in a fiber of its host.
+    ///
+    /// # Errors
+    /// As [`run`](super::run).
+    pub fn run(&self, config: Config, id: u64, options: Options, disk: SimDisk) -> Result<(), NodeError> {
+        let running = start_on(Volume::Simulated(disk), config, NodeId(id), options)?;
+        self.node.lock(|node| *node = Arc::downgrade(&running.node));
+        supervise(running, options, &self.events.0, &self.events.1, None)
+    }
+
+    /// Begins a graceful shutdown.
+    pub fn terminate(&self) {
+        // Full: the node is stopping already.
+        let _ = self.events.0.try_send(Event::Stop(Stop::Signal(SIGTERM)));
+    }
+
+    /// The node, once it has started.
+    pub fn node(&self) -> Option<Arc<Node>> {
+        self.node.lock(|node| node.upgrade())
+    }
+}
+
+/// [`Recovery::open`] on a simulated disk.
+///
+/// # Errors
+/// The same.
+pub fn open_recovery(config: &Config, id: u64, disk: SimDisk) -> Result<Recovery, RecoverError> {
+    Recovery::open_on(Volume::Simulated(disk), config, id)
+}
+
+/// Returns the newest indices of a node's state, with their hashes.
+pub fn state_hashes(node: &Node) -> Vec<(u64, u64)> {
+    node.group.store.newest_hashes()
+}
+
+/// Returns a node's applied index, and whether its shard executes commands for `slot` at that
+/// index. A cluster that is no shard serves no slot.
+pub fn serves(node: &Node, slot: u16) -> (u64, bool) {
+    let store = &node.group.store;
+    let permit = node.group.permits.present().expect("a node has one");
+    let serves = store.routes().is_some_and(|it| it.own.serves(slot) && permit.allows(&it.own, slot));
+    (store.summary().applied_index, serves)
+}
+
+/// Whether a reader keeps a past revision of a node's state in memory.
+pub fn has_old_pin(node: &Node) -> bool {
+    node.group.store.view().has_old_pin()
+}
+
+/// One store without Raft, snapshots or shards. A cluster must give the same replies.
+#[derive(Default)]
+pub struct Model(KvMachine);
+
+impl Model {
+    /// Executes commands as one entry with the time `date_ms`, and returns the array of their
+    /// replies in RESP2.
+    pub fn execute(&mut self, date_ms: u64, commands: &[Vec<Bytes>]) -> Vec<u8> {
+        let (pin, summary) = self.0.store().view().pin_with_summary();
+        let index = summary.applied_index + 1;
+        let mut pending = Pending::default();
+        let mut entry = Vec::new();
+        let draft = Draft::for_reads(&pin, &summary.databases, date_ms, Bounds::WIDEST);
+        let mut draft = draft.for_writes(&mut pending, &mut entry, summary.time);
+        draft.begin(index);
+        draft.log_time();
+        let replies = commands.iter().map(|words| redis::execute(&mut draft, words)).collect();
+        draft.seal();
+        drop(draft);
+        if !entry.is_empty() {
+            self.0.apply_command(index, entry.into());
+            self.0.publish(index);
+        }
+        let mut output = Output::new();
+        output.reply(&Reply::Array(replies), Version::Two);
+        let mut bytes = Vec::new();
+        output.send(&mut bytes).expect("a vector takes all bytes");
+        bytes
+    }
+}

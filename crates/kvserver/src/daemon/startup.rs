@@ -1,0 +1,250 @@
+//! Starts the parts of a node in order: listeners, the replica, and the fibers that serve the node.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fiber_rpc::{Server, ServerLimits};
+use fiber_runtime::sync::WaitGroup;
+use fiber_runtime::{FiberBuilder, JoinHandle};
+use kv_protocol::wire::proto;
+use raft_core::core::NodeId;
+
+use super::Node;
+use super::api::Api;
+use super::descriptors::{ConnectionLimits, MEMBER_CONNECTIONS, limit_connections};
+use super::environment::ClockService;
+use super::host::start_failure;
+use super::names::listen_addresses;
+use super::options::Options;
+use super::running::Running;
+use crate::admin::comparison::StateService;
+use crate::auth::certificates;
+use crate::auth::users::load_password;
+use crate::conf::{ClusterSecret, Config, NodeTls, Password, Settings, SyncMode, TlsClients};
+use crate::error::NodeError;
+use crate::members::Agent;
+use crate::service::gate::Gate;
+use crate::service::login::LoginService;
+use crate::storage::directory;
+use crate::storage::volume::Volume;
+use crate::telemetry::dashboard::HistoryService;
+use crate::{http, resp};
+
+/// Starts everything, in order. Called in a fiber.
+#[cfg(test)]
+pub(crate) fn start(config: Config, id: NodeId) -> Result<Running, NodeError> {
+    start_with(config, id, Options::default())
+}
+
+/// The same with options.
+#[cfg(test)]
+pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result<Running, NodeError> {
+    start_on(Volume::REAL, config, id, options)
+}
+
+/// Starts everything, in order. A node without data may have to wait for others before it takes
+/// part; it does so on a fiber of its own. Called in a fiber.
+pub(super) fn start_on(
+    volume: Volume,
+    config: Config,
+    id: NodeId,
+    options: Options,
+) -> Result<Running, NodeError> {
+    let addresses = listen_addresses(&config, id.0)?;
+    let settings = config.settings.clone();
+    let tls = certificates::load(&config, id.0)?;
+    let path = directory::prepare(&volume, &settings.data, id)?;
+    let has_data = directory::has_data(&volume, &path)
+        .map_err(|source| NodeError::Data { path: path.clone(), source })?;
+
+    let config = Arc::new(config);
+    let node = Arc::new(Node::new(id, options, Arc::clone(&config), volume, addresses, tls.clone())?);
+    let limits = limit_connections(&settings, config.nodes.len() - 1);
+    let http = match addresses.http {
+        None => None,
+        Some(address) => Some(open_http(address, &node, &settings, limits, tls.as_ref())?),
+    };
+    let resp = match addresses.resp {
+        None => None,
+        Some(address) => Some(open_resp(address, &node, &settings, limits, tls.as_ref())?),
+    };
+
+    if let Some(warning) = node.auth.peer_port_warning() {
+        tracing::warn!("{warning}");
+    } else if let Some(rpc) = node.auth.open_listeners().iter().find(|place| place.starts_with("rpc")) {
+        tracing::warn!("any client that reaches {rpc} can read and write: set cluster_secret, or tls_cert");
+    }
+    if settings.sync == SyncMode::None {
+        tracing::warn!("sync=none: a power failure loses acknowledged writes");
+    }
+    node.peers.connect(&config);
+    let mut agent =
+        Agent::open(Arc::clone(&node.host), has_data).map_err(|error| start_failure(&config, id, error))?;
+
+    let rpc = open_rpc(addresses.rpc, &node, limits, tls.as_ref());
+    let rpc = match rpc {
+        Ok(handle) => handle,
+        Err(error) => {
+            node.begin_stop();
+            if let Some(replica) = node.group.replica.get() {
+                replica.clone().stop();
+            }
+            return Err(error);
+        }
+    };
+    let text = |address: Option<SocketAddr>| address.map_or("-".to_owned(), |address| address.to_string());
+    tracing::info!(rpc = %addresses.rpc, resp = text(addresses.resp), http = text(addresses.http), "listening");
+    let under_way = WaitGroup::new();
+    let begun = agent.begin();
+    let token = under_way.enter();
+    let run = move || {
+        let _token = token;
+        agent.run().map_err(|error| start_failure(&config, id, error))
+    };
+    let agent = begun.is_ok().then(|| FiberBuilder::new().name("members").spawn(run));
+    node.start();
+    let dashboard = Arc::clone(&node.dashboard);
+    let listener = resp.as_ref().map(|(handle, _)| handle.statistics());
+    FiberBuilder::new().name("record-history").spawn(move || dashboard.record_history(listener)).detach();
+    let consistency = Arc::clone(&node.consistency);
+    let comparing =
+        Some(FiberBuilder::new().name("compare-states").spawn(move || consistency.compare_states()));
+    let running = Running { node, agent, comparing, under_way, resp, http, rpc };
+    if let Err(error) = begun {
+        let error = start_failure(&running.node.config, id, error);
+        running.stop(Duration::ZERO);
+        return Err(error);
+    }
+    Ok(running)
+}
+
+/// Whether all Redis clients must show a certificate.
+fn shows_certificates(settings: &Settings) -> bool {
+    settings.has_tls() && settings.tls_clients == TlsClients::All
+}
+
+fn open_rpc(
+    address: SocketAddr,
+    node: &Node,
+    limits: ConnectionLimits,
+    tls: Option<&NodeTls>,
+) -> Result<fiber_rpc::ServerHandle, NodeError> {
+    let settings = &node.config.settings;
+    let members = Arc::clone(&node.members);
+    let mut rpc = Server::builder()
+        .interceptor(Gate::new(Arc::clone(&node.auth), &node.metrics))
+        .service(LoginService::new(Arc::clone(&node.auth), Arc::clone(&node.group)))
+        .reflection(true)
+        .diagnostics(node.peers.diagnostics().clone())
+        .service(node.raft.clone())
+        .service(proto::KvPeerServer::new(node.peer_service.clone()))
+        .service(proto::KvMeetingServer::new(node.peer_service.clone()))
+        .service(proto::KvLineageServer::new(node.peer_service.clone()))
+        .service(proto::KvClockServer::new(ClockService(Arc::clone(&node.group))))
+        .service(proto::KvHistoryServer::new(HistoryService(Arc::clone(&node.dashboard))))
+        .service(proto::KvStateServer::new(StateService(Arc::clone(&node.group))))
+        .service(proto::KvServer::new(node.service.clone()))
+        .service(proto::KvScanServer::new(node.service.clone()))
+        .service(proto::KvStreamServer::new(node.service.clone()))
+        .service(proto::KvProgramServer::new(node.service.clone()))
+        .service(proto::KvMembersServer::new(node.service.clone()))
+        .service(proto::KvHealthServer::new(node.service.clone()))
+        .service(proto::KvBackupServer::new(node.service.clone()))
+        .service(proto::KvWatchServer::new(node.service.clone()))
+        .service(proto::KvOwnersServer::new(node.shards_service.clone()))
+        .service(proto::KvRelayServer::new(node.shards_service.clone()))
+        .service(proto::KvShardsServer::new(node.shards_service.clone()))
+        .workers(crate::runtime::client_workers())
+        .limits(server_limits(settings, limits))
+        .overflow(MEMBER_CONNECTIONS, move |address| members.has_peer_at(address))
+        .plaintext(settings.rpc_plaintext);
+    if let Some(tls) = tls {
+        rpc = rpc.tls(tls.rpc.clone());
+    }
+    if let Some(traces) = node.peers.traces() {
+        rpc = rpc.interceptor(traces.server());
+    }
+    let server = rpc.bind(address).map_err(|source| NodeError::Listen { door: "rpc", address, source })?;
+    Ok(server.spawn())
+}
+
+fn open_http(
+    address: SocketAddr,
+    node: &Arc<Node>,
+    settings: &Settings,
+    limits: ConnectionLimits,
+    tls: Option<&NodeTls>,
+) -> Result<(http::ServerHandle, JoinHandle<()>), NodeError> {
+    let config = http::Config {
+        max_connections: limits.http,
+        request_timeout: settings.request_timeout_ms,
+        ..http::Config::default()
+    };
+
+    let server = http::Server::open(address, config, Arc::<Api>::clone(&node.api), &node.metrics)
+        .map_err(|source| NodeError::Listen { door: "http", address, source })?;
+
+    let server = match tls {
+        None => server,
+        Some(tls) => server.tls(tls.clients.clone()),
+    };
+    let handle = server.handle();
+    Ok((handle, FiberBuilder::new().name("http").spawn(move || server.serve())))
+}
+
+fn open_resp(
+    address: SocketAddr,
+    node: &Arc<Node>,
+    settings: &Settings,
+    limits: ConnectionLimits,
+    tls: Option<&NodeTls>,
+) -> Result<(resp::ServerHandle, JoinHandle<()>), NodeError> {
+    let config = resp::Config {
+        limits: resp::Limits {
+            arguments: 2 * settings.max_command_keys + 8,
+            bulk_bytes: 2 * settings.max_value_bytes.max(settings.max_key_bytes),
+            request_bytes: 2 * settings.max_command_bytes,
+            batch_requests: settings.max_pipeline,
+            ..resp::Limits::default()
+        },
+        max_clients: limits.resp,
+        request_timeout: settings.request_timeout_ms,
+        idle_timeout: Some(settings.idle_timeout_ms).filter(|timeout| !timeout.is_zero()),
+        keepalive: Some(settings.keepalive_ms).filter(|time| !time.is_zero()),
+        max_client_backlog_bytes: settings.max_client_backlog_bytes,
+        max_backlog_bytes: settings.max_backlog_bytes,
+        max_memory: settings.max_memory,
+        ..resp::Config::default()
+    };
+
+    let server = resp::Server::open(address, config, Arc::<Api>::clone(&node.api), &node.metrics)
+        .map_err(|source| NodeError::Listen { door: "resp", address, source })?;
+
+    let password = load_password(settings)?;
+    // A certificate that every client must show is as good as a password.
+    let is_protected = settings.protected_mode && !shows_certificates(settings);
+    if !is_protected
+        && password.reveal().is_none()
+        && !address.ip().is_loopback()
+        && !shows_certificates(settings)
+    {
+        tracing::warn!(%address, "any client that reaches the Redis port can read and write: set password_file");
+    }
+    let server = server.access(password, is_protected).traces(node.peers.traces().cloned());
+    let server = server.monitors(Arc::clone(&node.monitors));
+    let server = match tls {
+        None => server,
+        Some(tls) => server.tls(tls.clients.clone()),
+    };
+    node.group.set_listener(server.for_scripts());
+    let handle = server.handle();
+    Ok((handle, FiberBuilder::new().name("resp").spawn(move || server.serve())))
+}
+
+fn server_limits(settings: &Settings, connections: ConnectionLimits) -> ServerLimits {
+    let mut limits = ServerLimits { max_connections: connections.rpc, ..ServerLimits::default() };
+    limits.frame.max_payload = settings.max_frame_bytes;
+    limits
+}

@@ -1,0 +1,130 @@
+//! Supervises a running node: repairs a state that differs, waits for a reason to stop, and stops.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fiber_runtime::sync::Mutex;
+use fiber_runtime::sync::channel::{Receiver, Sender};
+use fiber_runtime::{FiberBuilder, JoinHandle, time};
+use raft_core::replica::ReplicaError;
+
+use super::options::Options;
+use super::reload::Reload;
+use super::repair::repair;
+use super::running::Running;
+use super::{Node, manager};
+use crate::conf::Config;
+use crate::error::NodeError;
+
+/// Events that wait for the supervisor. Further ones are dropped: the node is stopping already.
+pub(super) const MAX_EVENTS: usize = 4;
+
+/// Why a node is to end.
+#[derive(Debug)]
+pub(crate) enum Stop {
+    Signal(i32),
+    InputClosed,
+    /// It has no place in its cluster.
+    Refused(NodeError),
+    Failed(Arc<ReplicaError>),
+}
+
+/// What the main fiber of a node waits for.
+pub(crate) enum Event {
+    Stop(Stop),
+    /// The state or the log of the node differs from that of its cluster. The report says how.
+    Differs(String),
+}
+
+/// Returns when the node has stopped. `sender` leads to `events`. Called in a fiber.
+///
+/// # Errors
+/// The node could not go on.
+pub(super) fn supervise(
+    mut running: Running,
+    options: Options,
+    sender: &Sender<Event>,
+    events: &Receiver<Event>,
+    reload: Option<&Mutex<Reload>>,
+) -> Result<(), NodeError> {
+    let id = running.node.id.0;
+    let stop_timeout = running.node.config.settings.stop_timeout_ms;
+    let (running, reason) = loop {
+        watch(&mut running, sender);
+        let report = match events.recv().expect("the caller has a sender") {
+            Event::Stop(reason) => break (Some(running), reason),
+            Event::Differs(report) => report,
+        };
+        let mut reload = reload.map(Mutex::lock);
+        let mut config = Config::clone(&running.node.config);
+        reload.iter().for_each(|reload| config.settings.clone_from(&reload.settings));
+        running = match repair(running, &report, config, options) {
+            Ok(running) => running,
+            Err(error) => break (None, Stop::Refused(error)),
+        };
+        reload.iter_mut().for_each(|reload| reload.follow(&running));
+    };
+    manager::tell(manager::STOPPING);
+    match &reason {
+        Stop::Signal(signal) => tracing::info!(signal, "stopping"),
+        Stop::InputClosed => tracing::info!("stopping: the program that started this node has ended"),
+        Stop::Refused(error) => tracing::error!(%error, "stopping"),
+        Stop::Failed(error) => tracing::error!(%error, "stopping: the replica cannot go on"),
+    }
+    let deadline =
+        time::now() + if matches!(reason, Stop::Failed(_)) { Duration::ZERO } else { stop_timeout };
+    let secured = match (&running, &reason) {
+        (Some(running), Stop::Signal(_) | Stop::InputClosed) => {
+            running.node.storage_check.secure_snapshot(deadline)
+        }
+        _ => Ok(()),
+    };
+    if let Some(running) = running {
+        running.stop(deadline.saturating_duration_since(time::now()));
+    }
+    match reason {
+        Stop::Failed(source) => Err(NodeError::Failed { id, source }),
+        Stop::Refused(error) => Err(error),
+        Stop::Signal(_) | Stop::InputClosed => secured,
+    }
+}
+
+/// Sends an event when the node cannot go on as it is.
+fn watch(running: &mut Running, events: &Sender<Event>) {
+    let spawn = |name: &'static str, wait: Box<dyn FnOnce() -> Option<Event> + Send>| {
+        let events = events.clone();
+        // Full or closed: the node is stopping already.
+        FiberBuilder::new()
+            .name(name)
+            .spawn(move || drop(wait().map(|event| events.try_send(event))))
+            .detach();
+    };
+    let (agent, comparing) = (running.agent.take(), running.comparing.take());
+    let node = Arc::clone(&running.node);
+    spawn("watch-cluster", Box::new(|| wait_for_refusal(agent?).map(Event::Stop)));
+    spawn("watch-state", Box::new(|| comparing?.join().ok()?.map(Event::Differs)));
+    spawn("watch", Box::new(move || wait_for_failure(&node)));
+}
+
+/// Waits until the member code finds no place for the node. `None` if the node was asked to stop.
+fn wait_for_refusal(agent: JoinHandle<Result<(), NodeError>>) -> Option<Stop> {
+    let panicked = |_| {
+        Err(NodeError::System { action: "join the cluster", source: io::Error::other("a fiber panicked") })
+    };
+    agent.join().unwrap_or_else(panicked).err().map(Stop::Refused)
+}
+
+/// Waits until the replica cannot go on. `None` if the node was asked to stop.
+fn wait_for_failure(node: &Node) -> Option<Event> {
+    while node.group.replica.get().is_none() && !node.group.is_stopping() {
+        node.group.stop.sleep(Duration::from_millis(100));
+    }
+    let error = node.group.replica.get()?.wait_fatal()?;
+    Some(match &*error {
+        ReplicaError::Invariant(broken) if broken.is_overruled() && node.consistency.may_repair() => {
+            Event::Differs(broken.message.clone())
+        }
+        _ => Event::Stop(Stop::Failed(error)),
+    })
+}

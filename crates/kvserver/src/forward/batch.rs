@@ -1,0 +1,273 @@
+//! `Batch`: programs or the requests of clerks as a [`LeaderRequest`].
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fiber_rpc::{CallError, Caller, Code};
+use kv_protocol::command::backend::MAX_BATCH_REQUESTS;
+use kv_protocol::command::program::MAX_PROGRAMS;
+use kv_protocol::command::{Choice, CommandError, Error, Limits, Origin, Program, Refusal, Request, Write};
+use kv_protocol::wire::Tagged;
+use kv_protocol::wire::programs::{Failure, ORIGIN};
+use kv_protocol::wire::requests::{self, Options};
+use kv_store::budget::Budget;
+use kv_store::redis::blocking::{GIVE_BACK, PRESENCE};
+use kv_store::redis::{self, Hazard, Needs};
+
+use super::decision::{Retry, needs_other_leader};
+use super::forwarder::{LeaderCall, LeaderRequest};
+use super::in_flight::Callee;
+use super::programs::{Writing, forward};
+use crate::group::{Answer, Group, Operation, RequestOptions};
+use crate::hazards::Hazards;
+use crate::peers::connections::Peers;
+
+type FromReceipts<T> = fn(Vec<Answer<Program>>) -> Vec<Answer<T>>;
+
+/// An operation that clients send to any node.
+pub(crate) trait Routed: Operation {
+    /// Most of them in one call.
+    const MAX_BATCH: usize;
+
+    /// Converts the answers in receipts; `None` for operations that have sessions instead.
+    const FROM_RECEIPTS: Option<FromReceipts<Self>> = None;
+
+    /// # Errors
+    /// It is wrong in every state.
+    fn check(&self, limits: &Limits) -> Result<(), Error>;
+
+    /// The first version of the application that understands it.
+    fn since(&self) -> u16;
+
+    /// Counts it if shards refuse it or execute it differently.
+    fn note_hazard(&self, hazards: &Hazards);
+
+    /// The first operations of a batch that go into one call.
+    fn one_call(batch: &[Self]) -> &[Self] {
+        batch
+    }
+
+    /// Has another node execute the first of them. See [`forward`] for the number.
+    fn send<C: Caller + Clone>(
+        caller: &C,
+        batch: &[Self],
+        options: Options,
+        budget: &Arc<Budget>,
+        origin: Origin,
+        writing: Option<&Writing<'_>>,
+    ) -> Result<(Vec<Answer<Self>>, u64), Failure>;
+}
+
+impl Routed for Request {
+    const MAX_BATCH: usize = MAX_BATCH_REQUESTS;
+
+    fn check(&self, limits: &Limits) -> Result<(), Error> {
+        match self {
+            Request::Read(read) => read.check(limits).map_err(invalid),
+            Request::Write(command) => {
+                if let Write::Choose(choice) = &command.write {
+                    check_choice(choice)?;
+                }
+                command.write.check(limits).map_err(invalid)
+            }
+        }
+    }
+
+    fn since(&self) -> u16 {
+        Request::since(self)
+    }
+
+    fn note_hazard(&self, hazards: &Hazards) {
+        if let Some(hazard) = Hazard::of_route(self.route()) {
+            hazards.count("rust_client", hazard);
+        }
+    }
+
+    fn one_call(batch: &[Request]) -> &[Request] {
+        requests::one_call(batch)
+    }
+
+    fn send<C: Caller + Clone>(
+        caller: &C,
+        batch: &[Request],
+        options: Options,
+        _: &Arc<Budget>,
+        origin: Origin,
+        _: Option<&Writing<'_>>,
+    ) -> Result<(Vec<Answer<Request>>, u64), Failure> {
+        match requests::execute(&Tagged::on(caller.clone(), ORIGIN, Some(origin)), batch, options) {
+            Ok(answers) => Ok((answers.answers, 0)),
+            Err(requests::Failure::BadReply(reason)) => Err(Failure::Unknown(reason)),
+            Err(requests::Failure::Call(CallError::Remote(status)))
+                if status.code() == Code::InvalidArgument =>
+            {
+                Ok((vec![Err(Error::Rejected { message: status.to_string() }); batch.len()], 0))
+            }
+            Err(requests::Failure::Call(error)) => Err(error.into()),
+        }
+    }
+}
+
+impl Routed for Program {
+    const MAX_BATCH: usize = MAX_PROGRAMS;
+
+    const FROM_RECEIPTS: Option<FromReceipts<Program>> = Some(|answers| answers);
+
+    fn check(&self, limits: &Limits) -> Result<(), Error> {
+        if let Program::Choice(choice) = self {
+            check_choice(choice)?;
+        }
+        match Program::check(self, limits) {
+            Err(_) if matches!(self, Program::Single(call) if is_between_nodes(&call.words)) => Ok(()),
+            checked => checked.map_err(invalid),
+        }
+    }
+
+    fn since(&self) -> u16 {
+        Program::since(self)
+    }
+
+    fn note_hazard(&self, hazards: &Hazards) {
+        hazards.note_program(self, true);
+    }
+
+    fn send<C: Caller + Clone>(
+        caller: &C,
+        batch: &[Program],
+        options: Options,
+        budget: &Arc<Budget>,
+        origin: Origin,
+        writing: Option<&Writing<'_>>,
+    ) -> Result<(Vec<Answer<Program>>, u64), Failure> {
+        forward(caller, batch, options, budget, origin, writing)
+    }
+}
+
+/// Whether nodes make this command, so that the limits for clients do not apply.
+fn is_between_nodes(words: &[Bytes]) -> bool {
+    redis::is_between_shards(words) || words.first().is_some_and(|name| name == PRESENCE || name == GIVE_BACK)
+}
+
+fn invalid(error: CommandError) -> Error {
+    Error::Rejected { message: error.to_string() }
+}
+
+fn check_choice(choice: &Choice) -> Result<(), Error> {
+    let message = || "scripts and functions cannot be part of such a transaction".to_owned();
+    if redis::needs(choice.calls()).lua { Err(Error::Rejected { message: message() }) } else { Ok(()) }
+}
+
+/// The refusal, if the whole batch was refused because the node it was sent to does not lead.
+fn common_refusal<T>(answers: &[Result<T, Error>]) -> Option<Error> {
+    let mut common = None;
+    for answer in answers {
+        match answer {
+            Err(Error::NotExecuted { reason: Refusal::Skipped, .. }) => {}
+            Err(Error::NotExecuted {
+                reason:
+                    reason @ (Refusal::NotLeader
+                    | Refusal::NoLeader
+                    | Refusal::Transferring
+                    | Refusal::Starting
+                    | Refusal::Stopping),
+                leader,
+            }) => common = Some(Error::NotExecuted { reason: *reason, leader: *leader }),
+            _ => return None,
+        }
+    }
+    common
+}
+
+/// Operations that fit into one call. The leader answers the first of them. There are no answers if
+/// it has died before it executed any, and another node leads.
+pub(crate) struct Batch<'a, T> {
+    pub(crate) operations: &'a [T],
+    pub(crate) group: &'a Group,
+    pub(crate) peers: &'a Peers,
+    pub(crate) frame_bytes: usize,
+    /// Returns before each attempt how many operations may start, or the error of the first one.
+    pub(crate) admit: &'a dyn Fn() -> Result<usize, Error>,
+}
+
+impl<T: Routed> LeaderRequest for Batch<'_, T> {
+    type Output = Vec<Answer<T>>;
+
+    fn retry(&self) -> Retry {
+        // The reads after the last write leave no receipt, and may be repeated.
+        match self.operations.iter().rposition(|operation| operation.needs().writes) {
+            None => Retry::Always,
+            Some(last) if T::FROM_RECEIPTS.is_some() => Retry::ByReceipt { answers: last + 1 },
+            Some(_) => Retry::Never,
+        }
+    }
+
+    fn local(&self, options: RequestOptions) -> Result<Vec<Answer<T>>, Error> {
+        let batch = match (self.admit)() {
+            Ok(count) => &self.operations[..count],
+            Err(error) => return Ok(vec![Err(error)]),
+        };
+        match self.group.execute(batch, options) {
+            Err(error) if !needs_other_leader(&error) => {
+                Ok(failed(batch, &error, Error::refused(Refusal::Skipped)))
+            }
+            result => result,
+        }
+    }
+
+    fn remote(&self, call: &LeaderCall<'_>) -> Result<Vec<Answer<T>>, Error> {
+        let batch = match (self.admit)() {
+            Ok(count) => T::one_call(&self.operations[..count]),
+            Err(error) => return Ok(vec![Err(error)]),
+        };
+        let needs = batch.iter().map(T::needs).fold(Needs::default(), Needs::with);
+        let RequestOptions { deadline, reply_bytes, read_mode, origin, .. } = call.options;
+        // A write must wait for its own answer. So must a script, which may take long.
+        let deadline = if needs.writes || needs.lua { deadline } else { call.read_deadline() };
+        let options = Options {
+            no_forward: call.must_lead,
+            read_mode,
+            reply_bytes,
+            frame_bytes: self.frame_bytes,
+            deadline,
+        };
+        let logged = || call.logged_answers();
+        let writing = needs.writes.then(|| call.writing(&logged));
+        let caller = self.peers.commands_over(call.channel.clone());
+        let unreachable = call.refusal(Refusal::LeaderUnreachable);
+        call.count_batch();
+        match (T::send(&caller, batch, options, &self.group.store.budget, origin, writing.as_ref()), call.to)
+        {
+            (Ok((answers, index)), _) => {
+                call.note_shown(index);
+                common_refusal(&answers).map_or(Ok(answers), Err)
+            }
+            (Err(Failure::NotStarted(reason)), _) => Err(call.refusal(reason)),
+            (Err(Failure::Unknown(reason)), _) if needs.writes => {
+                Ok(failed(batch, &Error::OutcomeUnknown { reason }, unreachable))
+            }
+            (Err(Failure::Refused(reason)), Callee::Shard { shard, .. }) => {
+                Err(Error::Rejected { message: format!("shard {shard}: {reason}") })
+            }
+            (Err(_), _) => Err(unreachable),
+        }
+    }
+
+    fn unknown_outcome(answers: &Vec<Answer<T>>) -> Option<&Error> {
+        answers
+            .iter()
+            .filter_map(|answer| answer.as_ref().err())
+            .find(|error| matches!(error, Error::OutcomeUnknown { .. }))
+    }
+
+    fn recovered(answers: Vec<Answer<Program>>) -> Option<Vec<Answer<T>>> {
+        T::FROM_RECEIPTS.map(|convert| convert(answers))
+    }
+}
+
+/// The answers to a batch that has failed as a whole. A read is never in doubt: it gets `for_reads`
+/// in place of an unknown outcome.
+pub(crate) fn failed<T: Routed>(batch: &[T], error: &Error, for_reads: Error) -> Vec<Answer<T>> {
+    let is_unknown = matches!(error, Error::OutcomeUnknown { .. });
+    let error = |operation: &T| if is_unknown && !operation.needs().writes { &for_reads } else { error };
+    batch.iter().map(|operation| Err(error(operation).clone())).collect()
+}

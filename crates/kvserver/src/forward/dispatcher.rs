@@ -1,0 +1,213 @@
+//! `Dispatcher`: has one shard execute a batch. It checks the limits, lets a follower answer reads,
+//! and gives the rest to the [`Forwarder`].
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use fiber_runtime::time;
+use kv_protocol::command::{APPLICATION_VERSION, Error, Program, Refusal};
+use kv_protocol::slots::ShardId;
+use kv_protocol::wire::proto::{KvShardsClient, RelayRequest, RelayResponse, ShardsRequest};
+use kv_protocol::wire::shards::{describe, fetch_notices};
+use kv_store::keyspace::notices::Notice;
+use kv_store::keyspace::relay;
+
+use super::batch::{Batch, Routed};
+use super::clients::Clients;
+use super::forwarder::{Destination, Forwarder};
+use super::leaders::{LeaderCache, identity};
+use super::reads::FollowerReads;
+use crate::conf::Config;
+use crate::group::{Answer, Group, RequestOptions};
+use crate::peers::connections::{DESCRIBE_TIME, Peers};
+
+/// Time for a chore. A node that dies meanwhile ends the call by itself.
+const CHORE_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
+
+pub(crate) struct Dispatcher {
+    config: Arc<Config>,
+    peers: Arc<Peers>,
+    group: Arc<Group>,
+    clients: Arc<Clients>,
+    leaders: Arc<LeaderCache>,
+    forwarder: Arc<Forwarder>,
+    reads: Arc<FollowerReads>,
+}
+
+impl Dispatcher {
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        peers: &Arc<Peers>,
+        group: &Arc<Group>,
+        clients: &Arc<Clients>,
+        leaders: &Arc<LeaderCache>,
+        forwarder: &Arc<Forwarder>,
+        reads: &Arc<FollowerReads>,
+    ) -> Arc<Dispatcher> {
+        Arc::new(Dispatcher {
+            config: Arc::clone(config),
+            peers: Arc::clone(peers),
+            group: Arc::clone(group),
+            clients: Arc::clone(clients),
+            leaders: Arc::clone(leaders),
+            forwarder: Arc::clone(forwarder),
+            reads: Arc::clone(reads),
+        })
+    }
+
+    /// Executes the first requests or programs of a batch; see
+    /// [`NodeApi::execute`](crate::api::NodeApi::execute).
+    pub(crate) fn execute_first<T: Routed>(&self, batch: &[T], options: RequestOptions) -> Vec<Answer<T>> {
+        let part = match self.fitting(batch) {
+            Ok([]) => return Vec::new(),
+            Ok(part) => part,
+            Err(problem) => return vec![Err(problem)],
+        };
+        let mut answers = match self.reads.read_as_follower(part, options) {
+            Some(answers) if !answers.is_empty() => answers,
+            _ => self
+                .send_batch(Destination::Own, part, options)
+                .unwrap_or_else(|error| vec![Err(error); part.len()]),
+        };
+        if matches!(answers.last(), Some(Err(Error::NotExecuted { .. } | Error::OutcomeUnknown { .. }))) {
+            let limits = self.config.settings.limits();
+            let skipped = |operation: &T| operation.check(&limits).and(Err(Error::refused(Refusal::Skipped)));
+            answers.extend(batch[answers.len()..].iter().map(skipped));
+        }
+        answers
+    }
+
+    /// The same for programs that the router has given to the own shard.
+    pub(crate) fn execute_routed(
+        &self,
+        batch: &[Program],
+        mut options: RequestOptions,
+    ) -> Vec<Answer<Program>> {
+        options.origin.shard =
+            self.group.store.routes().map_or(0, |it| identity(it.own.cluster, it.own.shard));
+        self.execute_first(batch, options)
+    }
+
+    /// Has another shard execute the first operations of a batch, at least one.
+    pub(crate) fn execute_in<T: Routed>(
+        &self,
+        shard: ShardId,
+        batch: &[T],
+        options: RequestOptions,
+    ) -> Vec<Answer<T>> {
+        let answers =
+            self.fitting(batch).and_then(|part| self.send_batch(Destination::Shard(shard), part, options));
+        answers.unwrap_or_else(|error| vec![Err(error)])
+    }
+
+    fn send_batch<T: Routed>(
+        &self,
+        to: Destination,
+        operations: &[T],
+        options: RequestOptions,
+    ) -> Result<Vec<Answer<T>>, Error> {
+        let began = time::now();
+        let admit = || {
+            // The node may join a cluster with older members between two attempts.
+            let understood = if to == Destination::Own { self.understood(operations)? } else { operations };
+            if self.clients.has_left(options.origin.client, began) {
+                return Err(Error::refused(Refusal::NoLeader));
+            }
+            Ok(understood.len())
+        };
+        let batch = Batch {
+            operations,
+            group: &self.group,
+            peers: &self.peers,
+            frame_bytes: self.config.settings.max_frame_bytes,
+            admit: &admit,
+        };
+        loop {
+            let answers = self.forwarder.send(to, &batch, options)?;
+            if !answers.is_empty() {
+                return Ok(answers);
+            }
+        }
+    }
+
+    pub(crate) fn clients(&self) -> &Clients {
+        &self.clients
+    }
+
+    /// Waits until the leader of another shard answers.
+    pub(crate) fn await_leader_of(&self, shard: ShardId, deadline: Instant) -> Result<(), Error> {
+        self.forwarder.ask_shard(shard, deadline, |channel| {
+            match describe(channel, deadline.min(self.group.call_deadline(DESCRIBE_TIME))) {
+                Ok(answer) if answer.leader == Some(answer.node) => Ok(()),
+                Ok(_) => Err(Refusal::NoLeader),
+                Err(_) => Err(Refusal::LeaderUnreachable),
+            }
+        })
+    }
+
+    /// Has the leader of another shard perform a chore, once.
+    pub(crate) fn perform_in(&self, shard: ShardId, json: Bytes) -> Result<(), String> {
+        let request = ShardsRequest { json, dry_run: false };
+        // The leader that is known may have become a follower. It could do the chore, but not
+        // brake.
+        let leader = self
+            .leaders
+            .known(shard, Duration::from_millis(1))
+            .leader
+            .ok_or_else(|| format!("shard {shard} has no leader"))?;
+        let client = KvShardsClient::new(self.peers.channel_to(&leader.0));
+        client.perform(&request, time::now() + CHORE_TIME).map(drop).map_err(|error| match error {
+            fiber_rpc::CallError::Remote(status) => status.message().to_owned(),
+            error => format!("shard {shard}: {error}"),
+        })
+    }
+
+    /// See [`NodeApi::relayed`](crate::api::NodeApi::relayed).
+    pub(crate) fn remote_notices(
+        &self,
+        shard: ShardId,
+        request: &RelayRequest,
+        deadline: Instant,
+    ) -> Result<(Vec<(u64, Notice)>, RelayResponse), Error> {
+        self.forwarder.ask_shard(shard, deadline, |channel| {
+            let response =
+                fetch_notices(channel, request, deadline).map_err(|_| Refusal::LeaderUnreachable)?;
+            let notices = relay::decode(response.notices.clone(), |author| {
+                self.group.store.receipts.connection(author)
+            });
+            Ok((notices.map_err(|_| Refusal::LeaderUnreachable)?, response))
+        })
+    }
+
+    /// The first operations of a batch that are within the limits, and fit into one frame.
+    ///
+    /// # Errors
+    /// The first one is not within the limits.
+    fn fitting<'a, T: Routed>(&self, batch: &'a [T]) -> Result<&'a [T], Error> {
+        let (Some(first), limits) = (batch.first(), self.config.settings.limits()) else { return Ok(batch) };
+        first.check(&limits)?;
+        let (most, mut bytes) = (self.config.settings.max_frame_bytes / 2, first.payload_bytes());
+        let fitting = batch[1..].iter().take(T::MAX_BATCH - 1).take_while(|operation| {
+            bytes += operation.payload_bytes() + 64;
+            bytes <= most && operation.check(&limits).is_ok()
+        });
+        Ok(&batch[..1 + fitting.count()])
+    }
+
+    /// The first operations of a batch, up to the first one that some member does not understand.
+    ///
+    /// # Errors
+    /// If that is the first one of all: the refusal, which names the older members.
+    pub(crate) fn understood<'a, T: Routed>(&self, batch: &'a [T]) -> Result<&'a [T], Error> {
+        if self.group.understands(APPLICATION_VERSION) {
+            return Ok(batch);
+        }
+        let version = self.group.version();
+        match batch.iter().position(|operation| operation.since() > version) {
+            None => Ok(batch),
+            Some(0) => Err(self.group.refusal_for_version(batch[0].since())),
+            Some(place) => Ok(&batch[..place]),
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! `Blocked`: the clients of this node that wait in a blocking command, by their tickets.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use fiber_runtime::sync::{Notify, Spin};
+use kv_protocol::command::random;
+
+use crate::group::Sockets;
+use crate::stream::Stream;
+
+/// Why a client stops waiting without a reply. A later variant replaces an earlier one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::resp) enum End {
+    Timeout,
+    /// `CLIENT UNBLOCK ... ERROR`
+    Error,
+    /// The server stops.
+    Stopping,
+    /// The client has left.
+    Gone,
+}
+
+pub(in crate::resp) struct Blocked {
+    mailboxes: Spin<BTreeMap<u64, Arc<Mailbox>>>,
+    pub(in crate::resp) sockets: Arc<Sockets>,
+    /// It begins at random, so the tickets of all nodes and all their starts differ.
+    next: AtomicU64,
+    /// Other shards tell the tickets of this process by it. It is not 0.
+    pub(in crate::resp) first_ticket: u64,
+    /// Clients that the leader has confirmed as blocked, and those that `CLIENT PAUSE` holds.
+    pub(in crate::resp) count: AtomicUsize,
+}
+
+/// What happens to one client while it waits.
+#[derive(Default)]
+pub(in crate::resp) struct Mailbox {
+    socket: Weak<Stream>,
+    pub(in crate::resp) mail: Spin<Mail>,
+    pub(in crate::resp) news: Notify,
+}
+
+#[derive(Default)]
+pub(in crate::resp) struct Mail {
+    /// Set while the connection waits.
+    pub(in crate::resp) connection: Option<u64>,
+    /// The newest notice, with the index of its entry: a reply, or empty for "ask again".
+    pub(in crate::resp) notice: Option<(u64, Bytes)>,
+    pub(in crate::resp) end: Option<End>,
+    /// The reply may have been among notices that this node has missed.
+    pub(in crate::resp) has_gap: bool,
+}
+
+impl Mailbox {
+    pub(in crate::resp) fn new(socket: &Arc<Stream>) -> Mailbox {
+        Mailbox { socket: Arc::downgrade(socket), ..Mailbox::default() }
+    }
+
+    fn put(&self, change: impl FnOnce(&mut Mail)) {
+        self.mail.lock(change);
+        self.news.notify_one();
+    }
+
+    pub(in crate::resp) fn end(&self, end: End) {
+        self.put(|mail| mail.end = mail.end.max(Some(end)));
+    }
+}
+
+impl Blocked {
+    pub(in crate::resp) fn new(sockets: Arc<Sockets>) -> Blocked {
+        let first_ticket = (random::any() >> 2) + 1;
+        Blocked {
+            mailboxes: Spin::default(),
+            sockets,
+            first_ticket,
+            next: AtomicU64::new(first_ticket),
+            count: AtomicUsize::new(0),
+        }
+    }
+}
+
+impl Blocked {
+    /// Returns a new ticket, whose notices go to `mailbox`.
+    pub(in crate::resp) fn register(&self, mailbox: &Arc<Mailbox>) -> u64 {
+        let ticket = self.next.fetch_add(1, Ordering::Relaxed);
+        self.mailboxes.lock(|all| all.insert(ticket, Arc::clone(mailbox)));
+        self.sockets.insert(ticket, mailbox.socket.clone());
+        ticket
+    }
+
+    pub(in crate::resp) fn unregister(&self, ticket: u64) {
+        self.sockets.remove(ticket);
+        let removed = self.mailboxes.lock(|all| all.remove(&ticket));
+        assert!(removed.is_some(), "ticket {ticket} is not registered");
+    }
+
+    fn all(&self) -> Vec<Arc<Mailbox>> {
+        self.mailboxes.lock(|all| all.values().cloned().collect())
+    }
+
+    pub(in crate::resp) fn deliver(&self, ticket: u64, index: u64, reply: Bytes) {
+        // Under the lock, so that no notice reaches a mailbox which has another ticket by now.
+        let mailbox = self.mailboxes.lock(|all| {
+            let mailbox = all.get(&ticket)?;
+            mailbox.mail.lock(|mail| mail.notice = mail.notice.take().max(Some((index, reply))));
+            Some(Arc::clone(mailbox))
+        });
+        if let Some(mailbox) = mailbox {
+            mailbox.news.notify_one();
+        }
+    }
+
+    pub(in crate::resp) fn note_gap(&self) {
+        self.all().iter().for_each(|mailbox| mailbox.put(|mail| mail.has_gap = true));
+    }
+
+    pub(in crate::resp) fn wake_all(&self) {
+        self.all().iter().for_each(|mailbox| mailbox.news.notify_one());
+    }
+
+    /// Ends the wait of a connection, or of all. Returns whether one has waited.
+    pub(in crate::resp) fn unblock(&self, connection: Option<u64>, end: End) -> bool {
+        let is_meant = |own: u64| connection.is_none_or(|id| id == own);
+        let mut meant = self.all();
+        meant.retain(|mailbox| mailbox.mail.lock(|mail| mail.connection).is_some_and(is_meant));
+        meant.iter().for_each(|mailbox| mailbox.end(end));
+        !meant.is_empty()
+    }
+}

@@ -1,0 +1,142 @@
+//! The fiber that gives the notices of applied entries to the clients of this node, in their order.
+//!
+//! Subscribers and caches depend on the log. While that is not current, they are sent away.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fiber_runtime::time;
+use kv_protocol::command::events::{EVENTS_SETTING, Events};
+use kv_store::keyspace::notices::Notice;
+
+use super::blocked::Blocked;
+use super::registration::Lease;
+use super::subscriptions::Subscriptions;
+use super::tracking::Caches;
+use crate::api::NodeApi;
+use crate::listener::Front;
+use crate::resp::client::Client;
+use crate::runtime::spawn_for;
+use crate::stop::Stop;
+
+/// Other fibers of the worker get their turn after so many notices.
+const TURN_NOTICES: usize = 64;
+
+/// Pause between two looks whether the log is current.
+const LAG_PERIOD: Duration = Duration::from_millis(500);
+
+/// How long a client waits for the log to become current, and the pause between two looks then.
+/// After a stall or an election, the node needs that time to measure its lag again.
+const LAG_WAIT: (Duration, Duration) = (Duration::from_millis(1500), Duration::from_millis(20));
+
+const NOT_CURRENT: &str = "the log of this node is not current";
+
+pub(in crate::resp) struct Delivery {
+    node: Arc<dyn NodeApi>,
+    front: Arc<Front<Client>>,
+    stop: Arc<Stop>,
+    blocked: Arc<Blocked>,
+    subscriptions: Arc<Subscriptions>,
+    own: Arc<Lease>,
+    caches: Arc<Caches>,
+}
+
+impl Delivery {
+    pub(in crate::resp) fn new(
+        node: &Arc<dyn NodeApi>,
+        front: &Arc<Front<Client>>,
+        stop: &Arc<Stop>,
+        blocked: &Arc<Blocked>,
+        subscriptions: &Arc<Subscriptions>,
+        own: &Arc<Lease>,
+        caches: &Arc<Caches>,
+    ) -> Arc<Delivery> {
+        Arc::new(Delivery {
+            node: Arc::clone(node),
+            front: Arc::clone(front),
+            stop: Arc::clone(stop),
+            blocked: Arc::clone(blocked),
+            subscriptions: Arc::clone(subscriptions),
+            own: Arc::clone(own),
+            caches: Arc::clone(caches),
+        })
+    }
+
+    pub(in crate::resp) fn start(self: &Arc<Self>) {
+        spawn_for(self, "deliver-notices", |it| it.deliver_notices());
+        spawn_for(self, "watch-lag", |it| it.watch_lag());
+    }
+
+    /// Returns when the server stops.
+    pub(in crate::resp) fn deliver_notices(&self) {
+        let Some(group) = self.node.raft_group() else { return };
+        // Blocked clients need their replies until they have ended.
+        while !self.stop.has_begun() {
+            group.store.notices.deliver(|notices| {
+                notices.last().into_iter().for_each(|(index, _)| self.node.announce(*index));
+                self.deliver(&self.own, notices);
+            });
+        }
+    }
+
+    /// # Errors
+    /// The log is not current. The text is for a client that wants to subscribe or to cache.
+    pub(in crate::resp) fn await_current_log(&self) -> Result<(), String> {
+        let deadline = time::now() + LAG_WAIT.0;
+        while !self.node.has_current_log() {
+            if time::now() >= deadline || self.front.is_stopping() {
+                return Err(format!("TRYAGAIN {NOT_CURRENT}"));
+            }
+            time::sleep(LAG_WAIT.1);
+        }
+        Ok(())
+    }
+
+    /// Disconnects subscribers and caches while the log is not current, until the server stops.
+    pub(in crate::resp) fn watch_lag(&self) {
+        while !self.stop.has_begun() {
+            let has_clients = !self.subscriptions.is_empty() || self.caches.clients() > 0;
+            if has_clients && self.await_current_log().is_err() {
+                self.subscriptions.disconnect(NOT_CURRENT);
+                self.caches.disconnect_caches(NOT_CURRENT);
+            }
+            self.stop.tick(LAG_PERIOD);
+        }
+    }
+
+    /// Delivers notices of the shard of `lease`.
+    pub(in crate::resp) fn deliver(&self, lease: &Lease, notices: Vec<(u64, Notice)>) {
+        let (mut changed, mut events) = (BTreeMap::new(), None);
+        for (count, (index, notice)) in notices.into_iter().enumerate() {
+            if count % TURN_NOTICES == TURN_NOTICES - 1 {
+                fiber_runtime::yield_now();
+            }
+            match notice {
+                Notice::Message(message) => self.subscriptions.deliver((lease.shard, index), &message),
+                Notice::Served { ticket, reply } => self.blocked.deliver(ticket, index, reply),
+                Notice::Expired { .. } => {
+                    let events = *events
+                        .get_or_insert_with(|| Events(self.node.setting(EVENTS_SETTING).unwrap_or(0) as u16));
+                    let messages = notice.expiry_messages(events).into_iter();
+                    messages.for_each(|message| self.subscriptions.deliver((lease.shard, index), &message));
+                }
+                Notice::Changed { key, author } => {
+                    changed
+                        .entry(key)
+                        .and_modify(|first| *first = if *first == author { author } else { 0 })
+                        .or_insert(author);
+                }
+                Notice::Flushed => self.caches.invalidate_all(),
+                Notice::Gap => {
+                    self.subscriptions
+                        .disconnect("this node has fallen behind the log, and messages are missing");
+                    self.caches.invalidate_all();
+                    self.blocked.note_gap();
+                    lease.end(None);
+                }
+            }
+        }
+        self.caches.invalidate(&changed);
+    }
+}

@@ -1,0 +1,438 @@
+//! `Feed`: the output of a client that gets more than its replies: a monitor, a subscriber, a
+//! cache.
+//!
+//! ```text
+//!   its own replies ────────────┐
+//!   commands of others ─────────┼──► Feed ──► fiber "client-feed" ──► socket
+//!   messages, invalidations ────┘
+//! ```
+//!
+//! Nobody waits for such a client. If it reads too slowly, its feed grows to a limit, and its
+//! connection ends.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, VecDeque};
+use std::io::Write as _;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fiber_runtime::sync::{Notify, Spin};
+use fiber_runtime::{Fiber, FiberBuilder, JoinHandle, time};
+use kv_store::budget::{Account, Budget, Charge, Part};
+use kv_store::redis::monitor::{Monitor, Monitors};
+
+use crate::resp::config::Config;
+use crate::resp::encode::{Output, Version};
+use crate::resp::metrics::Metrics;
+use crate::stream::Stream;
+
+/// Lines are gathered and sent in blocks of about so many bytes.
+const BLOCK_BYTES: usize = 64 * 1024;
+
+/// A client with less in its feed is not cut off because of what waits for others.
+const SPARED_BYTES: usize = 1024 * 1024;
+
+/// Redis' limits for subscribers: the bytes that may wait, and those that may wait for so long.
+const MESSAGE_BYTES: usize = 32 << 20;
+const LASTING_BYTES: (usize, Duration) = (8 << 20, Duration::from_secs(60));
+
+/// The subscribers of a message of this length or more share one copy.
+const SHARED_BYTES: usize = 8 * 1024;
+
+/// Called when the socket has the reply of a blocking command. Dropped if that never happens.
+pub(in crate::resp) type OnSent = Box<dyn FnOnce() + Send>;
+
+/// Bytes that are sent together.
+#[derive(Clone)]
+pub(in crate::resp) enum Block {
+    Own(Vec<u8>),
+    Shared(Arc<(Vec<u8>, Charge)>),
+}
+
+impl Block {
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Block::Own(bytes) => bytes,
+            Block::Shared(shared) => &shared.0,
+        }
+    }
+
+    fn shared_bytes(&self) -> usize {
+        if let Block::Shared(shared) = self { shared.0.len() } else { 0 }
+    }
+}
+
+/// What waits for one client.
+pub(in crate::resp) struct Feed {
+    /// The number of the client's connection.
+    pub(in crate::resp) connection: u64,
+    /// The fiber of the connection.
+    fiber: Fiber,
+    feeds: Arc<Feeds>,
+    account: Account,
+    waiting: Spin<Waiting>,
+    /// Told when something was added, and when nothing follows.
+    changed: Notify,
+}
+
+#[derive(Default)]
+struct Waiting {
+    blocks: VecDeque<Block>,
+    /// There while pushes must not overtake the replies that are being made.
+    held: Option<VecDeque<Block>>,
+    /// The bytes of both, and of those that are being sent.
+    bytes: usize,
+    /// Those of them in shared blocks.
+    shared_bytes: usize,
+    /// The charge for its own blocks, and its stake in the shared ones.
+    charges: Option<(Charge, Charge)>,
+    /// Since when the bytes are more than [`LASTING_BYTES`].
+    full_since: Option<Instant>,
+    /// Nothing is sent while the leader has yet to count new subscriptions.
+    is_corked: bool,
+    /// The blocking commands whose replies are in `blocks`, each with the place of its block.
+    waits: BTreeMap<usize, OnSent>,
+    state: State,
+    is_monitor: bool,
+    is_subscribed: bool,
+    version: Version,
+}
+
+impl Waiting {
+    fn charge(&mut self) {
+        let Some((own, stake)) = &mut self.charges else { return };
+        own.move_to(match (self.is_monitor, self.is_subscribed) {
+            (true, _) => Part::Monitors,
+            (false, true) => Part::Subscribers,
+            (false, false) => Part::Backlogs,
+        });
+        // Blocks grow by doubling, and the allocator is slow to reuse what another thread frees.
+        own.set(2 * (self.bytes - self.shared_bytes));
+        stake.set(self.shared_bytes);
+    }
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum State {
+    #[default]
+    Open,
+    /// Nothing follows.
+    Complete,
+    /// The client was too slow, or is gone.
+    Broken,
+}
+
+/// What is added to a feed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// A command that `MONITOR` shows.
+    Line,
+    /// A message or an invalidation.
+    Push,
+    /// Replies to commands of the client itself.
+    Replies,
+}
+
+impl Monitor for Feed {
+    fn show(&self, line: &[u8]) {
+        self.add(Cow::Owned(Block::Own(line.to_vec())), Kind::Line, None, || true);
+    }
+
+    fn end(&self) {
+        self.waiting.lock(|waiting| waiting.is_monitor = false);
+    }
+}
+
+/// The feeds of one listener, and their limits.
+pub(in crate::resp) struct Feeds {
+    config: Arc<Config>,
+    budget: Arc<Budget>,
+    metrics: Arc<Metrics>,
+    /// By the ID of the connection.
+    all: Spin<BTreeMap<u64, Arc<Feed>>>,
+}
+
+impl Feeds {
+    pub(in crate::resp) fn new(
+        config: &Arc<Config>,
+        budget: &Arc<Budget>,
+        metrics: &Arc<Metrics>,
+    ) -> Arc<Feeds> {
+        Arc::new(Feeds {
+            config: Arc::clone(config),
+            budget: Arc::clone(budget),
+            metrics: Arc::clone(metrics),
+            all: Spin::default(),
+        })
+    }
+
+    pub(in crate::resp) fn feed(&self, connection: u64) -> Option<Arc<Feed>> {
+        self.all.lock(|all| all.get(&connection).cloned())
+    }
+}
+
+impl Feed {
+    /// The dialect in which pushes are encoded.
+    pub(in crate::resp) fn version(&self) -> Version {
+        self.waiting.lock(|waiting| waiting.version)
+    }
+
+    pub(in crate::resp) fn is_subscribed(&self) -> bool {
+        self.waiting.lock(|waiting| waiting.is_subscribed)
+    }
+
+    /// Returns the block of a message, for this feed and others.
+    pub(in crate::resp) fn message(&self, bytes: Vec<u8>) -> Block {
+        if bytes.len() < SHARED_BYTES {
+            return Block::Own(bytes);
+        }
+        let charge = self.feeds.budget.charge(Part::Subscribers).of(bytes.len());
+        Block::Shared(Arc::new((bytes, charge)))
+    }
+
+    /// Adds a message or an invalidation, if it `is_wanted` at that moment.
+    pub(in crate::resp) fn push(&self, block: &Block, is_wanted: impl FnOnce() -> bool) {
+        self.add(Cow::Borrowed(block), Kind::Push, None, is_wanted);
+    }
+
+    /// Ends the connection if too much waits.
+    fn add(
+        &self,
+        mut block: Cow<'_, Block>,
+        kind: Kind,
+        mut on_sent: Option<OnSent>,
+        is_wanted: impl FnOnce() -> bool,
+    ) {
+        let (config, now) = (&self.feeds.config, time::now());
+        let all = usize::try_from(self.feeds.metrics.backlog_bytes.get()).unwrap_or(0);
+        let length = block.bytes().len();
+        if length > BLOCK_BYTES {
+            // Copied here and not under the lock.
+            block.to_mut();
+        }
+        let is_too_much = self.waiting.lock(|waiting| {
+            if waiting.state != State::Open || (kind == Kind::Line && !waiting.is_monitor) || !is_wanted() {
+                return None;
+            }
+            let together = waiting.bytes + length;
+            waiting.full_since = (together > LASTING_BYTES.0).then(|| waiting.full_since.unwrap_or(now));
+            let is_slow = together > MESSAGE_BYTES
+                || waiting.full_since.is_some_and(|since| now > since + LASTING_BYTES.1);
+            if together > config.max_client_backlog_bytes
+                || (together > SPARED_BYTES && all > config.max_backlog_bytes)
+                || (is_slow && kind == Kind::Push && waiting.is_subscribed)
+            {
+                return Some(true);
+            }
+            // A block ends with the reply of a blocking command, to show whether that is sent.
+            let may_extend =
+                waiting.waits.last_key_value().is_none_or(|(last, _)| last + 1 < waiting.blocks.len());
+            waiting.shared_bytes += block.shared_bytes();
+            let blocks = waiting.held.as_mut().filter(|_| kind == Kind::Push).unwrap_or(&mut waiting.blocks);
+            match (blocks.back_mut(), &*block) {
+                (Some(Block::Own(last)), Block::Own(part))
+                    if may_extend && last.len() + length <= BLOCK_BYTES =>
+                {
+                    last.extend_from_slice(part)
+                }
+                _ => blocks.push_back(block.into_owned()),
+            }
+            if let Some(on_sent) = on_sent.take() {
+                waiting.waits.insert(waiting.blocks.len() - 1, on_sent);
+            }
+            waiting.bytes = together;
+            waiting.charge();
+            Some(false)
+        });
+        match is_too_much {
+            None => {}
+            Some(false) => {
+                self.feeds.metrics.backlog_bytes.add(length as i64);
+                if self.account.is_evicted() {
+                    // Its fiber may not run before many more messages are delivered.
+                    self.give_up();
+                }
+                self.changed.notify_one();
+            }
+            Some(true) if kind == Kind::Line => self.cut_off("it reads the output of MONITOR too slowly"),
+            Some(true) => self.cut_off("it reads its messages and replies too slowly"),
+        }
+    }
+
+    /// Ends the connection.
+    pub(in crate::resp) fn cut_off(&self, reason: &str) {
+        if self.give_up() {
+            tracing::warn!(connection = self.connection, "client disconnected: {reason}");
+            self.fiber.cancel();
+        }
+    }
+
+    /// Sends what is added until nothing follows, or until the client is too slow.
+    fn send(&self, mut stream: &Stream) {
+        loop {
+            let (blocks, mut waits, state) = self.waiting.lock(|waiting| match waiting.state {
+                State::Open if waiting.is_corked => Default::default(),
+                state => (std::mem::take(&mut waiting.blocks), std::mem::take(&mut waiting.waits), state),
+            });
+            if blocks.is_empty() {
+                if matches!(state, State::Complete | State::Broken) {
+                    return;
+                }
+                self.changed.wait();
+                continue;
+            }
+            for (place, block) in blocks.into_iter().enumerate() {
+                let patience = self.feeds.config.time_to_send(block.bytes().len());
+                stream.set_write_deadline(Some(time::now() + patience));
+                if stream.write_all(block.bytes()).and_then(|()| stream.flush()).is_err() {
+                    self.give_up();
+                    return self.fiber.cancel();
+                }
+                if let Some(on_sent) = waits.remove(&place) {
+                    on_sent();
+                }
+                if self.note_sent(block) == State::Broken {
+                    return;
+                }
+            }
+        }
+    }
+
+    fn note_sent(&self, block: Block) -> State {
+        let bytes = block.bytes().len();
+        let shared_bytes = block.shared_bytes();
+        drop(block);
+        let (counted, state) = self.waiting.lock(|waiting| {
+            let counted = bytes.min(waiting.bytes);
+            waiting.bytes -= counted;
+            if waiting.state != State::Broken {
+                waiting.shared_bytes -= shared_bytes;
+                waiting.charge();
+            }
+            (counted, waiting.state)
+        });
+        self.feeds.metrics.backlog_bytes.add(-(counted as i64));
+        state
+    }
+
+    /// Drops what waits. Nothing more is added. False if this was done before. The charges stay
+    /// until the feed is dropped, because the sender may still hold blocks.
+    fn give_up(&self) -> bool {
+        let (unsent, bytes, state) = self.waiting.lock(|waiting| {
+            let state = std::mem::replace(&mut waiting.state, State::Broken);
+            let unsent = (
+                std::mem::take(&mut waiting.blocks),
+                waiting.held.take(),
+                std::mem::take(&mut waiting.waits),
+            );
+            (unsent, std::mem::take(&mut waiting.bytes), state)
+        });
+        self.feeds.metrics.backlog_bytes.add(-(bytes as i64));
+        drop(unsent);
+        state != State::Broken
+    }
+}
+
+/// The connection's end of its feed. All that the client gets goes through that from now on.
+/// Dropping it ends the feed.
+pub(in crate::resp) struct Feeding {
+    pub(in crate::resp) feed: Arc<Feed>,
+    /// `None` once [`Feeding::finish`] waits for its end.
+    sender: Option<JoinHandle<()>>,
+    sending: Fiber,
+    monitors: Arc<Monitors>,
+}
+
+impl Feeding {
+    /// Called on the fiber of the connection.
+    pub(in crate::resp) fn begin(
+        feeds: &Arc<Feeds>,
+        monitors: &Arc<Monitors>,
+        account: &Account,
+        stream: &Stream,
+        connection: u64,
+    ) -> Feeding {
+        let charges = Some((account.charge(Part::Backlogs), account.stake()));
+        let feed = Arc::new(Feed {
+            connection,
+            fiber: fiber_runtime::current(),
+            feeds: Arc::clone(feeds),
+            account: account.clone(),
+            waiting: Spin::new(Waiting { charges, ..Waiting::default() }),
+            changed: Notify::new(),
+        });
+        feeds.all.lock(|all| all.insert(connection, Arc::clone(&feed)));
+        let (own, stream) = (Arc::clone(&feed), stream.share());
+        let sender = FiberBuilder::new().name("client-feed").spawn_local(move || own.send(&stream));
+        Feeding {
+            feed,
+            monitors: Arc::clone(monitors),
+            sending: sender.fiber().clone(),
+            sender: Some(sender),
+        }
+    }
+
+    /// From now on, the client is shown all commands. No reply leaves before that: the sender runs
+    /// on this worker.
+    pub(in crate::resp) fn monitor(&self) {
+        self.feed.waiting.lock(|waiting| waiting.is_monitor = true);
+        self.monitors.add(self.feed.connection, self.feed.clone());
+    }
+
+    /// Adds replies after what was pushed so far.
+    pub(in crate::resp) fn push(&self, replies: &mut Output) {
+        if !replies.is_empty() {
+            self.feed.add(Cow::Owned(Block::Own(replies.take())), Kind::Replies, None, || true);
+        }
+    }
+
+    /// The same for the reply of a blocking command, which it holds until that is sent.
+    pub(in crate::resp) fn push_taken(&self, reply: &mut Output, on_sent: OnSent) {
+        self.feed.add(Cow::Owned(Block::Own(reply.take())), Kind::Replies, Some(on_sent), || true);
+    }
+
+    /// Makes all output wait, or ends that.
+    pub(in crate::resp) fn cork(&self, is_corked: bool) {
+        self.feed.waiting.lock(|waiting| waiting.is_corked = is_corked);
+        self.feed.changed.notify_one();
+    }
+
+    /// Notes the state of the client. With `holds`, pushes wait until a call without it.
+    pub(in crate::resp) fn update(&self, version: Version, is_subscribed: bool, holds: bool) {
+        let has_released = self.feed.waiting.lock(|waiting| {
+            (waiting.version, waiting.is_subscribed) = (version, is_subscribed);
+            if holds {
+                waiting.held.get_or_insert_default();
+            }
+            let held = waiting.held.take_if(|_| !holds).filter(|held| !held.is_empty());
+            held.map(|held| waiting.blocks.extend(held)).is_some()
+        });
+        if has_released {
+            self.feed.changed.notify_one();
+        }
+    }
+
+    /// Shows nothing more, and waits until the client has taken everything. False if it does not.
+    pub(in crate::resp) fn finish(mut self) -> bool {
+        self.monitors.remove(self.feed.connection);
+        self.feed.waiting.lock(|waiting| {
+            if waiting.state != State::Broken {
+                waiting.state = State::Complete;
+            }
+        });
+        self.feed.changed.notify_one();
+        let sender = self.sender.take().expect("it is there until the feed ends");
+        sender.join().is_ok() && self.feed.waiting.lock(|waiting| waiting.state) == State::Complete
+    }
+}
+
+impl Drop for Feeding {
+    fn drop(&mut self) {
+        let (feeds, connection) = (&self.feed.feeds, self.feed.connection);
+        self.monitors.remove(connection);
+        drop(feeds.all.lock(|all| all.remove(&connection)));
+        // Also if this connection was ended while it waited for the sender.
+        self.sending.cancel();
+        self.feed.give_up();
+    }
+}

@@ -1,0 +1,183 @@
+//! The notices of other shards. This node fetches them from their leaders, see
+//! [`Relay`](kv_store::keyspace::relay::Relay).
+//!
+//! A leader leaves out the messages without a subscriber here. So an answer that is in flight may
+//! lack those of a new subscription. Once that is confirmed or counted, such an answer is dropped.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fiber_runtime::time;
+use kv_protocol::command::Error;
+use kv_protocol::wire::proto::RelayRequest;
+use kv_store::keyspace::notices::Notice;
+
+use super::blocked::Blocked;
+use super::delivery::Delivery;
+use super::registration::{Lease, PAUSE, PERIOD, Relayed, late};
+use super::subscriptions::Subscriptions;
+use super::tracking::Caches;
+use crate::api::{NodeApi, not_replicated};
+use crate::background::Job;
+use crate::listener::Front;
+use crate::resp::client::Client;
+use crate::resp::config::{REMOTE_TIME, Timeouts};
+use crate::stop::Stop;
+
+pub(in crate::resp) struct Relay {
+    node: Arc<dyn NodeApi>,
+    timeouts: Arc<Timeouts>,
+    front: Arc<Front<Client>>,
+    stop: Arc<Stop>,
+    blocked: Arc<Blocked>,
+    subscriptions: Arc<Subscriptions>,
+    caches: Arc<Caches>,
+    delivery: Arc<Delivery>,
+}
+
+impl Relay {
+    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
+    pub(in crate::resp) fn new(
+        node: &Arc<dyn NodeApi>,
+        timeouts: &Arc<Timeouts>,
+        front: &Arc<Front<Client>>,
+        stop: &Arc<Stop>,
+        blocked: &Arc<Blocked>,
+        subscriptions: &Arc<Subscriptions>,
+        caches: &Arc<Caches>,
+        delivery: &Arc<Delivery>,
+    ) -> Arc<Relay> {
+        Arc::new(Relay {
+            node: Arc::clone(node),
+            timeouts: Arc::clone(timeouts),
+            front: Arc::clone(front),
+            stop: Arc::clone(stop),
+            blocked: Arc::clone(blocked),
+            subscriptions: Arc::clone(subscriptions),
+            caches: Arc::clone(caches),
+            delivery: Arc::clone(delivery),
+        })
+    }
+
+    /// Delivers the notices of another shard after `index` from now on, unless it does already.
+    pub(in crate::resp) fn begin_relay(&self, lease: &Lease, index: u64) {
+        let mut delivered = lease.delivered.lock();
+        if delivered.is_none() {
+            self.subscriptions.disconnect("a shard was not reached, and its messages may be missing");
+            self.caches.invalidate_all();
+            *delivered = Some(index);
+            lease.opened.notify_one();
+        }
+    }
+
+    /// Delivers the next notices of another shard, and returns the last entry that is delivered.
+    pub(in crate::resp) fn fetch(
+        &self,
+        lease: &Lease,
+        wait: Duration,
+        deadline: Instant,
+    ) -> Result<u64, Error> {
+        let Some((shard, after)) = lease.shard.zip(*lease.delivered.lock()) else { return Ok(0) };
+        let Relayed { cluster, known, .. } = lease.relayed.lock(|relayed| *relayed);
+        let request = RelayRequest {
+            after,
+            wants_changes: self.caches.clients() > 0,
+            wait_ms: wait.as_millis() as u64,
+            reader: self.blocked.first_ticket,
+            interest: self.subscriptions.interest_since(known),
+            cluster,
+        };
+        let (mut notices, response) = self.node.relayed(shard, &request, deadline)?;
+        let until = response.until;
+        let mut delivered = lease.delivered.lock();
+        let version = self.subscriptions.interest_version();
+        let is_accepted = lease.relayed.lock(|relayed| relayed.accept(&request, &response, version));
+        if !is_accepted {
+            return Ok(delivered.unwrap_or(after));
+        }
+        if until < after || (cluster != 0 && ![0, cluster].contains(&response.cluster)) {
+            // The log of the shard has gone back, or is another one.
+            *delivered = Some(until);
+            self.delivery.deliver(lease, vec![(until, Notice::Gap)]);
+            return Ok(until);
+        }
+        // Another fiber may have fetched some of them meanwhile.
+        notices.retain(|(index, _)| Some(*index) > *delivered);
+        if !request.wants_changes && until > after && self.caches.clients() > 0 {
+            // A client has begun to cache meanwhile.
+            notices.push((until, Notice::Flushed));
+        }
+        self.delivery.deliver(lease, notices);
+        *delivered = delivered.max(Some(until));
+        Ok(delivered.unwrap_or(until))
+    }
+
+    /// Makes sure that the present subscriptions miss no later message of another shard.
+    pub(in crate::resp) fn announce_interest(&self, lease: &Lease, deadline: Instant) {
+        let version = self.subscriptions.interest_version();
+        if lease.relayed.lock(|relayed| relayed.promised < version) {
+            // It takes the place of the answers that are dropped. If it fails, a later one does.
+            let _ = self.fetch(lease, Duration::ZERO, deadline);
+            lease.relayed.lock(|relayed| relayed.promised = relayed.promised.max(version));
+        }
+    }
+
+    /// Delivers the notices of another shard, from its first lease on.
+    ///
+    /// While the shard is not reached, caches are emptied again and again. Subscribers are sent
+    /// away once, and may return: a shard that is down must not end pub/sub in all others.
+    pub(in crate::resp) fn follow_relay(&self, lease: &Lease) {
+        let Some(group) = self.node.raft_group() else { return };
+        let mut failing_since = None;
+        let mut has_sent_away = false;
+        while !self.stop.has_begun() && !lease.is_removed() {
+            let start = time::now();
+            if lease.delivered.lock().is_none() {
+                lease.note_job(&self.front.failures, Job::Relay, None);
+                lease.opened.wait_until(start + REMOTE_TIME);
+                continue;
+            }
+            let fetched = self.fetch(lease, PERIOD, start + 2 * self.timeouts.remote());
+            lease.note_job(&self.front.failures, Job::Relay, fetched.as_ref().err());
+            if fetched.is_ok() {
+                failing_since = None;
+                has_sent_away = false;
+                continue;
+            }
+            let since = *failing_since.get_or_insert(start);
+            if time::now() > since + 2 * group.max_lag() {
+                tracing::debug!("the notices of another shard are overdue");
+                self.caches.invalidate_all();
+                if !has_sent_away {
+                    self.subscriptions.disconnect("this node does not get the messages of another shard");
+                }
+                failing_since = None;
+                has_sent_away = true;
+            }
+            self.stop.sleep(PERIOD);
+        }
+        lease.note_job(&self.front.failures, Job::Relay, None);
+    }
+
+    /// Waits until the clients of this node were told of all entries of a shard up to `index`.
+    pub(in crate::resp) fn await_delivery(
+        &self,
+        lease: &Lease,
+        index: u64,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let notices = &self.node.raft_group().ok_or_else(not_replicated)?.store.notices;
+        let is_delivered = || match lease.shard {
+            None => Ok(notices.has_delivered(index)),
+            Some(_) if lease.delivered.lock().is_none_or(|delivered| delivered >= index) => Ok(true),
+            Some(_) => self.fetch(lease, Duration::ZERO, deadline).map(|delivered| delivered >= index),
+        };
+        while !is_delivered()? {
+            if time::now() >= deadline {
+                return Err(late());
+            }
+            time::sleep(PAUSE);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,190 @@
+//! `Subscriptions`: the subscribers of this node, and the delivery of a message to them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use fiber_runtime::sync::Spin;
+use kv_protocol::command::events::{Message, Topic};
+use kv_protocol::command::glob;
+use kv_protocol::slots::ShardId;
+use kv_store::keyspace::interest::Interest;
+
+use super::queue::Feed;
+use super::registration::number;
+use crate::resp::encode::{Output, Version};
+
+/// Most names, and about the most bytes of them, in one report to the leader.
+const REPORT_NAMES: usize = 1024;
+const REPORT_BYTES: usize = 256 << 10;
+
+/// An entry of the log of a shard; `None` is the node's own shard.
+pub(in crate::resp) type Entry = (Option<ShardId>, u64);
+
+#[derive(Default)]
+pub(in crate::resp) struct Subscriptions(Spin<Table>);
+
+#[derive(Default)]
+struct Table {
+    /// For each topic and name, by the number of the connection. No inner map is empty.
+    names: [BTreeMap<Bytes, BTreeMap<u64, Arc<Subscription>>>; Topic::ALL.len()],
+    /// For each shard with a lease: those whose count its leader does not have.
+    changed: BTreeMap<Option<ShardId>, BTreeSet<(Topic, Bytes)>>,
+    interest: Interest,
+}
+
+impl Table {
+    fn note_change(&mut self, topic: Topic, name: &Bytes) {
+        self.changed.values_mut().for_each(|changed| changed.extend([(topic, name.clone())]));
+    }
+}
+
+struct Subscription {
+    feed: Arc<Feed>,
+    /// It gets the messages of the entries after these.
+    after: Arc<[Entry]>,
+    /// A delivery that began before its end must not follow the confirmation of that.
+    has_ended: AtomicBool,
+}
+
+impl Subscriptions {
+    pub(in crate::resp) fn add(&self, topic: Topic, name: &Bytes, feed: &Arc<Feed>, after: Arc<[Entry]>) {
+        let subscription =
+            Arc::new(Subscription { feed: Arc::clone(feed), after, has_ended: AtomicBool::new(false) });
+        self.0.lock(|table| {
+            if !table.names[topic as usize].contains_key(name) {
+                table.interest.note(topic, name, true);
+            }
+            table.names[topic as usize]
+                .entry(name.clone())
+                .or_default()
+                .insert(feed.connection, subscription);
+            table.note_change(topic, name);
+        });
+    }
+
+    pub(in crate::resp) fn remove(&self, topic: Topic, name: &Bytes, connection: u64) {
+        let removed = self.0.lock(|table| {
+            let names = &mut table.names[topic as usize];
+            let removed = names.get_mut(name)?.remove(&connection);
+            if names[name].is_empty() {
+                names.remove(name);
+                table.interest.note(topic, name, false);
+            }
+            table.note_change(topic, name);
+            removed
+        });
+        // Relaxed: it is read under the lock of the feed, which the confirmation takes afterwards.
+        removed.into_iter().for_each(|it| it.has_ended.store(true, Ordering::Relaxed));
+    }
+
+    /// How many names have subscribers here.
+    pub(in crate::resp) fn len(&self, topic: Topic) -> usize {
+        self.0.lock(|table| table.names[topic as usize].len())
+    }
+
+    pub(in crate::resp) fn is_empty(&self) -> bool {
+        self.0.lock(|table| table.names.iter().all(BTreeMap::is_empty))
+    }
+
+    /// Whether the leader of a shard needs to know nothing.
+    pub(in crate::resp) fn is_idle(&self, shard: Option<ShardId>) -> bool {
+        self.0.lock(|Table { names, changed, .. }| {
+            changed.get(&shard).is_none_or(BTreeSet::is_empty) && names.iter().all(BTreeMap::is_empty)
+        })
+    }
+
+    pub(in crate::resp) fn interest_version(&self) -> u64 {
+        self.0.lock(|table| table.interest.version())
+    }
+
+    /// See [`Interest::update`].
+    pub(in crate::resp) fn interest_since(&self, known: u64) -> Bytes {
+        self.0.lock(|table| {
+            let names = |topic: Topic| table.names[topic as usize].keys().map(move |name| (topic, name));
+            table.interest.update(known, Topic::ALL.into_iter().flat_map(names))
+        })
+    }
+
+    /// Ends the reports to a shard.
+    pub(in crate::resp) fn forget(&self, shard: Option<ShardId>) {
+        drop(self.0.lock(|table| table.changed.remove(&shard)));
+    }
+
+    /// Makes the next reports tell all counts.
+    pub(in crate::resp) fn report_all(&self, shard: Option<ShardId>) {
+        self.0.lock(|Table { names, changed, .. }| {
+            changed.entry(shard).or_default().extend(
+                Topic::ALL
+                    .into_iter()
+                    .flat_map(|topic| names[topic as usize].keys().map(move |name| (topic, name.clone()))),
+            );
+        });
+    }
+
+    /// Returns some counts that have changed, as the words of `PRESENCE RENEW`.
+    pub(in crate::resp) fn take_changes(&self, shard: Option<ShardId>) -> Vec<Bytes> {
+        let (mut changes, mut bytes) = (Vec::new(), 0);
+        self.0.lock(|table| {
+            while changes.len() < REPORT_NAMES
+                && bytes < REPORT_BYTES
+                && let Some((topic, name)) = table.changed.get_mut(&shard).and_then(BTreeSet::pop_first)
+            {
+                bytes += name.len();
+                changes.push((topic, table.names[topic as usize].get(&name).map_or(0, BTreeMap::len), name));
+            }
+        });
+        changes
+            .into_iter()
+            .flat_map(|(topic, count, name)| [number(topic as u64), name, number(count as u64)])
+            .collect()
+    }
+
+    /// Gives the message of an entry to its subscribers.
+    pub(in crate::resp) fn deliver(&self, entry: Entry, Message { is_sharded, channel, payload }: &Message) {
+        if *is_sharded {
+            return self.send(entry, (Topic::Shard, channel), &[b"smessage", channel, payload]);
+        }
+        self.send(entry, (Topic::Channel, channel), &[b"message", channel, payload]);
+        let patterns: Vec<Bytes> =
+            self.0.lock(|table| table.names[Topic::Pattern as usize].keys().cloned().collect());
+        let take_turn = |_| {
+            fiber_runtime::yield_now();
+            true
+        };
+        for pattern in patterns.iter().filter(|pattern| glob::matches_within(pattern, channel, take_turn)) {
+            self.send(entry, (Topic::Pattern, pattern), &[b"pmessage", pattern, channel, payload]);
+        }
+    }
+
+    fn send(&self, (shard, index): Entry, (topic, name): (Topic, &Bytes), parts: &[&[u8]]) {
+        let all = self.0.lock(|table| {
+            table.names[topic as usize].get(name).map(|all| all.values().cloned().collect::<Vec<_>>())
+        });
+        let mut encoded = [None, None];
+        for Subscription { feed, has_ended, .. } in all
+            .iter()
+            .flatten()
+            .filter(|it| it.after.iter().all(|after| after.0 != shard || after.1 < index))
+            .map(Arc::as_ref)
+        {
+            let version = feed.version();
+            let bytes = encoded[usize::from(version == Version::Three)].get_or_insert_with(|| {
+                let mut out = Output::new();
+                out.push(parts.len(), version);
+                parts.iter().for_each(|part| out.bulk(part));
+                feed.message(out.take())
+            });
+            feed.push(bytes, || !has_ended.load(Ordering::Relaxed));
+        }
+    }
+
+    /// Ends the connections of all subscribers.
+    pub(in crate::resp) fn disconnect(&self, reason: &str) {
+        let all: Vec<_> = self.0.lock(|table| {
+            table.names.iter().flat_map(BTreeMap::values).flat_map(BTreeMap::values).cloned().collect()
+        });
+        all.iter().for_each(|subscription| subscription.feed.cut_off(reason));
+    }
+}

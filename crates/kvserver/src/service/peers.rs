@@ -1,0 +1,142 @@
+//! The serving side of Raft, and of the calls between the member code of two nodes.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use fiber_rpc::{CallContext, Code, Dispatch, Service, Status};
+use kv_protocol::wire::proto::{
+    Acquaintance, AncestorsRequest, AncestorsResponse, EndTermRequest, EndTermResponse, IntroduceRequest,
+    IntroduceResponse, KvLineage, KvMeeting, KvPeer, MeetRequest, ReplaceRequest, ReplaceResponse,
+};
+use kv_store::machine::KvMachine;
+use raft_core::core::NodeId;
+use raft_core::replica::RaftService;
+
+use crate::group::Group;
+use crate::members::{Holds, Question, Roster, Start};
+use crate::peers::introduction;
+use crate::peers::view::MemberView;
+
+/// Name of the metadata of Raft messages that says from which start they come.
+pub(crate) const START_METADATA: &str = "moon-start";
+
+/// Introduces a node to the others.
+#[derive(Clone)]
+pub(crate) struct PeerService {
+    roster: Arc<Roster<KvMachine>>,
+    group: Arc<Group>,
+    members: Arc<MemberView>,
+}
+
+impl PeerService {
+    pub(crate) fn new(
+        roster: &Arc<Roster<KvMachine>>,
+        group: &Arc<Group>,
+        members: &Arc<MemberView>,
+    ) -> PeerService {
+        PeerService { roster: Arc::clone(roster), group: Arc::clone(group), members: Arc::clone(members) }
+    }
+}
+
+/// The Raft service of a node that may not have a replica yet. Until then it refuses what arrives.
+/// It takes messages only from starts of other nodes that are recorded.
+#[derive(Clone)]
+pub(crate) struct LateRaftService {
+    roster: Arc<Roster<KvMachine>>,
+    raft: Arc<OnceLock<RaftService<KvMachine>>>,
+}
+
+impl LateRaftService {
+    pub(crate) fn new(roster: &Arc<Roster<KvMachine>>) -> LateRaftService {
+        LateRaftService { roster: Arc::clone(roster), raft: Arc::default() }
+    }
+
+    pub(crate) fn set(&self, service: RaftService<KvMachine>) {
+        assert!(self.raft.set(service).is_ok(), "a node has one replica");
+    }
+}
+
+impl KvLineage for PeerService {
+    fn ancestors(&self, _: &CallContext, _: AncestorsRequest) -> Result<AncestorsResponse, Status> {
+        Ok(AncestorsResponse { clusters: self.roster.ancestors() })
+    }
+}
+
+impl KvMeeting for PeerService {
+    fn meet(
+        &self,
+        _: &CallContext,
+        MeetRequest { question, to, caller }: MeetRequest,
+    ) -> Result<Acquaintance, Status> {
+        let request = question.unwrap_or_default();
+        let caller = caller.map(introduction::decode).transpose().map_err(Status::invalid_argument)?;
+        let question = Question {
+            start: Start::decode(&request.start),
+            caller: caller.map(|caller| (NodeId(to), caller)),
+        };
+        let reply = self.roster.answer(question).map_err(|error| {
+            tracing::warn!(%error, "cannot record the start of node {}", request.from);
+            Status::new(Code::Unavailable, error.to_string())
+        })?;
+        if reply.node.holds == Holds::Damage {
+            // It does not count as empty, because no new cluster may begin with it.
+            return Err(Status::new(Code::Unavailable, "its data is damaged"));
+        }
+        let mut answer = introduction::encode(&reply.node);
+        let node = answer.node.get_or_insert_default();
+        node.is_outdated = reply.is_outdated;
+        if let Some(report) = self.members.report_to_others() {
+            (node.present_term, node.present) = (report.term, report.members);
+        }
+        Ok(answer)
+    }
+
+    fn dispatch(&self, _: &str) -> Dispatch {
+        Dispatch::Fiber
+    }
+}
+
+impl KvPeer for PeerService {
+    fn introduce(&self, cx: &CallContext, request: IntroduceRequest) -> Result<IntroduceResponse, Status> {
+        let answer = self.meet(cx, MeetRequest { question: Some(request), ..MeetRequest::default() })?;
+        Ok(answer.node.unwrap_or_default())
+    }
+
+    fn end_term(&self, _: &CallContext, request: EndTermRequest) -> Result<EndTermResponse, Status> {
+        if self.group.replica.get().is_some_and(|replica| replica.status().term <= request.term) {
+            self.group.hand_over(Some(NodeId(request.from)));
+        }
+        Ok(EndTermResponse {})
+    }
+
+    /// The leader records a directory by what its own question finds, so this only makes it ask.
+    fn replace(&self, _: &CallContext, _: ReplaceRequest) -> Result<ReplaceResponse, Status> {
+        self.roster.ask_soon();
+        Ok(ReplaceResponse {})
+    }
+
+    fn dispatch(&self, _: &str) -> Dispatch {
+        Dispatch::Fiber
+    }
+}
+
+impl Service for LateRaftService {
+    fn name(&self) -> &str {
+        "moon.Raft"
+    }
+
+    fn dispatch(&self, method: &str) -> Dispatch {
+        self.raft.get().map_or(Dispatch::Inline, |service| service.dispatch(method))
+    }
+
+    fn call(&self, cx: &CallContext, method: &str, payload: Bytes) -> Result<Bytes, Status> {
+        // Nodes ask for the protocol to measure the round trip, also before there is a cluster.
+        let is_accepted = method == "Protocol"
+            || self.roster.accepts(cx.metadata().get(START_METADATA).and_then(Start::decode));
+        match self.raft.get() {
+            Some(service) if is_accepted => service.call(cx, method, payload),
+            Some(_) => Err(Status::new(Code::Unavailable, "the start of the sender is not known here yet")),
+            None => Err(Status::new(Code::Unavailable, "the node does not take part in its cluster yet")),
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! The serving side of `KvShards` and `KvRelay`.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fiber_rpc::{CallContext, Code, Status};
+use fiber_runtime::time;
+use kv_protocol::command::program::encode_answers;
+use kv_protocol::command::reply::Types;
+use kv_protocol::command::{self, ReadOutcome, Request, Response, decode_requests};
+use kv_protocol::slots;
+use kv_protocol::wire::proto::{
+    ExecuteRequest, KvOwners, KvRelay, KvShards, NoticesRequest, NoticesResponse, ReceiptsRequest,
+    ReceiptsResponse, RelayRequest, RelayResponse, ShardPage, ShardsRequest, ShardsResponse,
+};
+use kv_store::keyspace::relay::{Answer, Question};
+use serde::Serialize;
+
+use super::gate::audit;
+use super::options;
+use crate::conf::Config;
+use crate::forward::receipts::ReplyRecovery;
+use crate::group::Group;
+use crate::shards::Shards;
+use crate::shards::clerks::ClerkRouter;
+use crate::topology::inquiries::Inquiries;
+use crate::topology::lineups::Topology;
+use crate::topology::requests::Resharder;
+
+/// The longest wait of a call.
+const MAX_WAIT: Duration = Duration::from_secs(30);
+
+#[derive(Clone)]
+pub(crate) struct ShardsService {
+    config: Arc<Config>,
+    group: Arc<Group>,
+    shards: Arc<Shards>,
+    recovery: Arc<ReplyRecovery>,
+    clerks: Arc<ClerkRouter>,
+    topology: Arc<Topology>,
+    inquiries: Arc<Inquiries>,
+    resharder: Arc<Resharder>,
+}
+
+impl ShardsService {
+    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        group: &Arc<Group>,
+        shards: &Arc<Shards>,
+        recovery: &Arc<ReplyRecovery>,
+        clerks: &Arc<ClerkRouter>,
+        topology: &Arc<Topology>,
+        inquiries: &Arc<Inquiries>,
+        resharder: &Arc<Resharder>,
+    ) -> ShardsService {
+        ShardsService {
+            config: Arc::clone(config),
+            group: Arc::clone(group),
+            shards: Arc::clone(shards),
+            recovery: Arc::clone(recovery),
+            clerks: Arc::clone(clerks),
+            topology: Arc::clone(topology),
+            inquiries: Arc::clone(inquiries),
+            resharder: Arc::clone(resharder),
+        }
+    }
+}
+
+fn answer(value: &impl Serialize) -> Result<ShardsResponse, Status> {
+    Ok(ShardsResponse { json: slots::encode(value) })
+}
+
+fn deadline(cx: &CallContext) -> Instant {
+    let latest = time::now() + MAX_WAIT;
+    cx.deadline().map_or(latest, |deadline| deadline.min(latest))
+}
+
+impl KvShards for ShardsService {
+    fn describe(&self, _: &CallContext, _: ShardsRequest) -> Result<ShardsResponse, Status> {
+        answer(&self.topology.description())
+    }
+
+    fn list(&self, _: &CallContext, _: ShardsRequest) -> Result<ShardsResponse, Status> {
+        if self.group.store.routes().is_none() && !self.group.is_caught_up() {
+            let message = "the node has not caught up, so it cannot tell whether there are shards";
+            return Err(Status::not_executed(Code::Unavailable, message));
+        }
+        answer(&self.resharder.report_shards(true))
+    }
+
+    fn known_map(&self, _: &CallContext, _: ShardsRequest) -> Result<ShardsResponse, Status> {
+        answer(&self.group.store.routes().as_ref().map(|routes| &*routes.map))
+    }
+
+    fn page(&self, cx: &CallContext, request: ExecuteRequest) -> Result<ShardPage, Status> {
+        let batch = decode_requests(request.batch.clone()).unwrap_or_default();
+        let [Request::Read(read)] = &batch[..] else {
+            return Err(Status::invalid_argument("the batch is not one read"));
+        };
+        let (slots, page) = self.clerks.own_page(read, options(&self.config.settings, cx, &request))?;
+        let answers = command::encode_answers(&[Ok(Response::Read(ReadOutcome::Page(page)))]);
+        Ok(ShardPage { slots: slots.to_string(), answers })
+    }
+
+    fn change(&self, cx: &CallContext, request: ShardsRequest) -> Result<ShardsResponse, Status> {
+        let wish = slots::decode(&request.json).map_err(Status::invalid_argument)?;
+        if !request.dry_run {
+            audit(cx, format_args!("change of the shards: {wish:?}"));
+        }
+        answer(&self.resharder.grant(&wish, request.dry_run)?)
+    }
+
+    fn perform(&self, _: &CallContext, request: ShardsRequest) -> Result<ShardsResponse, Status> {
+        let chore = slots::decode(&request.json).map_err(Status::invalid_argument)?;
+        let result = self.shards.perform(&chore);
+        answer(&result.map_err(|problem| Status::new(Code::Unavailable, problem))?)
+    }
+
+    fn receipts(&self, cx: &CallContext, request: ReceiptsRequest) -> Result<ReceiptsResponse, Status> {
+        let answers = self.recovery.for_shard(request, deadline(cx));
+        Ok(ReceiptsResponse {
+            answers: answers.map(|it| encode_answers(&it, Types::All)).unwrap_or_default(),
+        })
+    }
+
+    fn notices(&self, cx: &CallContext, request: NoticesRequest) -> Result<NoticesResponse, Status> {
+        let NoticesRequest { after, wants_changes, wait_ms } = request;
+        let response =
+            self.fetch(cx, RelayRequest { after, wants_changes, wait_ms, ..RelayRequest::default() })?;
+        Ok(NoticesResponse { notices: response.notices, until: response.until })
+    }
+}
+
+impl KvRelay for ShardsService {
+    fn fetch(&self, cx: &CallContext, request: RelayRequest) -> Result<RelayResponse, Status> {
+        if !self.group.leads() {
+            return Err(Status::not_executed(Code::Unavailable, "not the leader"));
+        }
+        let end = deadline(cx).min(time::now() + Duration::from_millis(request.wait_ms).min(MAX_WAIT));
+        let relay = &self.group.store.notices.relay;
+        let cluster = self.group.replica.get().map_or(0, |replica| replica.cluster());
+        let RelayRequest { after, wants_changes, reader, interest, .. } = request;
+        // A leader that a majority confirms has every entry that a reader can have seen.
+        let has_gone_back = after > relay.published()
+            && after > self.group.replica().status().last_log_index
+            && self.group.confirm(deadline(cx), command::ReadMode::Quorum).is_ok();
+        let Answer { notices, until, version } = if [0, cluster].contains(&request.cluster) && !has_gone_back
+        {
+            relay.read(&Question { after, wants_changes, reader, interest }, end)
+        } else {
+            Answer { until: relay.published(), ..Answer::default() }
+        };
+        Ok(RelayResponse { notices: notices.into(), until, interest_version: version, cluster })
+    }
+}
+
+impl KvOwners for ShardsService {
+    fn inquire(&self, _: &CallContext, request: ShardsRequest) -> Result<ShardsResponse, Status> {
+        let inquiry = slots::decode(&request.json).map_err(Status::invalid_argument)?;
+        answer(&self.inquiries.answer_inquiry(&inquiry))
+    }
+}

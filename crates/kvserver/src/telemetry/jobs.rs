@@ -1,0 +1,86 @@
+//! Reports for the [background jobs](crate::background) that run below the node and cannot report
+//! themselves, and writes the metric of all jobs. Nothing here waits for the disk, which may hang.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kv_store::machine::KvMachine;
+use raft_core::core::{NodeId, PeerStatus};
+use raft_core::replica::{Replica, ReplicaStatus};
+
+use crate::auth::certificates::Certificates;
+use crate::background::{Failures, Job};
+use crate::group::Group;
+use crate::logging;
+use crate::members::Roster;
+use crate::runtime::spawn_for;
+
+/// Pause between two looks at the jobs.
+const PERIOD: Duration = Duration::from_secs(1);
+
+pub(crate) struct JobWatch {
+    roster: Arc<Roster<KvMachine>>,
+    group: Arc<Group>,
+    certificates: Arc<Certificates>,
+}
+
+impl JobWatch {
+    pub(crate) fn new(
+        roster: &Arc<Roster<KvMachine>>,
+        group: &Arc<Group>,
+        certificates: &Arc<Certificates>,
+    ) -> Arc<JobWatch> {
+        Arc::new(JobWatch {
+            roster: Arc::clone(roster),
+            group: Arc::clone(group),
+            certificates: Arc::clone(certificates),
+        })
+    }
+
+    pub(crate) fn start(self: &Arc<Self>) {
+        spawn_for(self, "watch-jobs", |it| it.watch_jobs());
+    }
+
+    /// Returns when the node stops.
+    fn watch_jobs(&self) {
+        let failures = &self.group.failures;
+        let mut before = None;
+        while !self.group.is_stopping() {
+            failures.set(Job::Certificates, self.certificates.certificate_error());
+            failures.set(Job::Logging, logging::write_error().map(|error| error.to_string()));
+            failures.set(Job::Members, self.roster.upkeep_error());
+            if let Some(replica) = self.group.replica.get() {
+                let status = replica.status();
+                note_progress(failures, before.as_ref().unwrap_or(&status), &status);
+                let waiting = note_snapshots(failures, replica, &status.peers);
+                if failures.is_lasting(Job::SnapshotSend) {
+                    // Another leader may have a snapshot that it can send.
+                    self.group.hand_over(waiting);
+                }
+                before = Some(status);
+            }
+            self.group.stop.tick(PERIOD);
+        }
+    }
+}
+
+/// The log and apply fail if they have work and make no progress.
+fn note_progress(failures: &Failures, before: &ReplicaStatus, now: &ReplicaStatus) {
+    let durable = now.persisted_index;
+    let is_stuck = durable == before.persisted_index && durable < now.last_log_index;
+    failures.set(Job::Log, is_stuck.then(|| format!("the disk is full or hangs after entry {durable}")));
+    let applied = now.applied_index;
+    let is_stuck = applied == before.applied_index && applied < now.commit_index;
+    failures.set(Job::Apply, is_stuck.then(|| format!("no progress after entry {applied}")));
+}
+
+/// Returns a peer that waits for a snapshot in vain.
+fn note_snapshots(failures: &Failures, replica: &Replica<KvMachine>, peers: &[PeerStatus]) -> Option<NodeId> {
+    let snapshots = replica.snapshot_failures();
+    failures.set(Job::SnapshotSave, snapshots.save);
+    failures.set(Job::SnapshotReceive, snapshots.receive);
+    failures.set(Job::SnapshotPrune, snapshots.prune);
+    let waiting = peers.iter().find_map(|peer| snapshots.send.get_key_value(&peer.id));
+    failures.set(Job::SnapshotSend, waiting.map(|(id, reason)| format!("node {id} needs one, but {reason}")));
+    waiting.map(|(id, _)| *id)
+}

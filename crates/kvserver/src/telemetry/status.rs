@@ -1,0 +1,207 @@
+//! Where the node stands: `/status`, `/readyz` and `/metrics`.
+
+mod exposition;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use fiber_runtime::sync::Spin;
+use fiber_runtime::time;
+use kv_protocol::command::{Activity, BackupStatus, NodeStatus, Role};
+use kv_protocol::slots::FIRST_SHARD;
+use kv_store::machine::KvMachine;
+use raft_core::core::Role as RaftRole;
+
+use crate::auth::certificates::Certificates;
+use crate::auth::users::Auth;
+use crate::check_result::Findings;
+use crate::conf::Config;
+use crate::group::Group;
+use crate::members::Roster;
+use crate::metrics::{Registry, process};
+use crate::peers::connections::Peers;
+use crate::peers::health::FailureDetector;
+use crate::peers::view::MemberView;
+use crate::storage::space::Space;
+use crate::topology::inquiries::Inquiries;
+
+pub(crate) struct StatusReporter {
+    config: Arc<Config>,
+    metrics: Arc<Registry>,
+    findings: Arc<Findings>,
+    space: Arc<Space>,
+    roster: Arc<Roster<KvMachine>>,
+    peers: Arc<Peers>,
+    group: Arc<Group>,
+    members: Arc<MemberView>,
+    detector: Arc<FailureDetector>,
+    auth: Arc<Auth>,
+    certificates: Arc<Certificates>,
+    inquiries: Arc<Inquiries>,
+    started: Instant,
+    /// What the node knows of the backups in its directory.
+    backup: Spin<BackupStatus>,
+}
+
+impl StatusReporter {
+    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        metrics: &Arc<Registry>,
+        findings: &Arc<Findings>,
+        space: &Arc<Space>,
+        roster: &Arc<Roster<KvMachine>>,
+        peers: &Arc<Peers>,
+        group: &Arc<Group>,
+        members: &Arc<MemberView>,
+        detector: &Arc<FailureDetector>,
+        auth: &Arc<Auth>,
+        certificates: &Arc<Certificates>,
+        inquiries: &Arc<Inquiries>,
+    ) -> Arc<StatusReporter> {
+        Arc::new(StatusReporter {
+            config: Arc::clone(config),
+            metrics: Arc::clone(metrics),
+            findings: Arc::clone(findings),
+            space: Arc::clone(space),
+            roster: Arc::clone(roster),
+            peers: Arc::clone(peers),
+            group: Arc::clone(group),
+            members: Arc::clone(members),
+            detector: Arc::clone(detector),
+            auth: Arc::clone(auth),
+            certificates: Arc::clone(certificates),
+            inquiries: Arc::clone(inquiries),
+            started: time::now(),
+            backup: Spin::default(),
+        })
+    }
+
+    pub(crate) fn status_now(&self) -> NodeStatus {
+        let summary = self.group.store.summary();
+        let mut status = NodeStatus {
+            id: self.group.id().0,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            pid: process::id(),
+            uptime_ms: time::now().saturating_duration_since(self.started).as_millis() as u64,
+            applied_index: summary.applied_index,
+            revision: summary.revision,
+            keys: self.group.key_count(),
+            live_bytes: summary.live_bytes,
+            sessions: summary.sessions,
+            state_hash: format!("{:016x}", summary.state_hash),
+            members: self.members.members_now(),
+            disk_full: self.space.is_full(),
+            open_listeners: self.auth.open_listeners(),
+            backup: self.backup_status(),
+            activity: self.activity(),
+            ..NodeStatus::default()
+        };
+        status.note = self.roster.note();
+        if let Some(replica) = self.group.replica.get() {
+            if status.note.is_empty() && replica.identity().forgotten_term > 0 && self.roster.is_replacing() {
+                "its earlier data is lost; it gets it back from the others, and votes after that"
+                    .clone_into(&mut status.note);
+            }
+            if let Some(outside) = self.members.outside() {
+                status.note = outside;
+            }
+            let raft = replica.status();
+            status.role = match raft.role {
+                RaftRole::Follower => Role::Follower,
+                RaftRole::PreCandidate => Role::PreCandidate,
+                RaftRole::Candidate => Role::Candidate,
+                RaftRole::Leader => Role::Leader,
+            };
+            status.term = raft.term;
+            status.leader_id = self.members.leader_now(raft.leader).map(|leader| leader.0);
+            status.commit_index = raft.commit_index;
+            status.last_log_index = raft.last_log_index;
+            status.snapshot_index = raft.snapshot_index;
+            status.fsyncs = raft.fsyncs;
+            status.wal_bytes = raft.wal_bytes;
+        }
+        let note = Some(self.findings.add_note(status.note)).filter(|note| !note.is_empty());
+        let failures = self.group.failures.lasting().into_iter().map(|failure| failure.to_string());
+        status.note = Vec::from_iter(note.into_iter().chain(failures)).join("; ");
+        if self.findings.differs() {
+            (status.role, status.leader_id) = (Role::Follower, None);
+        }
+        status
+    }
+
+    fn activity(&self) -> Activity {
+        let (timed_requests, request_us) = self.metrics.durations("kv_request_duration_seconds");
+        let usage = process::usage();
+        let mut activity = Activity::default();
+        activity.requests = self.metrics.sum("kv_requests_total");
+        activity.timed_requests = timed_requests;
+        activity.request_us = request_us;
+        activity.clients = self.metrics.sum("kv_connections");
+        activity.processor_ms = (usage.cpu_seconds * 1000.0) as u64;
+        activity.memory_bytes = usage.resident_bytes;
+        activity
+    }
+
+    /// Whether clients can be served: the node has caught up once since its start, it leads or
+    /// follows a live leader, and its log is current.
+    pub(crate) fn readiness(&self) -> Result<(), String> {
+        self.serves().map_err(|reason| self.findings.add_note(reason))
+    }
+
+    pub(crate) fn serves(&self) -> Result<(), String> {
+        if self.findings.differs() {
+            return Err("node does not serve".to_owned());
+        }
+        if self.group.is_stopping() {
+            return Err("node is stopping".to_owned());
+        }
+        let Some(replica) = self.group.replica.get() else {
+            let reason = Some(self.roster.note()).filter(|reason| !reason.is_empty());
+            return Err(reason.unwrap_or_else(|| "node is starting".to_owned()));
+        };
+        if let Some(outside) = self.members.outside() {
+            return Err(outside);
+        }
+        if replica.caught_up() {
+            if !self.detector.has_current_log() {
+                return Err("the log of this node is not current".to_owned());
+            }
+            let replacing = self.roster.is_replacing();
+            let waits = || "node has its data back and waits for its vote".to_owned();
+            return if replacing { Err(waits()) } else { Ok(()) };
+        }
+        let status = replica.status();
+        Err(match status.leader {
+            None => match self.roster.note() {
+                note if note.is_empty() => "no leader is known".to_owned(),
+                note => format!("no leader is known; {note}"),
+            },
+            Some(leader) => {
+                let applied = status.applied_index;
+                format!("node is catching up with node {leader}: it has applied {applied} entries so far")
+            }
+        })
+    }
+
+    /// The states of the members, this node first.
+    pub(crate) fn overview(&self) -> Vec<NodeStatus> {
+        [self.status_now()].into_iter().chain(self.members.statuses_of_others()).collect()
+    }
+
+    /// The backups in the directory of this node. `None` if it writes none.
+    pub(super) fn backup_status(&self) -> Option<BackupStatus> {
+        if self.config.settings.backup_dir.is_none() || self.is_later_shard() {
+            return None;
+        }
+        Some(self.backup.lock(|status| status.clone()))
+    }
+
+    pub(crate) fn update_backup(&self, change: impl FnOnce(&mut BackupStatus)) {
+        self.backup.lock(change);
+    }
+
+    pub(crate) fn is_later_shard(&self) -> bool {
+        self.group.store.routes().is_some_and(|routes| routes.own.shard != FIRST_SHARD)
+    }
+}

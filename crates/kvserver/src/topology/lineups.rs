@@ -1,0 +1,246 @@
+//! Keeps the [`Lineup`] of each shard in the map, and reads it for cluster clients.
+//!
+//! A new leader records its own shard. The leader of shard 0 records all other changes, and the
+//! shards that fall silent. While shard 0 is down, nodes ask the shards themselves.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fiber_runtime::time;
+use kv_protocol::command::NodeStatus;
+use kv_protocol::slots::{FIRST_SHARD, Lineup, Map, Ownership, Routes, ShardId};
+use kv_protocol::wire::shards::Description;
+use raft_core::replica::Replica;
+
+use crate::auth::users::Auth;
+use crate::background::Job;
+use crate::check_result::Findings;
+use crate::conf::Config;
+use crate::forward::leaders::LeaderCache;
+use crate::group::Group;
+use crate::hazards::Hazards;
+use crate::peers::health::FailureDetector;
+use crate::peers::view::MemberView;
+use crate::runtime::{at_once, spawn_for};
+use crate::shards::Shards;
+
+/// Pause between two looks of a leader whether the map names it.
+const REPORT_PERIOD: Duration = Duration::from_millis(50);
+
+/// Shard 0 surveys all shards at this interval, and a node with cluster clients surveys shard 0.
+const SURVEY_PERIOD: Duration = Duration::from_secs(1);
+
+/// The result of a survey is used for so long.
+const AGE: Duration = Duration::from_millis(200);
+
+/// Describes the shards: their members, leaders and sizes.
+pub(crate) struct Topology {
+    config: Arc<Config>,
+    hazards: Arc<Hazards>,
+    findings: Arc<Findings>,
+    group: Arc<Group>,
+    shards: Arc<Shards>,
+    members: Arc<MemberView>,
+    detector: Arc<FailureDetector>,
+    leaders: Arc<LeaderCache>,
+    auth: Arc<Auth>,
+}
+
+impl Topology {
+    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        hazards: &Arc<Hazards>,
+        findings: &Arc<Findings>,
+        group: &Arc<Group>,
+        shards: &Arc<Shards>,
+        members: &Arc<MemberView>,
+        detector: &Arc<FailureDetector>,
+        leaders: &Arc<LeaderCache>,
+        auth: &Arc<Auth>,
+    ) -> Arc<Topology> {
+        Arc::new(Topology {
+            config: Arc::clone(config),
+            hazards: Arc::clone(hazards),
+            findings: Arc::clone(findings),
+            group: Arc::clone(group),
+            shards: Arc::clone(shards),
+            members: Arc::clone(members),
+            detector: Arc::clone(detector),
+            leaders: Arc::clone(leaders),
+            auth: Arc::clone(auth),
+        })
+    }
+
+    pub(crate) fn start(self: &Arc<Self>) {
+        spawn_for(self, "record-members", Self::record_members);
+    }
+
+    pub(crate) fn description(&self) -> Description {
+        let (term, leader) = self
+            .group
+            .replica
+            .get()
+            .map(Replica::standing)
+            .map_or((0, None), |(_, term, leader)| (term, leader));
+        let status = NodeStatus {
+            id: self.group.id().0,
+            leader_id: if self.findings.differs() {
+                None
+            } else {
+                self.members.leader_now(leader).map(|id| id.0)
+            },
+            term,
+            members: self.members.members_now(),
+            keys: self.group.key_count(),
+            ..NodeStatus::default()
+        };
+        Description {
+            name: self.config.settings.cluster.clone(),
+            port_offset: self.config.settings.later().cluster_port_offset,
+            hazards: self.group.store.routes().is_none().then(|| self.hazards.summary()),
+            has_password: self.auth.has_conf_password(),
+            used_memory: self.group.store.view().memory_bytes(),
+            max_memory: self.group.memory_limit(),
+            clock_ms: Some(self.group.clock_ms()),
+            ownership: self.group.store.routes().map(|routes| Ownership::clone(&routes.own)),
+            ..Description::of(status, &self.detector.health_now())
+        }
+    }
+
+    /// Describes a shard, with an answer that is less than `age` old. If none of its nodes answers,
+    /// it is the last one with all members down.
+    pub(super) fn describe_shard(&self, shard: ShardId, age: Duration) -> Option<Arc<Description>> {
+        if self.group.store.routes().is_none_or(|routes| routes.own.shard == shard) {
+            return Some(Arc::new(self.description()));
+        }
+        self.leaders.known(shard, age).into_description()
+    }
+
+    /// The same for all shards of a map.
+    pub(super) fn describe_all(&self, map: &Map, age: Duration) -> Vec<(ShardId, Option<Arc<Description>>)> {
+        at_once(map.shards.keys(), |shard| (*shard, self.describe_shard(*shard, age)))
+    }
+
+    /// See [`NodeApi::describe`](crate::api::NodeApi::describe).
+    pub(crate) fn describe_for_client(&self, shard: ShardId) -> Option<Arc<Description>> {
+        let known = self.leaders.remote(shard).known();
+        if known.is_down() { known.into_description() } else { self.describe_shard(shard, AGE) }
+    }
+
+    /// See [`NodeApi::lineup`](crate::api::NodeApi::lineup).
+    pub(crate) fn lineup_of(&self, routes: &Routes, shard: ShardId) -> Lineup {
+        if shard == routes.own.shard {
+            return self.description().lineup();
+        }
+        let listed = routes.map.shards.get(&shard);
+        if let Some(listed) = listed.filter(|_| self.is_map_kept(routes) && self.names_leader(routes, shard))
+        {
+            return listed.lineup.clone();
+        }
+        match (self.describe_for_client(shard), listed) {
+            (Some(description), _) => description.lineup(),
+            (None, Some(listed)) if listed.lineup.members.is_empty() => Lineup::of_peer_ports(&listed.nodes),
+            (None, Some(listed)) => listed.lineup.clone().silent(),
+            (None, None) => Lineup::default(),
+        }
+    }
+
+    /// Whether the map names the present leader of a shard, as far as this node knows.
+    fn names_leader(&self, routes: &Routes, shard: ShardId) -> bool {
+        let recorded = routes.map.shards.get(&shard).map(|it| &it.lineup);
+        let Some(recorded) = recorded.filter(|it| it.leader.is_some()) else { return false };
+        if shard == routes.own.shard {
+            let standing = self.group.replica.get().map(|replica| replica.standing());
+            return standing.is_some_and(|(_, term, leader)| term == recorded.term && leader.is_some());
+        }
+        let known = self.leaders.remote(shard).known();
+        !known.is_down() && known.former.is_none_or(|it| it.term <= recorded.term)
+    }
+
+    /// Whether shard 0 has a leader that records lineups, which one of 0.3.0 does not. It does not
+    /// wait, so the answer may be right only at the next call.
+    fn is_map_kept(&self, routes: &Routes) -> bool {
+        if routes.own.shard != FIRST_SHARD {
+            self.leaders.remote(FIRST_SHARD).refresh(SURVEY_PERIOD);
+        }
+        self.names_leader(routes, FIRST_SHARD)
+    }
+
+    /// As a leader, records the lineup of its shard, unless the map names this leader.
+    fn report_lineup(&self, routes: &Routes) -> Result<(), String> {
+        let own = routes.own.shard;
+        if self.names_leader(routes, own) || (own != FIRST_SHARD && !self.is_map_kept(routes)) {
+            return Ok(());
+        }
+        let description = self.description();
+        let places = description.places();
+        // The map may mean other nodes by now.
+        match routes.map.shards.get(&own).filter(|it| it.nodes.iter().any(|node| places.contains(node))) {
+            Some(listed) => self.record(&routes.map, &[(own, listed.nodes.clone(), description.lineup())]),
+            None => Ok(()),
+        }
+    }
+
+    /// As the leader of shard 0, records the members and lineups that have changed.
+    fn survey_lineups(&self, map: &Map) -> Result<(), String> {
+        let mut changes = Vec::new();
+        for (id, description) in self.describe_all(map, AGE) {
+            let listed = &map.shards[&id];
+            let (nodes, lineup) = match description {
+                Some(it) if it.leader == Some(it.node) && !it.places().is_empty() => {
+                    (it.places(), it.lineup())
+                }
+                _ => (listed.nodes.clone(), listed.lineup.clone().silent()),
+            };
+            if nodes != listed.nodes || lineup != listed.lineup {
+                changes.push((id, nodes, lineup));
+            }
+        }
+        if changes.is_empty() { Ok(()) } else { self.record(map, &changes) }
+    }
+
+    /// Sets the peer ports and lineups of shards, except where they have changed since `seen`.
+    pub(crate) fn record(
+        &self,
+        seen: &Map,
+        changes: &[(ShardId, Vec<String>, Lineup)],
+    ) -> Result<(), String> {
+        let change = |map: &mut Map| {
+            for (id, nodes, lineup) in changes {
+                let seen = &seen.shards[id];
+                let shard = map.shards.get_mut(id);
+                if let Some(shard) = shard.filter(|it| it.nodes == seen.nodes && it.lineup == seen.lineup) {
+                    shard.nodes.clone_from(nodes);
+                    shard.lineup.clone_from(lineup);
+                }
+            }
+            Ok(())
+        };
+        self.shards.change_map(change).map(drop)
+    }
+
+    /// Records members and leaders in the map while this node leads a shard, until it stops.
+    /// A map that has gone back is left alone: changes would make it look newer than its copies.
+    fn record_members(self: &Arc<Self>) {
+        let mut next_survey = time::now();
+        while !self.group.is_stopping() {
+            let Some(routes) = self.group.store.routes() else {
+                self.group.stop.tick(SURVEY_PERIOD / 2);
+                continue;
+            };
+            let leads =
+                self.group.leads() && routes.own.is_active() && self.group.permits.is_newest(&routes.map);
+            let reported = if leads { self.report_lineup(&routes) } else { Ok(()) };
+            self.group.failures.note(Job::ShardLineup, &reported);
+            if time::now() >= next_survey {
+                let surveys = leads && routes.own.shard == FIRST_SHARD;
+                let surveyed = if surveys { self.survey_lineups(&routes.map) } else { Ok(()) };
+                // The survey is a second instance of the job.
+                self.group.failures.set_for(Job::ShardLineup, 1, surveyed.err());
+                next_survey = time::now() + if surveys { SURVEY_PERIOD } else { Duration::ZERO };
+            }
+            self.group.stop.tick(REPORT_PERIOD);
+        }
+    }
+}
