@@ -6,10 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use raft_core::replica::ReplicaError;
-use raft_core::replica::leader::Failed;
 
-use crate::members::facts::Data;
-use crate::{error, logging};
+use crate::logging;
 
 /// Why a node did not start, or ended by itself.
 #[derive(Debug, thiserror::Error)]

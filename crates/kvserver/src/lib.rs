@@ -46,8 +46,8 @@ pub use compat::{clerk, command, config, node, store};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::auth::certificates::check_certificates;
-    pub use crate::conf::{Config, Settings, redis};
+    pub use crate::conf::{Config, Settings};
     #[cfg(feature = "sim")]
     pub use crate::daemon::sim;
-    pub use crate::daemon::{Recovery, check, run_reloading, warnings};
+    pub use crate::daemon::{Recovery, check, run_node, warnings};
 }

@@ -1,8 +1,7 @@
 //! Runs one node of a cluster.
 
-pub use crate::auth::certificates::check_certificates;
 pub use crate::daemon::{Node, Options, stop_signals};
-pub use crate::daemon::{Recovery, check, run, run_reloading, run_with, warnings};
+
 pub use crate::error::NodeError;
 pub use crate::members::{Occasion, RecoverError, Survivor, Undone, VOTE_FLAG};
 
@@ -17,9 +16,111 @@ use kv_protocol::command::{
 use kv_protocol::wire::proto;
 
 use super::backend::Backend;
+use super::config::Config;
 use super::error::{KvError, convert};
+use crate::auth::certificates;
+use crate::daemon;
 use crate::service::KvService;
 use crate::shards::Port;
+
+/// Runs node `id` of a configuration until a signal says to stop; with `stop_with_stdin`, also
+/// until standard input is closed. Called by the main thread.
+///
+/// A panic on a fiber or thread of the node exits the process with status 101, unless it is in a
+/// command's function. A panic hook that the program sets later must call the previous one.
+///
+/// # Errors
+/// The node did not start, or could not go on.
+pub fn run(config: Config, id: u64, stop_with_stdin: bool) -> Result<(), NodeError> {
+    run_with(config, id, Options { stop_with_stdin, ..Options::default() })
+}
+
+/// As [`run`], with further options.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_with(config: Config, id: u64, options: Options) -> Result<(), NodeError> {
+    daemon::run_node(config.inner(), id, options, None)
+}
+
+/// As [`run_with`]. On SIGHUP the node reopens its log file, and reloads the log level, the
+/// password and the certificates from what `read` returns. It stops only if the signal comes from
+/// its terminal being closed, and it has no log file.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_reloading(
+    config: Config,
+    id: u64,
+    options: Options,
+    mut read: impl FnMut() -> Result<Config, String> + Send + 'static,
+) -> Result<(), NodeError> {
+    daemon::run_node(config.inner(), id, options, Some(Box::new(move || Ok(read()?.inner()))))
+}
+
+/// Refuses what a start of the configuration's nodes would refuse before it opens anything.
+///
+/// # Errors
+/// The error of the first such node.
+pub fn check(config: &Config) -> Result<(), NodeError> {
+    daemon::check(&config.inner())
+}
+
+/// Returns what is unsafe about a configuration that [`check`] accepts.
+///
+/// # Errors
+/// The password or the cluster secret cannot be read.
+pub fn warnings(config: &Config) -> Result<Vec<String>, NodeError> {
+    daemon::warnings(&config.inner())
+}
+
+/// Refuses certificates that work for no node of `config`. Returns a remark for each node for which
+/// they do not: without `tls_name`, each machine may have files of its own.
+///
+/// # Errors
+/// A file cannot be used, or peers would reject the certificate.
+pub fn check_certificates(config: &Config) -> Result<Vec<String>, NodeError> {
+    certificates::check_certificates(&config.inner())
+}
+
+/// The directory of a stopped node, read and locked. Dropping it changes nothing.
+pub struct Recovery(daemon::Recovery);
+
+impl Recovery {
+    /// Reads the directory of node `id`, and applies all entries of its log in memory.
+    ///
+    /// # Errors
+    /// If the node runs, or its directory is empty or damaged.
+    pub fn open(config: &Config, id: u64) -> Result<Recovery, RecoverError> {
+        daemon::Recovery::open(&config.inner(), id).map(Recovery)
+    }
+
+    /// What the directory holds.
+    pub fn survivor(&self) -> &Survivor {
+        self.0.survivor()
+    }
+
+    /// The number of keys in all databases.
+    pub fn keys(&self) -> u64 {
+        self.0.keys()
+    }
+
+    /// Makes the node the only member of a new cluster, at its addresses in the conf file. Returns
+    /// the number of that cluster.
+    ///
+    /// # Errors
+    /// The other members show that the cluster needs no recovery. Or the directory cannot be
+    /// written: it may be recovered again.
+    pub fn run(self) -> Result<u64, RecoverError> {
+        self.0.run()
+    }
+
+    /// Lets the recovery go ahead whatever the other members say. Those that meet the recovered
+    /// node stop, even if they have a leader and later writes.
+    pub fn ignore_members(self) -> Recovery {
+        Recovery(self.0.ignore_members())
+    }
+}
 
 impl Backend for Node {
     fn execute(&self, batch: Vec<Request>, deadline: Instant) -> Vec<Result<Response, KvError>> {

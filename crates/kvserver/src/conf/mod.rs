@@ -1,10 +1,5 @@
-//! Settings: conf files of `key=value` lines, the environment, and flags, one above the other.
-//!
-//! A value comes from the highest of: a flag (`--data`, `--set key=value`), the environment
-//! (`KVSERVER_` and the key in capitals), the conf file, the default. [`settings`] is the one list
-//! of keys, defaults and explanations; `conf/reference.conf` is made from it. An unknown key, a key
-//! given twice and an invalid value are errors that name their place. The rules for quotes and
-//! comments are the same for all of them (`written.rs`).
+//! Reads the configuration from its file, the environment and flags. `settings` has the one table
+//! of keys, and `written` the rules for quotes and comments.
 
 pub(crate) mod endpoint;
 
@@ -19,7 +14,7 @@ mod credentials;
 #[doc(hidden)]
 pub mod redis;
 
-pub mod settings;
+pub(crate) mod settings;
 
 pub(crate) mod share;
 
@@ -50,8 +45,7 @@ use crate::logging;
 pub(crate) use nodes::is_place;
 pub use nodes::{Advertised, MAX_NODE_ID, NodeAddresses, look_up};
 pub use settings::{
-    LaterSettings, LeaseUse, LogFormat, Settings, SyncMode, local_cluster, node_lines, reference,
-    reference_for,
+    LeaseUse, LogFormat, Settings, SyncMode, local_cluster, node_lines, reference, reference_for,
 };
 pub use tls::{NodeTls, TlsClients};
 pub(crate) use written::is_quote;
@@ -289,19 +283,20 @@ impl Config {
             return Err(ConfigError::Value { origin, key: key.to_owned(), problem });
         }
         let (nodes, advertised, zones) = nodes::assemble(file, &node_keys)?;
-        let mut later = settings.later().clone();
-        if let Some(zone) = later.preferred_zone.as_ref().filter(|zone| !zones.values().any(|it| it == *zone))
+
+        if let Some(zone) =
+            settings.preferred_zone.as_ref().filter(|zone| !zones.values().any(|it| it == *zone))
         {
             let key = "preferred_zone".to_owned();
             let problem = format!("no node is in the zone {zone}: give each node a nodeNzone");
             return Err(ConfigError::Value { origin: assignments[&key].1.clone(), key, problem });
         }
-        later.zones = zones;
+        settings.zones = zones;
         let wants_no_limit = settings.max_memory == 0 && assignments.contains_key("max_memory");
         if wants_no_limit && !assignments.contains_key("container_memory_percent") {
-            later.container_memory_percent = 0;
+            settings.container_memory_percent = 0;
         }
-        settings.set_later(later);
+
         if settings.has_tls()
             && settings.tls_name.is_none()
             && let Some((id, place)) =

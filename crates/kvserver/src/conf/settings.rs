@@ -65,29 +65,20 @@ pub struct Key {
     pub why: &'static str,
 }
 
-/// Makes the types and the list of keys from one table. A row that begins with `+` is a field of
-/// [`LaterSettings`], and every new key needs that mark.
+/// Makes [`Settings`] and the list of keys from the table.
 macro_rules! settings {
     ($(
         $field:ident : $type:ty = $default:literal, $unit:literal, $parse:expr, $why:literal;
         $( + $later:ident : $later_type:ty = $later_default:literal, $later_unit:literal, $later_parse:expr, $later_why:literal; )*
     )*) => {
         /// Everything in a configuration but the nodes' addresses. Fields are named as their keys.
-        /// Keys that 0.2.0 did not have are in [`Settings::later`].
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub struct Settings {
             $( #[doc = $why] pub $field: $type, )*
+            $($( #[doc = $later_why] pub $later: $later_type, )*)*
             /// How others reach the nodes that have names, or listen elsewhere than at the address
             /// that others use.
             pub advertised: BTreeMap<u64, Advertised>,
-        }
-
-        /// The keys that were added after 0.2.0. They are no fields of [`Settings`], because
-        /// programs may construct that with all its fields.
-        #[derive(Clone, Debug, PartialEq, Eq)]
-        #[non_exhaustive]
-        pub struct LaterSettings {
-            $($( #[doc = $later_why] pub $later: $later_type, )*)*
             /// The zones of the nodes that have a `nodeNzone`.
             pub zones: BTreeMap<u64, String>,
         }
@@ -102,15 +93,8 @@ macro_rules! settings {
             fn default() -> Settings {
                 Settings {
                     $( $field: $parse($default).expect("the default of a key fits it"), )*
-                    advertised: BTreeMap::new(),
-                }
-            }
-        }
-
-        impl Default for LaterSettings {
-            fn default() -> LaterSettings {
-                LaterSettings {
                     $($( $later: $later_parse($later_default).expect("the default of a key fits it"), )*)*
+                    advertised: BTreeMap::new(),
                     zones: BTreeMap::new(),
                 }
             }
@@ -119,26 +103,26 @@ macro_rules! settings {
         impl Settings {
             /// Returns a line `key=value` for each key. A password or a secret is `(hidden)`.
             pub fn lines(&self) -> String {
-                let values = [$( self.$field.shown($unit), $( self.later().$later.shown($later_unit), )* )*];
+                let values = [$( self.$field.shown($unit), $( self.$later.shown($later_unit), )* )*];
                 KEYS.iter().zip(values).map(|(key, value)| format!("{}={value}\n", key.name)).collect()
             }
 
             /// Sets one key; nothing if there is no such key.
             pub(super) fn set(&mut self, key: &str, value: &str) -> Option<Result<(), String>> {
-                let mut later = self.later().clone();
                 let result = match key {
                     $( stringify!($field) => $parse(value).map(|value| self.$field = value), )*
-                    $($( stringify!($later) => $later_parse(value).map(|value| later.$later = value), )*)*
+                    $($( stringify!($later) => $later_parse(value).map(|value| self.$later = value), )*)*
                     _ => return None,
                 };
-                self.set_later(later);
                 Some(result)
             }
         }
     };
 }
 
-settings! {
+/// Gives the table of keys to a macro. Every new key needs a `+` before its row: the released
+/// `Settings` cannot get more fields.
+macro_rules! with_keys { ($make:ident) => { $make! {
     data: PathBuf = "data", "directory", path,
         "Where nodes keep their logs and snapshots, each in a directory node-ID of its own, which is created if it is missing. Relative to the working directory. The flag --data sets it as well.";
     cluster: String = "moon", "text", text,
@@ -251,7 +235,10 @@ settings! {
         "The sampling ratio: the share of commands that are traced. Set it to 1% or less on a busy cluster, because each traced command costs CPU time. Without this key, OTEL_TRACES_SAMPLER_ARG of the environment counts.";
     traces_ca: Option<PathBuf> = "", "file, none for those of the system", file,
         "The CA certificates for the collector, in PEM form, if traces_endpoint begins with https.";
-}
+} }; }
+pub(crate) use with_keys;
+
+with_keys!(settings);
 
 impl Settings {
     /// What clients may send.
@@ -267,7 +254,7 @@ impl Settings {
     /// What the limit of the budget may be. Without `memory_budget`, it has room for the limits
     /// that the conf file has raised.
     pub(crate) fn budget_range(&self) -> RangeInclusive<usize> {
-        if let limit @ 1.. = self.later().memory_budget {
+        if let limit @ 1.. = self.memory_budget {
             return limit..=limit;
         }
         let usual = Settings::default();
@@ -302,14 +289,14 @@ impl Settings {
                 "none loses acknowledged writes in a power failure; set unsafe_no_sync=on if that is meant";
             return Err(("sync", problem.to_owned()));
         }
-        if (1..8 << 20).contains(&self.later().memory_budget) {
+        if (1..8 << 20).contains(&self.memory_budget) {
             return Err(("memory_budget", "must be 0, or at least 8MiB".to_owned()));
         }
         self.check_tls()?;
         if self.password.reveal().is_some() && self.password_file.is_some() {
             return Err(("password", "password_file is given as well".to_owned()));
         }
-        if !self.later().cluster_secret.reveal().is_empty() && self.later().cluster_secret_file.is_some() {
+        if !self.cluster_secret.reveal().is_empty() && self.cluster_secret_file.is_some() {
             return Err(("cluster_secret", "cluster_secret_file is given as well".to_owned()));
         }
         let below_data = self.backup_dir.as_ref().and_then(|dir| dir.strip_prefix(&self.data).ok());

@@ -506,7 +506,7 @@ fn settings_have_the_fields_of_their_release_and_a_new_password_keeps_the_later_
         max_value_bytes: _, max_command_keys: _, max_command_bytes: _, log_level: _, log_file: _,
         log_format: _, traces_endpoint: _, traces_share: _, traces_ca: _, advertised: _
     } = settings;
-    settings.set_password(&Password::new("new"));
+    settings.password = Password::new("new");
     assert_eq!(settings.client_password().unwrap(), Password::new("new"));
     assert_eq!(settings.read_cluster_secret().unwrap().reveal(), ["secret"]);
 }

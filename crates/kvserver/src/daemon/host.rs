@@ -167,8 +167,8 @@ impl Host for NodeHost {
 /// What the conf file and the command line say about the place of node `id`.
 pub(crate) fn conf(config: &Config, id: NodeId, options: Options) -> Conf {
     let members = config.nodes.keys().filter_map(|id| config.member(*id));
-    let later = config.settings.later();
-    let zone = later.zones.get(&id.0).cloned();
+
+    let zone = config.settings.zones.get(&id.0).cloned();
     Conf {
         id,
         name: config.settings.cluster.clone(),
@@ -177,7 +177,7 @@ pub(crate) fn conf(config: &Config, id: NodeId, options: Options) -> Conf {
             .collect(),
         application: options.application(),
         zone: Zone {
-            is_preferred: zone.is_some() && zone == later.preferred_zone,
+            is_preferred: zone.is_some() && zone == config.settings.preferred_zone,
             name: zone.unwrap_or_default(),
         },
         joins: options.joins,

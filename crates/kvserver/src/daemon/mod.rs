@@ -33,7 +33,7 @@ pub mod sim;
 mod tests;
 
 pub use options::Options;
-pub use process::{check, run, run_reloading, run_with, warnings};
+pub use process::{check, run_node, warnings};
 pub use recovery::Recovery;
 pub use signals::stop_signals;
 
@@ -80,6 +80,7 @@ use crate::service::shards::ShardsService;
 use crate::shards::Shards;
 use crate::shards::clerks::ClerkRouter;
 use crate::storage::check::StorageCheck;
+use crate::storage::directory;
 use crate::storage::space::Space;
 use crate::storage::volume::Volume;
 use crate::telemetry::dashboard::Dashboard;
@@ -175,7 +176,7 @@ impl Node {
             failures: metrics.failures.clone(),
         };
         let scripts = Scripts::new(Arc::clone(&monitors), Arc::clone(&hazards));
-        let group = Group::start(surroundings::group_config(settings, id, options), surroundings, scripts);
+        let group = Group::start(environment::group_config(settings, id, options), surroundings, scripts);
         group.confine_budget(settings.budget_range());
         group.store.changes().set_limit(settings.watch_history_bytes);
         group.permits.set(Permit::none(), time::now());

@@ -19,7 +19,7 @@ pub struct Options {
     pub occasion: Option<Occasion>,
     /// Tests have nodes pretend to be of another release.
     #[cfg(test)]
-    pub(super) application: Option<u16>,
+    pub(crate) application: Option<u16>,
 }
 
 impl Options {

@@ -1,17 +1,13 @@
 //! The process of a node: its logging, signals and runtime.
 
 use std::io;
-use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::sync::Mutex;
 use fiber_runtime::sync::channel::Sender;
 use fiber_runtime::{FiberBuilder, Runtime};
-use kv_protocol::command::APPLICATION_VERSION;
 use raft_core::core::NodeId;
-use raft_core::replica::ReplicaError;
 use rustix::fs::Mode;
 use signal_hook::consts::{SIGHUP, SIGUSR1};
 use signal_hook::iterator::Signals;
@@ -27,7 +23,6 @@ use crate::auth::users::{load_password, load_secret};
 use crate::conf::{Config, LogFormat, Settings};
 use crate::error::{NodeError, no_traces};
 use crate::logging;
-use crate::members::Occasion;
 use crate::metrics::process::container_memory_bytes;
 use crate::panics::ExitOnPanic;
 use crate::storage::directory;
@@ -58,42 +53,11 @@ pub fn warnings(config: &Config) -> Result<Vec<String>, NodeError> {
     Ok(load_secret(&config.settings)?.warning(has_password).into_iter().map(str::to_owned).collect())
 }
 
-/// Runs node `id` of a configuration until a signal says to stop; with `stop_with_stdin`, also
-/// until standard input is closed. Called by the main thread.
-///
-/// A panic on a fiber or thread of the node exits the process with status 101, unless it is in a
-/// command's function. A panic hook that the program sets later must call the previous one.
+/// Runs node `id` until a signal stops it. With `read`, SIGHUP reloads the settings.
 ///
 /// # Errors
 /// The node did not start, or could not go on.
-pub fn run(config: Config, id: u64, stop_with_stdin: bool) -> Result<(), NodeError> {
-    run_with(config, id, Options { stop_with_stdin, ..Options::default() })
-}
-
-/// As [`run`], with further options.
-///
-/// # Errors
-/// As [`run`].
-pub fn run_with(config: Config, id: u64, options: Options) -> Result<(), NodeError> {
-    run_node(config, id, options, None)
-}
-
-/// As [`run_with`]. On SIGHUP the node reopens its log file, and reloads the log level, the
-/// password and the certificates from what `read` returns. It stops only if the signal comes from
-/// its terminal being closed, and it has no log file.
-///
-/// # Errors
-/// As [`run`].
-pub fn run_reloading(
-    config: Config,
-    id: u64,
-    options: Options,
-    read: impl FnMut() -> Result<Config, String> + Send + 'static,
-) -> Result<(), NodeError> {
-    run_node(config, id, options, Some(Box::new(read)))
-}
-
-fn run_node(
+pub fn run_node(
     mut config: Config,
     id: u64,
     options: Options,

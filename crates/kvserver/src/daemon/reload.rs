@@ -45,7 +45,7 @@ impl Reload {
         }
         match offload(|| settings.client_password()) {
             Ok(password) => {
-                self.settings.set_password(&settings.password);
+                self.settings.password.clone_from(&settings.password);
                 self.settings.password_file.clone_from(&settings.password_file);
                 self.node.auth.note_password(&password);
                 if let Some(resp) = &self.resp {
@@ -59,12 +59,13 @@ impl Reload {
         if offload(|| settings.read_cluster_secret()).ok().as_ref() != Some(self.node.auth.cluster_secret()) {
             tracing::warn!("the cluster secret has changed: it takes effect after a restart");
         }
-        let mut others = Settings {
+        let others = Settings {
+            password: settings.password.clone(),
             log_level: settings.log_level.clone(),
             password_file: settings.password_file.clone(),
             ..self.settings.clone()
         };
-        others.set_password(&settings.password);
+
         if others != settings {
             tracing::warn!("other keys of the configuration have changed: they take effect after a restart");
         }

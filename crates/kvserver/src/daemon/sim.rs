@@ -52,7 +52,7 @@ impl Process {
     /// Runs the node until it stops. Called in a fiber of its host.
     ///
     /// # Errors
-    /// As [`run`](super::run).
+    /// As [`run_node`](super::run_node).
     pub fn run(&self, config: Config, id: u64, options: Options, disk: SimDisk) -> Result<(), NodeError> {
         let running = start_on(Volume::Simulated(disk), config, NodeId(id), options)?;
         self.node.lock(|node| *node = Arc::downgrade(&running.node));

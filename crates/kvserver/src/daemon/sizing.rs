@@ -16,27 +16,25 @@ const MIN_BUDGET_BYTES: usize = 8 << 20;
 
 /// Sets the limits that the configuration leaves open, for a container of `container_bytes`.
 pub(super) fn fit_into_container(settings: &mut Settings, container_bytes: u64) {
-    let memory = container_bytes as usize * settings.later().container_memory_percent / 100;
+    let memory = container_bytes as usize * settings.container_memory_percent / 100;
     if memory == 0 {
         return;
     }
-    let given = (settings.max_memory, settings.later().memory_budget);
+    let given = (settings.max_memory, settings.memory_budget);
     // In a small container the data still gets an eighth, at the cost of the budget.
     let least_data = memory.div_ceil(8);
     let left_by = |data: usize| memory.saturating_sub(2 * data + BASE_BYTES);
     // A given `max_memory` that leaves no usable budget only gets the warning below.
     let is_usable = settings.max_memory > 0 && left_by(settings.max_memory) >= 4 * MIN_BUDGET_BYTES;
     let data = if is_usable { settings.max_memory } else { least_data };
-    if settings.later().memory_budget == 0 && needed_bytes(settings, data) > memory {
-        let mut later = settings.later().clone();
-        later.memory_budget = left_by(data).max(MIN_BUDGET_BYTES);
-        settings.set_later(later);
+    if settings.memory_budget == 0 && needed_bytes(settings, data) > memory {
+        settings.memory_budget = left_by(data).max(MIN_BUDGET_BYTES);
     }
     if settings.max_memory == 0 {
         settings.max_memory = most_data(settings, memory).max(least_data);
     }
     let max_memory = settings.max_memory;
-    if given != (max_memory, settings.later().memory_budget) {
+    if given != (max_memory, settings.memory_budget) {
         let memory_budget = budget_bytes(settings, max_memory);
         tracing::info!(container_bytes, max_memory, memory_budget, "the limits on memory follow the cgroup");
     }

@@ -1,6 +1,5 @@
 //! Starts the parts of a node in order: listeners, the replica, and the fibers that serve the node.
 
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +21,7 @@ use super::running::Running;
 use crate::admin::comparison::StateService;
 use crate::auth::certificates;
 use crate::auth::users::load_password;
-use crate::conf::{ClusterSecret, Config, NodeTls, Password, Settings, SyncMode, TlsClients};
+use crate::conf::{Config, NodeTls, Settings, SyncMode, TlsClients};
 use crate::error::NodeError;
 use crate::members::Agent;
 use crate::service::gate::Gate;

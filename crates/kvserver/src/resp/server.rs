@@ -198,7 +198,7 @@ fn follow_shards(door: &Arc<Door>) {
     while group.store.routes().is_none() && !door.front.is_stopping() {
         group.store.notices.shards.wait_until(time::now() + RETRY);
     }
-    let offset = door.node.settings().map_or(0, |it| it.later().cluster_port_offset);
+    let offset = door.node.settings().map_or(0, |it| it.cluster_port_offset);
     let mut listens_at = Some(time::now()).filter(|_| offset > 0);
     while !door.front.is_stopping() {
         door.leases.follow_map();

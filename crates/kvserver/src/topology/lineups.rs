@@ -97,7 +97,7 @@ impl Topology {
         };
         Description {
             name: self.config.settings.cluster.clone(),
-            port_offset: self.config.settings.later().cluster_port_offset,
+            port_offset: self.config.settings.cluster_port_offset,
             hazards: self.group.store.routes().is_none().then(|| self.hazards.summary()),
             has_password: self.auth.has_conf_password(),
             used_memory: self.group.store.view().memory_bytes(),

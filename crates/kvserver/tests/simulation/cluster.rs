@@ -11,7 +11,7 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kvserver::clerk::{Clerk, ClerkConfig};
 use kvserver::command::Role;
-use kvserver::config::Config;
+use kvserver::internal::Config;
 use kvserver::internal::sim::slot;
 use kvserver::node::Options;
 use kvserver::service::proto::{

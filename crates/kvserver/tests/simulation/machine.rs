@@ -8,7 +8,7 @@ use std::time::Duration;
 use fiber_runtime::sim::{Host, random_u64};
 use fiber_runtime::sync::Spin;
 use kvserver::command::{Backend, NodeStatus};
-use kvserver::config::Config;
+use kvserver::internal::Config;
 use kvserver::internal::sim::{Process, open_recovery};
 use kvserver::node::{Node, Options};
 use raft_core::sim::SimDisk;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fiber_runtime::sim::{Sim, network};
 use fiber_runtime::sync::channel::{Sender, bounded};
 use fiber_runtime::{JoinError, scope, spawn, time};
-use kvserver::config::Settings;
+use kvserver::internal::Settings;
 
 use crate::trace::{self, Trace};
 

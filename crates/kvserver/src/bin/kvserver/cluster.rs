@@ -17,9 +17,8 @@ use std::time::{Duration, Instant};
 
 use kvserver::clerk::{BlockingClerk, ClerkConfig, Credentials};
 use kvserver::command::{Member, NodeStatus};
-use kvserver::config::{
-    Config, ENVIRONMENT_PREFIX, MAX_NODE_ID, TlsClients, is_secret, local_cluster, look_up,
-};
+use kvserver::config::{ENVIRONMENT_PREFIX, MAX_NODE_ID, TlsClients, is_secret, local_cluster, look_up};
+use kvserver::internal::Config;
 use kvserver::node::stop_signals;
 use signal_hook::consts::{SIGCHLD, SIGHUP};
 use signal_hook::iterator::Signals;
@@ -140,7 +139,7 @@ fn with_shared_machine(settings: &SettingArguments, config: &Config, shards: usi
         settings.set.retain(|(key, _)| !key.eq_ignore_ascii_case("workers"));
         settings.set.push(("workers".to_owned(), cores.div_ceil(config.nodes.len() * shards).to_string()));
     }
-    if config.settings.later().container_memory_percent == 100 {
+    if config.settings.container_memory_percent == 100 {
         let key = "container_memory_percent";
         settings.set.retain(|(other, _)| !other.replace('-', "_").eq_ignore_ascii_case(key));
         settings.set.push((key.to_owned(), (100 / (config.nodes.len() * shards)).max(1).to_string()));

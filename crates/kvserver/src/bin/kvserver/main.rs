@@ -21,7 +21,8 @@ use std::process::ExitCode;
 use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
 use clap::{Arg, Args, CommandFactory, Parser, Subcommand};
-use kvserver::config::{Config, ENVIRONMENT_PREFIX, MAX_NODE_ID, local_cluster, quote, reference_for};
+use kvserver::config::{ENVIRONMENT_PREFIX, MAX_NODE_ID, local_cluster, quote, reference_for};
+use kvserver::internal::{self, Config};
 use kvserver::{ctl, node};
 
 /// With the allocator of glibc, writes of many clients take a quarter more CPU time.
@@ -290,16 +291,17 @@ fn run_node(arguments: &NodeArguments) -> Result<(), String> {
     options.votes_without_data = arguments.vote_without_data.is_some();
     options.occasion = arguments.vote_without_data.flatten();
     let settings = arguments.settings.clone();
-    node::run_reloading(config, id, options, move || settings.load()).map_err(|error| error.to_string())
+    internal::run_node(config, id, options, Some(Box::new(move || settings.load())))
+        .map_err(|error| error.to_string())
 }
 
 fn check(settings: &SettingArguments) -> Result<(), String> {
     let config = settings.load()?;
-    node::check(&config).map_err(|error| error.to_string())?;
-    for remark in node::check_certificates(&config).map_err(|error| error.to_string())? {
+    internal::check(&config).map_err(|error| error.to_string())?;
+    for remark in internal::check_certificates(&config).map_err(|error| error.to_string())? {
         say!("kvserver: note: {remark}");
     }
-    for warning in node::warnings(&config).map_err(|error| error.to_string())? {
+    for warning in internal::warnings(&config).map_err(|error| error.to_string())? {
         say!("kvserver: warning: {warning}");
     }
     print_config(&config);
@@ -320,7 +322,7 @@ fn print_config(config: &Config) {
         if config.settings.advertised.get(&node.id).is_some_and(|place| !place.is_listened_on) {
             text += &format!(", listen {}", config.nodes[&node.id].rpc.ip());
         }
-        text.extend(config.settings.later().zones.get(&node.id).map(|zone| format!(", zone {zone}")));
+        text.extend(config.settings.zones.get(&node.id).map(|zone| format!(", zone {zone}")));
         text.push('\n');
     }
     show(&(text + &config.settings.lines()));

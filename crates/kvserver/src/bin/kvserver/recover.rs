@@ -2,8 +2,8 @@
 //! the node a cluster of its own. `--undo` reverts that.
 
 use clap::Args;
-use kvserver::config::Config;
-use kvserver::node::{Recovery, Undone};
+use kvserver::internal::{Config, Recovery};
+use kvserver::node::Undone;
 use rustix::fs::Mode;
 
 use super::{SettingArguments, show};

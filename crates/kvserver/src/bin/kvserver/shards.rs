@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kvserver::clerk::BlockingClerk;
-use kvserver::config::{Config, quote};
+use kvserver::config::quote;
+use kvserver::internal::Config;
 
 use crate::SettingArguments;
 
@@ -33,7 +34,7 @@ impl Shard {
 
     /// Returns the cluster port of a node whose Redis port is at `place`.
     pub(crate) fn cluster_place(&self, place: &str) -> Option<String> {
-        let offset = Some(self.config.settings.later().cluster_port_offset).filter(|offset| *offset > 0)?;
+        let offset = Some(self.config.settings.cluster_port_offset).filter(|offset| *offset > 0)?;
         let (host, port) = place.rsplit_once(':')?;
         Some(format!("{host}:{}", port.parse::<u16>().ok()?.checked_add(offset)?))
     }

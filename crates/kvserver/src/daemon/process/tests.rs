@@ -42,7 +42,7 @@ impl Embedded {
                 Err("the fault is over".to_owned())
             };
             FATAL_WORD.set(b"PANIC!").unwrap();
-            run_reloading(config, 0, options, read).unwrap();
+            super::run_node(config, 0, options, Some(Box::new(read))).unwrap();
             process::exit(0);
         }
         take_turn();

@@ -157,7 +157,7 @@ pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
     context.connection.data.shown.lock(|shown| shown.resp3 = version == Version::Three);
     let out = &mut *context.out;
     out.map(7, version);
-    let name = context.door.node.settings().map_or("moon", |it| &it.later().hello_server);
+    let name = context.door.node.settings().map_or("moon", |it| &it.hello_server);
     for (key, value) in [("server", name), ("version", COMPATIBLE_REDIS)] {
         out.bulk(key.as_bytes());
         out.bulk(value.as_bytes());

@@ -84,7 +84,7 @@ pub(super) struct Update {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::daemon) struct History {
+pub(super) struct History {
     /// By time and node. Shared, so that a reader holds the lock only briefly.
     samples: BTreeMap<(u64, u64), Arc<Sample>>,
     pub(super) events: BTreeSet<Event>,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kvserver::config::Config;
+use kvserver::internal::Config;
 use kvserver::internal::sim::slot;
 use kvserver::node::Options;
 use serde_json::json;

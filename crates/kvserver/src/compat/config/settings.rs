@@ -1,0 +1,183 @@
+//! The keys of a configuration file.
+
+pub use crate::conf::settings::{
+    KEYS, Key, LeaseUse, LogFormat, SyncMode, local_cluster, node_lines, reference, reference_for,
+};
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use fiber_rpc::tls::{Plaintext, TlsError};
+use kv_protocol::command::Limits;
+use kv_protocol::password::{Attachment, Password};
+
+use crate::conf::endpoint::Endpoint;
+use crate::conf::settings::with_keys;
+use crate::conf::share::Share;
+use crate::conf::{self, Advertised, ClusterSecret, NodeTls, TlsClients};
+
+/// Makes the two released halves of the settings, and their conversions.
+macro_rules! released {
+    ($(
+        $field:ident : $type:ty = $default:literal, $unit:literal, $parse:expr, $why:literal;
+        $( + $later:ident : $later_type:ty = $later_default:literal, $later_unit:literal, $later_parse:expr, $later_why:literal; )*
+    )*) => {
+        /// Everything in a configuration but the nodes' addresses. Fields are named as their keys.
+        /// Keys that 0.2.0 did not have are in [`Settings::later`].
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub struct Settings {
+            $( #[doc = $why] pub $field: $type, )*
+            /// How others reach the nodes that have names, or listen elsewhere than at the address
+            /// that others use.
+            pub advertised: BTreeMap<u64, Advertised>,
+        }
+
+        /// The keys that were added after 0.2.0. They are no fields of [`Settings`], because
+        /// programs may construct that with all its fields.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub struct LaterSettings {
+            $($( #[doc = $later_why] pub $later: $later_type, )*)*
+            /// The zones of the nodes that have a `nodeNzone`.
+            pub zones: BTreeMap<u64, String>,
+        }
+
+        impl Settings {
+            pub(super) fn inner(&self) -> conf::Settings {
+                let later = self.later().clone();
+                let mut own = self.clone();
+                own.password.attach(None::<LaterSettings>);
+                conf::Settings {
+                    $( $field: own.$field, )*
+                    $($( $later: later.$later, )*)*
+                    advertised: own.advertised,
+                    zones: later.zones,
+                }
+            }
+        }
+
+        fn split(inner: conf::Settings) -> (Settings, LaterSettings) {
+            (
+                Settings { $( $field: inner.$field, )* advertised: inner.advertised },
+                LaterSettings { $($( $later: inner.$later, )*)* zones: inner.zones },
+            )
+        }
+    };
+}
+
+with_keys!(released);
+
+impl Default for Settings {
+    fn default() -> Settings {
+        split(conf::Settings::default()).0
+    }
+}
+
+impl Default for LaterSettings {
+    fn default() -> LaterSettings {
+        split(conf::Settings::default()).1
+    }
+}
+
+static LATER_DEFAULTS: LazyLock<LaterSettings> = LazyLock::new(LaterSettings::default);
+
+impl Attachment for LaterSettings {
+    fn equals(&self, other: &dyn Any) -> bool {
+        other.downcast_ref() == Some(self)
+    }
+}
+
+impl Settings {
+    pub(super) fn of(inner: conf::Settings) -> Settings {
+        let (mut settings, later) = split(inner);
+        settings.set_later(later);
+        settings
+    }
+
+    /// The keys that were added after 0.2.0. An assignment to `password` resets them.
+    pub fn later(&self) -> &LaterSettings {
+        self.password.attachment().unwrap_or(&*LATER_DEFAULTS)
+    }
+
+    /// Replaces the keys that were added after 0.2.0.
+    pub fn set_later(&mut self, later: LaterSettings) {
+        self.password.attach((later != *LATER_DEFAULTS).then_some(later));
+    }
+
+    /// Replaces `password`, and keeps all other keys.
+    pub fn set_password(&mut self, password: &Password) {
+        let later = self.later().clone();
+        self.password = password.clone();
+        self.set_later(later);
+    }
+
+    /// Returns a line `key=value` for each key. A password or a secret is `(hidden)`.
+    pub fn lines(&self) -> String {
+        self.inner().lines()
+    }
+
+    /// What clients may send.
+    pub fn limits(&self) -> Limits {
+        self.inner().limits()
+    }
+
+    /// Heartbeat interval in ticks, at least 1.
+    pub fn heartbeat_ticks(&self) -> u32 {
+        self.inner().heartbeat_ticks()
+    }
+
+    /// Election timeout in ticks.
+    pub fn election_ticks(&self) -> u32 {
+        self.inner().election_ticks()
+    }
+
+    /// The password that Redis clients must give, from `password` or the first line of
+    /// `password_file`.
+    ///
+    /// # Errors
+    /// The file cannot be read, or its first line is empty or not text.
+    pub fn client_password(&self) -> io::Result<Password> {
+        self.inner().client_password()
+    }
+
+    /// The secrets of `cluster_secret` or `cluster_secret_file`.
+    ///
+    /// # Errors
+    /// As [`ClusterSecret::from_file`].
+    pub fn read_cluster_secret(&self) -> io::Result<ClusterSecret> {
+        self.inner().read_cluster_secret()
+    }
+
+    /// Whether the nodes speak TLS.
+    pub fn has_tls(&self) -> bool {
+        self.inner().has_tls()
+    }
+
+    /// Reads the certificates of a node. Nothing without TLS.
+    ///
+    /// # Errors
+    /// A file is missing or unusable.
+    pub fn node_tls(&self) -> Result<Option<NodeTls>, TlsError> {
+        self.inner().node_tls()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn later_keys_survive_both_conversions_and_a_new_password() {
+        let mut inner = conf::Settings { memory_budget: 9 << 20, workers: 3, ..conf::Settings::default() };
+        inner.zones.insert(1, "west".to_owned());
+        let mut released = Settings::of(inner.clone());
+        assert_eq!((released.later().memory_budget, released.workers), (9 << 20, 3));
+        inner.password = Password::new("new");
+        released.set_password(&inner.password);
+        assert_eq!(released.inner(), inner);
+    }
+}
