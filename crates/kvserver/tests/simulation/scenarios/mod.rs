@@ -3,6 +3,7 @@
 mod blocked;
 mod deadlines;
 mod differences;
+mod forwarding;
 mod greedy;
 mod hazards;
 mod isolation;
