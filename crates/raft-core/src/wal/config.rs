@@ -1,10 +1,15 @@
 //! Settings of a log, and what a new one begins with.
 
+use std::time::Duration;
+
 use crate::core::{HardState, NodeId};
 
 use super::error::WalError;
 use super::identity::Identity;
 use super::segment::{self, MAX_SEGMENT_BYTES};
+
+/// Pause before a write is retried that found no room on the disk.
+pub(super) const ROOM_PAUSE: Duration = Duration::from_millis(100);
 
 /// Settings of a log.
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes};
 
 use crate::core::{Membership, Term};
 
-use super::record::u16_at;
+use super::numbers::u16_at;
 
 /// The cluster and the data directory that a log belongs to.
 ///

@@ -8,11 +8,11 @@ use super::config::WalConfig;
 use super::disk::{Disk, DiskFile, write_zeros};
 use super::error::{WalError, is_full};
 use super::identity::Identity;
-use super::log::WalStats;
 use super::record;
 use super::remains::Remains;
 use super::segment::{self, BatchPlace, SegmentHeader};
 use super::spares::{Spare, Spares};
+use super::stats::WalStats;
 
 /// When room is made for a large batch, there is room for so many more of them.
 const BATCHES_AHEAD: u64 = 3;

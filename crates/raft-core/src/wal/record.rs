@@ -6,7 +6,9 @@ use bytes::Bytes;
 use crate::core::{ConfState, Entry, EntryId, EntryKind, HardState, NodeId, SnapshotMeta};
 
 use super::identity::Identity;
+use super::numbers::{u32_at, u64_at};
 use super::remains::Remains;
+use super::segment::RECORD_ALIGN;
 
 const KIND: usize = 0;
 const DETAIL: usize = KIND + 1;
@@ -18,9 +20,6 @@ const INDEX: usize = TERM + 8;
 pub(super) const RECORD_HEAD: usize = INDEX + 8;
 const _: () =
     assert!(RECORD_HEAD == 24 && RECORD_HEAD.is_multiple_of(8), "the byte map in wal/mod.rs says 24");
-
-/// Records start at multiples of this within a batch.
-pub(super) const RECORD_ALIGN: usize = 8;
 
 /// The most voters a snapshot mark can name; far above any cluster, checked before memory is taken.
 const MAX_VOTERS: usize = 1024;
@@ -162,19 +161,4 @@ pub(super) fn decode(batch: &Bytes, at: usize, end: usize) -> Result<(Record, us
         kind => return Err(format!("record kind {kind} with {length} bytes")),
     };
     Ok((record, next))
-}
-
-/// Reads a little-endian number.
-pub(super) fn u16_at(bytes: &[u8], at: usize) -> u16 {
-    u16::from_le_bytes(bytes[at..at + 2].try_into().expect("a slice of 2 bytes"))
-}
-
-/// Reads a little-endian number.
-pub(super) fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes(bytes[at..at + 4].try_into().expect("a slice of 4 bytes"))
-}
-
-/// Reads a little-endian number.
-pub(super) fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    u64::from_le_bytes(bytes[at..at + 8].try_into().expect("a slice of 8 bytes"))
 }

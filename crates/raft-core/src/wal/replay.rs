@@ -11,7 +11,7 @@ use super::error::WalError;
 use super::identity::Identity;
 use super::reader::Spans;
 use super::record::{self, Record};
-use super::recovery::{Recovered, SegmentInfo, TornTail};
+use super::recovered::{Recovered, SegmentInfo, TornTail};
 use super::remains::Remains;
 use super::segment::{self, Batch};
 

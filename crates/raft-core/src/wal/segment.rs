@@ -8,7 +8,10 @@ use fiber_runtime::sim::SplitMix64;
 use crate::core::{EntryId, Index, NodeId};
 
 use super::error::WalError;
-use super::record::{RECORD_ALIGN, u32_at, u64_at};
+use super::numbers::{u32_at, u64_at};
+
+/// Records start at multiples of this within a batch.
+pub(super) const RECORD_ALIGN: usize = 8;
 
 const MAGIC: u64 = u64::from_le_bytes(*b"MOONWAL\0");
 /// The version of new segments. Older ones are read, too.

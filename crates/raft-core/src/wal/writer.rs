@@ -13,9 +13,11 @@ use fiber_runtime::time;
 
 use crate::core::{EntryId, HardState, SnapshotMeta, Ticket};
 
+use super::config::ROOM_PAUSE;
 use super::disk::Disk;
 use super::error::WalError;
-use super::log::{Wal, WalStats, Write};
+use super::log::{Wal, Write};
+use super::stats::WalStats;
 
 /// A job for the log.
 #[derive(Debug)]
@@ -63,9 +65,6 @@ const MAX_GATHERED_JOBS: usize = 1024;
 
 /// A batch is closed when it has gathered this many bytes.
 const MAX_GATHERED_BYTES: usize = 16 << 20;
-
-/// Pause before a write is retried that found no room on the disk.
-pub(super) const ROOM_PAUSE: Duration = Duration::from_millis(100);
 
 /// Time between two checks whether the disk needs the room of spare files.
 const PRUNE_PERIOD: Duration = Duration::from_secs(2);

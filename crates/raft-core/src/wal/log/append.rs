@@ -1,0 +1,185 @@
+//! Appending: checks writes, makes room for them, and writes them as one batch with one sync.
+
+use crate::core::HardState;
+use crate::wal::disk::Disk;
+use crate::wal::error::WalError;
+use crate::wal::open_segment::{NotWritten, OpenSegment};
+use crate::wal::record::{self, record_bytes};
+use crate::wal::segment::{self, BatchPlace, MAX_BATCH_BYTES};
+use crate::wal::terms::TermRuns;
+
+use super::{Wal, Write};
+
+/// The buffer grows in multiples of the largest block, so that the padding of a batch fits.
+const BUFFER_STEP: u64 = 64 << 10;
+
+/// Larger buffers are freed after use. Most full batches of the writer fit: fresh memory for each
+/// would take longer than its checksum and its copy together.
+const KEPT_BUFFER_BYTES: usize = 20 << 20;
+
+impl<D: Disk> Wal<D> {
+    /// Makes `writes` durable, as one batch: one write, one sync.
+    ///
+    /// # Errors
+    /// [`WalError::Refused`] if a write does not fit the log; nothing was written then. If the disk
+    /// is full, the log is as before, and these or other writes may follow: [`Wal::has_failed`] is
+    /// false. After any other error it is unknown what is durable, and the log accepts no more: the
+    /// node must stop.
+    pub fn append(&mut self, writes: &[Write]) -> Result<(), WalError> {
+        if self.failed {
+            return Err(WalError::Failed);
+        }
+        self.check(writes)?;
+        let result = self.make_room(writes).and_then(|()| self.append_or_undo(writes));
+        self.failed = matches!(result, Err(NotWritten::Failed(_)));
+        if matches!(result, Err(NotWritten::NoRoom(_))) {
+            self.spares.clear(&*self.disk);
+        }
+        result.map_err(NotWritten::into_error)
+    }
+
+    /// Keeps a hard state that need not be durable at once: it is written with the next batch.
+    pub fn defer(&mut self, hard_state: HardState) {
+        self.deferred |= self.hard_state != hard_state;
+        self.hard_state = hard_state;
+    }
+
+    /// Refuses writes that a later recovery would report as damage.
+    fn check(&self, writes: &[Write]) -> Result<(), WalError> {
+        let mut term = self.hard_state.term;
+        let (mut floor, mut last) = (self.snapshot_index(), self.terms.last_index());
+        let mut bytes = 0;
+        for write in writes {
+            if let Some(hard_state) = &write.hard_state {
+                if hard_state.term < term {
+                    return Err(WalError::Refused(format!("term {} after term {term}", hard_state.term)));
+                }
+                term = hard_state.term;
+            }
+            if let Some(meta) = &write.snapshot {
+                if meta.last.index < floor {
+                    let message = format!("snapshot at {} after one at {floor}", meta.last.index);
+                    return Err(WalError::Refused(message));
+                }
+                floor = meta.last.index;
+                last = last.max(floor);
+            }
+            if let Some(first) = write.entries.first()
+                && (first.id.index <= floor || first.id.index > last + 1)
+            {
+                let message = format!("entry {} where {}..={} fit", first.id.index, floor + 1, last + 1);
+                return Err(WalError::Refused(message));
+            }
+            for pair in write.entries.windows(2) {
+                if pair[1].id.index != pair[0].id.index + 1 || pair[1].id.term < pair[0].id.term {
+                    let message = format!("entry {:?} after {:?}", pair[1].id, pair[0].id);
+                    return Err(WalError::Refused(message));
+                }
+            }
+            if let Some(entry) = write.entries.last() {
+                last = entry.id.index;
+            }
+            bytes += write.entries.iter().map(|entry| record_bytes(entry.data.len())).sum::<usize>();
+        }
+        if bytes > MAX_BATCH_BYTES / 2 {
+            let message = format!("a batch of {bytes} bytes, at most {} fit", MAX_BATCH_BYTES / 2);
+            return Err(WalError::Refused(message));
+        }
+        Ok(())
+    }
+
+    /// Ensures that a batch of `writes` fits into the free space of the current segment, with a
+    /// block after it.
+    fn make_room(&mut self, writes: &[Write]) -> Result<(), NotWritten> {
+        self.catch_up()?;
+        let block = u64::from(self.config.block_bytes);
+        let room = batch_bytes(writes).next_multiple_of(block) + block;
+        let is_full = self.current.position + room > self.config.segment_bytes;
+        if (self.prefers_spare(room) || is_full) && !self.current.is_fresh {
+            self.rotate()?;
+        }
+        self.stats.syncs += u64::from(self.current.reserve(room, &self.config)?);
+        Ok(())
+    }
+
+    fn append_or_undo(&mut self, writes: &[Write]) -> Result<(), NotWritten> {
+        let log = (self.terms.clone(), self.snapshot.clone(), self.current.max_index);
+        let rest = (self.hard_state, self.deferred, self.stats);
+        self.append_checked(writes).inspect_err(|_| {
+            (self.terms, self.snapshot, self.current.max_index) = log;
+            (self.hard_state, self.deferred, self.stats) = rest;
+        })
+    }
+
+    fn append_checked(&mut self, writes: &[Write]) -> Result<(), NotWritten> {
+        segment::begin_batch(&mut self.buffer);
+        self.buffer.reserve_exact(batch_bytes(writes).next_multiple_of(BUFFER_STEP) as usize);
+        let mut records = 0;
+        for write in writes {
+            if let Some(hard_state) = write.hard_state {
+                // Only the last one of a batch counts: the batch is durable as a whole or not at
+                // all.
+                self.defer(hard_state);
+            }
+            if let Some(meta) = &write.snapshot {
+                let keeps_suffix = self.terms.term(meta.last.index) == Some(meta.last.term);
+                record::push_snapshot(&mut self.buffer, meta, keeps_suffix);
+                records += 1;
+                if keeps_suffix {
+                    self.terms.compact(meta.last.index);
+                } else {
+                    self.terms = TermRuns::after(meta.last.index);
+                }
+                self.snapshot = Some(meta.clone());
+            }
+            for entry in &write.entries {
+                record::push_entry(&mut self.buffer, entry);
+                self.terms.append(entry.id);
+                self.current.max_index = self.current.max_index.max(entry.id.index);
+            }
+            records += write.entries.len() as u32;
+            self.stats.entries += write.entries.len() as u64;
+        }
+        if self.deferred {
+            record::push_hard_state(&mut self.buffer, &self.hard_state);
+            records += 1;
+        }
+        let start = self.current.position;
+        self.write_batch(records)?;
+        let OpenSegment { header, position, .. } = &self.current;
+        self.catalog.spans.lock(|spans| {
+            for (first, last) in
+                writes.iter().filter_map(|write| write.entries.first().zip(write.entries.last()))
+            {
+                spans.note(header, start..*position, first.id.index..=last.id.index);
+            }
+        });
+        self.deferred = false;
+        Ok(())
+    }
+
+    fn write_batch(&mut self, records: u32) -> Result<(), NotWritten> {
+        let last = self.last();
+        let OpenSegment { header, position, .. } = &self.current;
+        let crc = segment::finish_batch(&mut self.buffer, header, *position, self.place, records, last);
+        self.current.write(&self.buffer)?;
+        self.place = BatchPlace { batch: self.place.batch + 1, chain: crc };
+        self.stats.syncs += 1;
+        self.stats.batches += 1;
+        self.stats.bytes += self.buffer.len() as u64;
+        if self.buffer.capacity() > KEPT_BUFFER_BYTES {
+            self.buffer = Vec::new();
+        }
+        Ok(())
+    }
+}
+
+/// Upper bound of the bytes of a batch, before padding.
+fn batch_bytes(writes: &[Write]) -> u64 {
+    let mut bytes = segment::BATCH_HEAD + segment::COMMIT_BYTES + record_bytes(8);
+    for write in writes {
+        bytes += write.snapshot.as_ref().map_or(0, |meta| record_bytes(meta.conf.voters.len() * 8));
+        bytes += write.entries.iter().map(|entry| record_bytes(entry.data.len())).sum::<usize>();
+    }
+    bytes as u64
+}
