@@ -1,0 +1,97 @@
+//! Carries out the effects of a round: writes to the log, messages, and jobs of the apply fiber.
+
+use std::sync::atomic::Ordering;
+
+use crate::core::{Effect, NodeId, Role, SnapshotMeta, Term};
+use crate::replica::apply::ApplyJob;
+use crate::replica::error::ReplicaError;
+use crate::wal::{Disk, WalJob, Write};
+
+use super::Owner;
+
+impl<O: Send + 'static, D: Disk> Owner<O, D> {
+    pub(super) fn carry_out(&mut self) {
+        let mut effects = std::mem::take(&mut self.effects);
+        effects.extend(self.core.take_effects());
+        // Must happen before any message is sent that needs an answer.
+        self.shared.let_answers_wait(!self.core.awaits_heartbeat_answers());
+        // Must happen before any message is sent that helps another leader.
+        self.shared.set_lease(self.core.lease_until());
+        // Must happen before any other node can show what is committed.
+        self.shared.set_commit_index(self.core.commit_index());
+        if let Some(observer) = &self.config.observer {
+            observer.stepped(&effects);
+        }
+        for effect in effects.drain(..) {
+            match effect {
+                Effect::Persist { ticket, hard_state, entries, snapshot, must_sync } => {
+                    let installed = snapshot.clone();
+                    if !entries.is_empty() {
+                        self.writing = ticket;
+                    }
+                    let write = Write { hard_state, snapshot, entries };
+                    self.wal.push(WalJob::Persist { ticket, write, must_sync });
+                    if let Some(meta) = installed {
+                        self.note_snapshot(&meta);
+                        self.compact(meta);
+                    }
+                }
+                Effect::Send(message) => self.outgoing.entry(message.to).or_default().push(message),
+                Effect::Apply { entries } => self.apply.push(ApplyJob::Entries(entries)),
+                Effect::Restore { meta } => self.apply.push(ApplyJob::Restore(meta)),
+                Effect::SendSnapshot { to, term } => self.send_snapshot(to, term),
+                Effect::Appended { tag, first, count } => self.appended(tag, first, count),
+                Effect::Rejected { tag, reason } => self.rejected(tag, reason),
+                Effect::ReadReady { tag, index } => self.read_ready(tag, index),
+                Effect::RoleChanged { role, term, leader } => self.role_changed(role, term, leader),
+                Effect::Fatal(invariant) => self.shared.fail(ReplicaError::Invariant(invariant)),
+            }
+        }
+        self.effects = effects;
+        self.send();
+    }
+
+    fn send(&mut self) {
+        let traces = if self.traces.is_empty() { Vec::new() } else { self.traces.contexts() };
+        while let Some((to, messages)) = self.outgoing.pop_first() {
+            let count = messages.len() as u64;
+            match self.transport.send_traced(to, messages, &traces) {
+                Ok(()) => self.counters.sent += count,
+                Err(_) => {
+                    self.counters.dropped += count;
+                    self.unreachable.insert(to);
+                }
+            }
+        }
+    }
+
+    /// Lets the log remove what a snapshot covers and the core does not need.
+    pub(super) fn compact(&mut self, meta: SnapshotMeta) {
+        self.loads.reader.keep_after(self.core.stored_after());
+        self.wal.push(WalJob::Compact { meta });
+    }
+
+    fn role_changed(&mut self, role: Role, term: Term, leader: Option<NodeId>) {
+        self.counters.role_changes += 1;
+        self.traces.end_term();
+        self.shared.snapshot_failures.lock(|failures| {
+            failures.receive = None;
+            failures.send.clear();
+        });
+        let id = self.config.core.id;
+        tracing::info!(%id, ?role, term, leader = leader.map(|leader| leader.0), "role changed");
+        self.shared.publish(|status| {
+            (status.role, status.term, status.leader) = (role, term, leader);
+        });
+    }
+
+    pub(super) fn flush(&mut self) {
+        self.wal.flush();
+        // Set before the attempt: if the apply fiber makes room right after it, the owner is
+        // nudged.
+        self.shared.apply_is_full.store(true, Ordering::SeqCst);
+        if !self.apply.flush() {
+            self.shared.apply_is_full.store(false, Ordering::SeqCst);
+        }
+    }
+}

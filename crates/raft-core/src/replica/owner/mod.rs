@@ -1,0 +1,221 @@
+//! The owner fiber: owns the core, passes events to it, and carries out its effects.
+//!
+//! One round: takes all queued events, steps them, ticks if a tick is due, then carries out the
+//! effects of all of them at once. Events of one round share one write, one append per peer and one
+//! round of heartbeats. The owner never waits for the disk, the network or the state machine.
+//!
+//! | file | mechanism |
+//! |---|---|
+//! | `round` | the loop: waits for events, and passes them to the core |
+//! | `effects` | carries out the effects of the core |
+//! | `requests` | the proposals and reads of clients, until the core has answered them |
+//! | `snapshots` | which snapshots are sent, and which are kept |
+
+mod effects;
+mod requests;
+mod round;
+mod snapshots;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use fiber_runtime::sync::channel::{Receiver, Sender};
+use fiber_runtime::time;
+
+use crate::core::{
+    Core, Effect, EntryId, Index, Marks, Membership, Message, NodeId, PeerStatus, Restored, SnapshotMeta,
+    Tag, Ticket,
+};
+use crate::replica::apply::ApplyJob;
+use crate::replica::config::ReplicaConfig;
+use crate::replica::error::ReplicaError;
+use crate::replica::event::{Proposal, ReadRequest, ReplicaEvent};
+use crate::replica::evicted::Loads;
+use crate::replica::group::Client;
+use crate::replica::members::Steward;
+use crate::replica::outbox::Outbox;
+use crate::replica::reads::Points;
+use crate::replica::shared::Shared;
+use crate::replica::status::ReplicaCounters;
+use crate::replica::ticker::Ticker;
+use crate::replica::traces::Traces;
+use crate::replica::transport::Transport;
+use crate::snapshot::SnapshotStore;
+use crate::wal::{Disk, Identity, LogReader, WalJob};
+
+/// The parts of an owner.
+pub(super) struct Parts<O, D: Disk> {
+    pub(super) config: Arc<ReplicaConfig>,
+    pub(super) shared: Arc<Shared>,
+    pub(super) store: Arc<SnapshotStore<D>>,
+    pub(super) transport: Arc<dyn Transport>,
+    pub(super) events: Receiver<ReplicaEvent<O>>,
+    /// For fibers that report results.
+    pub(super) sender: Sender<ReplicaEvent<O>>,
+    pub(super) wal: Sender<WalJob>,
+    pub(super) apply: Sender<ApplyJob<O>>,
+    /// The newest durable snapshot.
+    pub(super) newest: Option<SnapshotMeta>,
+    /// The entries after it that are only on disk.
+    pub(super) evicted: Marks,
+    /// The members at the last of these, and the index since which they are in effect.
+    pub(super) members: (Index, Membership),
+    pub(super) reader: Arc<LogReader<D>>,
+    /// The most memory of applied entries.
+    pub(super) log_memory: u64,
+    pub(super) identity: Arc<Identity>,
+    /// Whether this node asks for a lease when it leads.
+    pub(super) asks_for_lease: bool,
+    /// See [`Core::guard_against_forced_leaders`].
+    pub(super) is_guarded: bool,
+    /// See [`Core::campaign_only_as`].
+    pub(super) incarnations: (Vec<u64>, u16),
+}
+
+pub(super) struct Owner<O, D: Disk> {
+    config: Arc<ReplicaConfig>,
+    core: Core,
+    shared: Arc<Shared>,
+    store: Arc<SnapshotStore<D>>,
+    transport: Arc<dyn Transport>,
+    events: Receiver<ReplicaEvent<O>>,
+    sender: Sender<ReplicaEvent<O>>,
+    wal: Outbox<WalJob>,
+    apply: Outbox<ApplyJob<O>>,
+    newest: Option<SnapshotMeta>,
+    ticker: Ticker,
+    /// See [`Ticker`]. A tick does not wake a follower that hears its leader in time.
+    max_planned_ticks: u32,
+    next_tag: Tag,
+    persisted: Ticket,
+    applied: u64,
+    /// Proposals that the core has and has not answered yet: it answers within the round.
+    proposed: BTreeMap<Tag, Vec<Client<O>>>,
+    /// Reads that the core has; they wait for a majority.
+    reading: BTreeMap<Tag, Vec<ReadRequest>>,
+    /// Proposals that the core does not have yet, see [`Owner::propose`].
+    proposals: Vec<Proposal<O>>,
+    /// The reads of this round.
+    reads: Vec<ReadRequest>,
+    /// The newest write of entries.
+    writing: Ticket,
+    outgoing: BTreeMap<NodeId, Vec<Message>>,
+    effects: Vec<Effect>,
+    /// Peers for which a message was dropped; the core is notified in the next round.
+    unreachable: BTreeSet<NodeId>,
+    /// Peers that a snapshot is being sent to.
+    transfers: BTreeSet<NodeId>,
+    /// For each peer that a snapshot is being sent to, or that lost its connection meanwhile: the
+    /// snapshot.
+    parts: BTreeMap<NodeId, SnapshotMeta>,
+    /// The newest snapshot that the log has named since the start.
+    named: Option<EntryId>,
+    counters: ReplicaCounters,
+    steward: Steward,
+    points: Points,
+    loads: Loads<D>,
+    /// Memory for the next status.
+    peers: Vec<PeerStatus>,
+    traces: Traces,
+}
+
+impl<O: Send + 'static, D: Disk> Owner<O, D> {
+    /// # Errors
+    /// If the core refuses the state in storage.
+    pub(super) fn new(parts: Parts<O, D>, restored: Restored) -> Result<Owner<O, D>, ReplicaError> {
+        let mut core = Core::with_evicted(parts.config.core.clone(), restored, parts.evicted, parts.members)?;
+        core.limit_log_memory(parts.log_memory);
+        match parts.identity.forgotten_term {
+            0 => {}
+            term if parts.identity.votes_at_once => core.note_loss(term),
+            term => core.withhold_votes(term),
+        }
+        if parts.is_guarded {
+            core.guard_against_forced_leaders();
+        }
+        core.campaign_only_as(&parts.incarnations.0, parts.incarnations.1);
+        let (heartbeat, election) = (parts.config.core.heartbeat_ticks, parts.config.core.election_ticks);
+        let election_timeout = parts.config.tick * election;
+        core.set_time(time::since_boot());
+        core.use_leases(election_timeout, parts.asks_for_lease);
+        let mut owner = Owner {
+            steward: Steward::new(parts.config.core.id, election_timeout),
+            points: Points::new(&parts.config, parts.shared.clone(), parts.transport.clone(), time::now()),
+            loads: Loads::new(parts.reader),
+            ticker: Ticker::new(parts.config.tick, time::now()),
+            max_planned_ticks: heartbeat.saturating_mul(2).min(election / 2).max(1),
+            config: parts.config,
+            core,
+            applied: parts.shared.applied(),
+            shared: parts.shared,
+            store: parts.store,
+            transport: parts.transport,
+            events: parts.events,
+            sender: parts.sender,
+            wal: Outbox::new(parts.wal),
+            apply: Outbox::new(parts.apply),
+            newest: parts.newest,
+            next_tag: 1,
+            persisted: 0,
+            proposed: BTreeMap::new(),
+            reading: BTreeMap::new(),
+            proposals: Vec::new(),
+            reads: Vec::new(),
+            writing: 0,
+            outgoing: BTreeMap::new(),
+            effects: Vec::new(),
+            unreachable: BTreeSet::new(),
+            transfers: BTreeSet::new(),
+            parts: BTreeMap::new(),
+            named: None,
+            counters: ReplicaCounters::default(),
+            peers: Vec::new(),
+            traces: Traces::default(),
+        };
+        owner.steward.publish(&owner.core, &owner.shared, &*owner.transport, time::now());
+        owner.publish();
+        Ok(owner)
+    }
+
+    fn publish(&mut self) {
+        let core = &self.core;
+        let (role, term, counters) = (core.role(), core.term(), self.counters);
+        let mut peers = std::mem::take(&mut self.peers);
+        peers.extend(core.peers());
+        let snapshot_index = self.snapshot_index();
+        self.shared.set_caught_up(self.core.is_caught_up());
+        self.shared.set_remembers(self.core.remembers());
+        self.shared.set_last_entry(core.last());
+        self.shared.log_memory_bytes.store(core.log_memory_bytes(), Ordering::Relaxed);
+        let mut shrunk = Vec::new();
+        self.shared.publish(|status| {
+            if (status.role, status.term) == (role, term) {
+                let before =
+                    |id| status.peers.iter().find(|peer| peer.id == id).map_or(0, |peer| peer.match_index);
+                let now = peers.iter().map(|peer| (peer.id, before(peer.id), peer.match_index));
+                shrunk.extend(now.filter(|(_, before, now)| now < before));
+            }
+            status.role = role;
+            status.term = term;
+            status.leader = core.leader();
+            status.commit_index = core.commit_index();
+            status.last_log_index = core.last().index;
+            status.persisted_index = core.persisted_index();
+            status.snapshot_index = snapshot_index;
+            status.backlog_bytes = core.leading_bytes();
+            status.waiting_reads = core.waiting_reads();
+            status.counters = counters;
+            std::mem::swap(&mut status.peers, &mut peers);
+        });
+        peers.clear();
+        self.peers = peers;
+        for (peer, acknowledged, _) in shrunk {
+            tracing::error!(
+                %peer,
+                acknowledged,
+                "a follower has lost log entries that it had acknowledged; it is sent them again"
+            );
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! The loop of the owner: each round waits for events, and passes them to the core.
+
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use fiber_runtime::{time, yield_last};
+
+use crate::core::{Event, Message};
+use crate::replica::apply::ApplyJob;
+use crate::replica::error::{ProposeError, ReadError};
+use crate::replica::event::ReplicaEvent;
+use crate::replica::transfer::TransferEnd;
+use crate::wal::Disk;
+
+use super::Owner;
+
+/// Events taken from the queue at once.
+const MAX_GATHERED_EVENTS: usize = 1024;
+
+/// With so many requests the owner does not wait for more: each has a small share of the sync.
+const ENOUGH_REQUESTS: usize = 256;
+
+impl<O: Send + 'static, D: Disk> Owner<O, D> {
+    /// Works until it must stop, or an error ends it.
+    pub(in crate::replica) fn run(mut self) {
+        let mut gathered = Vec::new();
+        while !self.shared.is_stopping() {
+            let next_tick = self.wait(&mut gathered);
+            // On a busy worker a yield takes long. Heartbeats that are due must not wait for it.
+            if self.expects_more_requests(&gathered) && time::now() < next_tick {
+                yield_last();
+                self.events.try_recv_many(&mut gathered, MAX_GATHERED_EVENTS);
+            }
+            self.core.set_time(time::since_boot());
+            let ticks = self.ticker.take_due(time::now());
+            // All but the last tick passed before the events arrived.
+            (1..ticks).for_each(|_| self.core.step(Event::Tick));
+            self.shared.take_nudge();
+            self.report_progress();
+            self.receive(self.shared.take_answers());
+            for event in gathered.drain(..) {
+                self.handle(event);
+            }
+            self.propose();
+            self.read();
+            for peer in std::mem::take(&mut self.unreachable) {
+                self.core.step(Event::Unreachable { peer });
+            }
+            if ticks > 0 {
+                self.measure_distance();
+                self.core.step(Event::Tick);
+            }
+            let now = time::now();
+            self.points.work(&mut self.core, now);
+            self.steward.work(&mut self.core, &self.shared, &*self.transport, now);
+            self.carry_out();
+            self.loads.start(&self.core, &self.sender);
+            if !self.traces.is_empty() {
+                self.traces.advance(self.core.persisted_index(), self.core.commit_index());
+            }
+            self.flush();
+            self.publish();
+            self.await_applied();
+        }
+        self.end(gathered);
+    }
+
+    /// Takes the queued events. If there are none, waits for them until the next tick that has an
+    /// effect, or the next read point. Returns when that is due.
+    fn wait(&mut self, gathered: &mut Vec<ReplicaEvent<O>>) -> Instant {
+        let until = self.ticker.plan(self.core.ticks_until_due().min(self.max_planned_ticks));
+        let until = self.points.next_renewal(&self.core).map_or(until, |renewal| renewal.min(until));
+        if self.unreachable.is_empty() {
+            // An error means that the tick is due, or that every handle is dropped; a nudge reports
+            // the latter.
+            let _ = self.events.recv_many_until(gathered, MAX_GATHERED_EVENTS, until);
+        } else {
+            self.events.try_recv_many(gathered, MAX_GATHERED_EVENTS);
+        }
+        until
+    }
+
+    /// Whether the other fibers of the worker run before this round, because it may begin a write
+    /// or a round of heartbeats. Requests that are in their sockets already then take part in it.
+    /// Otherwise they would wait for its end, and cost a sync or a round of their own.
+    fn expects_more_requests(&self, gathered: &[ReplicaEvent<O>]) -> bool {
+        let proposes = !self.proposals.is_empty()
+            || gathered.iter().any(|event| matches!(event, ReplicaEvent::Propose(_)));
+        let reads = self.core.waiting_reads() > 0
+            || gathered.iter().any(|event| matches!(event, ReplicaEvent::Read(_) | ReplicaEvent::Point(_)));
+        let may_write = self.writing <= self.shared.persisted();
+        (proposes && may_write || reads) && gathered.len() + self.proposals.len() < ENOUGH_REQUESTS
+    }
+
+    /// Tells the core how far away the farthest voter is.
+    fn measure_distance(&mut self) {
+        let others = self.core.membership().quorum().voters().filter(|id| *id != self.config.core.id);
+        let farthest = others.filter_map(|id| self.transport.round_trip(id)).max();
+        self.core.set_round_trip(farthest.unwrap_or_default(), self.config.tick);
+    }
+
+    /// Reports the progress of storage and state machine to the core.
+    fn report_progress(&mut self) {
+        let persisted = self.shared.persisted();
+        if persisted > self.persisted {
+            self.persisted = persisted;
+            self.core.step(Event::Persisted { ticket: persisted });
+        }
+        let applied = self.shared.applied();
+        if applied > self.applied {
+            self.applied = applied;
+            self.core.step(Event::Applied { index: applied });
+        }
+    }
+
+    fn handle(&mut self, event: ReplicaEvent<O>) {
+        match event {
+            ReplicaEvent::Nudge => {}
+            ReplicaEvent::Deliver(delivery) => {
+                self.shared.queued_bytes.fetch_sub(delivery.bytes, Ordering::Relaxed);
+                self.receive(delivery.messages);
+                if !delivery.spans.is_empty() {
+                    self.traces.received(delivery.spans);
+                }
+            }
+            ReplicaEvent::Propose(proposal) => self.proposals.push(proposal),
+            ReplicaEvent::Read(request) => self.reads.push(request),
+            ReplicaEvent::Point(request) => self.points.request(request),
+            ReplicaEvent::ReadMessage(message) => self.points.receive(&mut self.core, message),
+            ReplicaEvent::Apply(job) => self.apply.push(job),
+            ReplicaEvent::SnapshotSaved(meta) => {
+                self.counters.snapshots_saved += 1;
+                self.note_snapshot(&meta);
+                self.core.step(Event::SnapshotSaved { meta: meta.clone() });
+                self.compact(meta);
+            }
+            ReplicaEvent::Loaded(loaded) => {
+                let snapshot = self.snapshot_index();
+                self.loads.finish(&mut self.core, loaded, snapshot);
+            }
+            ReplicaEvent::SnapshotLost(id) => self.replace_snapshot(id),
+            ReplicaEvent::SnapshotNamed(named) => {
+                self.named = Some(named);
+                self.prune_snapshots();
+            }
+            ReplicaEvent::SnapshotReceived { from, term, meta, members } => {
+                self.core.receive_snapshot(from, term, meta, members);
+            }
+            ReplicaEvent::SnapshotSent { to, end: TransferEnd { sent, part, damaged } } => {
+                self.transfers.remove(&to);
+                match part {
+                    Some(part) => self.parts.insert(to, part),
+                    None => self.parts.remove(&to),
+                };
+                if let Some(id) = damaged {
+                    self.replace_snapshot(id);
+                }
+                self.core.step(Event::SnapshotSent { to, meta: sent });
+                // What was sent may have been the last use of an old one.
+                self.prune_snapshots();
+            }
+            ReplicaEvent::TriggerSnapshot => self.apply.push(ApplyJob::Snapshot { is_needed: false }),
+            ReplicaEvent::Transfer(to) => self.core.step(Event::TransferLeadership { to }),
+            ReplicaEvent::TransferTo(request) => self.steward.transfer(request),
+            ReplicaEvent::ChangeMembers(request) => self.steward.change(request),
+            ReplicaEvent::Campaign => self.core.step(Event::Campaign),
+        }
+    }
+
+    fn receive(&mut self, messages: Vec<Message>) {
+        self.counters.received += messages.len() as u64;
+        for message in messages {
+            self.core.step(Event::Message(message));
+        }
+    }
+
+    /// Publishes whether the core must be notified of the next applied entries. Without this,
+    /// entries that the core does not know yet would wait for the next tick.
+    fn await_applied(&self) {
+        let awaits = self.core.awaits_applied() || self.points.awaits_applied();
+        self.shared.await_applied(awaits);
+        if awaits && self.shared.applied() > self.applied {
+            self.shared.nudge();
+        }
+    }
+
+    /// Refuses the requests that the core does not have yet. Clients of the others see that their
+    /// sender was dropped.
+    fn end(self, mut left: Vec<ReplicaEvent<O>>) {
+        self.shared.set_lease(None);
+        self.events.close();
+        while self.events.try_recv_many(&mut left, MAX_GATHERED_EVENTS) > 0 {}
+        for proposal in self.proposals {
+            let _ = proposal.reply.send(Err(ProposeError::Stopped));
+        }
+        for event in left {
+            match event {
+                ReplicaEvent::Propose(proposal) => {
+                    let _ = proposal.reply.send(Err(ProposeError::Stopped));
+                }
+                ReplicaEvent::Read(read) => {
+                    let _ = read.reply.send(Err(ReadError::Stopped));
+                }
+                _ => {}
+            }
+        }
+        for read in self.reading.into_values().flatten() {
+            let _ = read.reply.send(Err(ReadError::Stopped));
+        }
+        self.shared.end();
+    }
+}
