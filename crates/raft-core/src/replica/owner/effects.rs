@@ -2,9 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
-use crate::core::{Effect, NodeId, Role, SnapshotMeta, Term};
+use crate::core::{Effect, EntryId, NodeId, RejectReason, Role, SnapshotMeta, Tag, Term};
 use crate::replica::apply::ApplyJob;
 use crate::replica::error::ReplicaError;
+use crate::replica::group::Client;
+use crate::replica::pending::Expectation;
 use crate::wal::{Disk, WalJob, Write};
 
 use super::Owner;
@@ -32,14 +34,16 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                     let write = Write { hard_state, snapshot, entries };
                     self.wal.push(WalJob::Persist { ticket, write, must_sync });
                     if let Some(meta) = installed {
-                        self.note_snapshot(&meta);
+                        self.snapshots.note_durable(&meta);
                         self.compact(meta);
                     }
                 }
                 Effect::Send(message) => self.outgoing.entry(message.to).or_default().push(message),
                 Effect::Apply { entries } => self.apply.push(ApplyJob::Entries(entries)),
                 Effect::Restore { meta } => self.apply.push(ApplyJob::Restore(meta)),
-                Effect::SendSnapshot { to, term } => self.send_snapshot(to, term),
+                Effect::SendSnapshot { to, term } => {
+                    self.snapshots.send(to, term, &self.core, &mut self.apply, &self.sender)
+                }
                 Effect::Appended { tag, first, count } => self.appended(tag, first, count),
                 Effect::Rejected { tag, reason } => self.rejected(tag, reason),
                 Effect::ReadReady { tag, index } => self.read_ready(tag, index),
@@ -62,6 +66,42 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                     self.unreachable.insert(to);
                 }
             }
+        }
+    }
+
+    fn appended(&mut self, tag: Tag, first: EntryId, count: u64) {
+        let clients = self.requests.take_clients(tag);
+        debug_assert_eq!(clients.iter().map(|client| client.count).sum::<u64>(), count);
+        self.counters.proposals += 1;
+        self.counters.proposed += count;
+        let mut next = first;
+        for Client { count, reply, admission, mut span } in clients {
+            let outputs = Vec::with_capacity(count as usize);
+            let first = next;
+            next.index += count;
+            if let Some(span) = &mut span {
+                self.traces.appended(span, next.index - 1);
+            }
+            let expectation = Expectation { first, count, outputs, reply, admission, span };
+            self.apply.push(ApplyJob::Expect(expectation));
+        }
+    }
+
+    fn rejected(&mut self, tag: Tag, reason: RejectReason) {
+        let error = self.requests.reject(tag, reason);
+        self.points.confirmed(tag, self.core.term(), Err(error));
+    }
+
+    fn read_ready(&mut self, tag: Tag, index: u64) {
+        let Some(reads) = self.requests.take_reads(tag) else {
+            return self.points.confirmed(tag, self.core.term(), Ok(index));
+        };
+        self.counters.reads += reads.len() as u64;
+        let replies = reads.into_iter().map(|read| read.reply);
+        if index <= self.shared.applied() {
+            replies.for_each(|reply| drop(reply.send(Ok(index))));
+        } else {
+            self.apply.push(ApplyJob::Read { index, replies: replies.collect() });
         }
     }
 

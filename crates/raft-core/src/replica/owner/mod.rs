@@ -24,15 +24,13 @@ use fiber_runtime::sync::channel::{Receiver, Sender};
 use fiber_runtime::time;
 
 use crate::core::{
-    Core, Effect, EntryId, Index, Marks, Membership, Message, NodeId, PeerStatus, Restored, SnapshotMeta,
-    Tag, Ticket,
+    Core, Effect, Index, Marks, Membership, Message, NodeId, PeerStatus, Restored, SnapshotMeta, Ticket,
 };
 use crate::replica::apply::ApplyJob;
 use crate::replica::config::ReplicaConfig;
 use crate::replica::error::ReplicaError;
-use crate::replica::event::{Proposal, ReadRequest, ReplicaEvent};
+use crate::replica::event::ReplicaEvent;
 use crate::replica::evicted::Loads;
-use crate::replica::group::Client;
 use crate::replica::members::Steward;
 use crate::replica::outbox::Outbox;
 use crate::replica::reads::Points;
@@ -43,6 +41,9 @@ use crate::replica::traces::Traces;
 use crate::replica::transport::Transport;
 use crate::snapshot::SnapshotStore;
 use crate::wal::{Disk, Identity, LogReader, WalJob};
+
+use requests::Requests;
+use snapshots::Snapshots;
 
 /// The parts of an owner.
 pub(super) struct Parts<O, D: Disk> {
@@ -77,40 +78,24 @@ pub(super) struct Owner<O, D: Disk> {
     config: Arc<ReplicaConfig>,
     core: Core,
     shared: Arc<Shared>,
-    store: Arc<SnapshotStore<D>>,
     transport: Arc<dyn Transport>,
     events: Receiver<ReplicaEvent<O>>,
     sender: Sender<ReplicaEvent<O>>,
     wal: Outbox<WalJob>,
     apply: Outbox<ApplyJob<O>>,
-    newest: Option<SnapshotMeta>,
+    requests: Requests<O>,
+    snapshots: Snapshots<D>,
     ticker: Ticker,
     /// See [`Ticker`]. A tick does not wake a follower that hears its leader in time.
     max_planned_ticks: u32,
-    next_tag: Tag,
     persisted: Ticket,
     applied: u64,
-    /// Proposals that the core has and has not answered yet: it answers within the round.
-    proposed: BTreeMap<Tag, Vec<Client<O>>>,
-    /// Reads that the core has; they wait for a majority.
-    reading: BTreeMap<Tag, Vec<ReadRequest>>,
-    /// Proposals that the core does not have yet, see [`Owner::propose`].
-    proposals: Vec<Proposal<O>>,
-    /// The reads of this round.
-    reads: Vec<ReadRequest>,
     /// The newest write of entries.
     writing: Ticket,
     outgoing: BTreeMap<NodeId, Vec<Message>>,
     effects: Vec<Effect>,
     /// Peers for which a message was dropped; the core is notified in the next round.
     unreachable: BTreeSet<NodeId>,
-    /// Peers that a snapshot is being sent to.
-    transfers: BTreeSet<NodeId>,
-    /// For each peer that a snapshot is being sent to, or that lost its connection meanwhile: the
-    /// snapshot.
-    parts: BTreeMap<NodeId, SnapshotMeta>,
-    /// The newest snapshot that the log has named since the start.
-    named: Option<EntryId>,
     counters: ReplicaCounters,
     steward: Steward,
     points: Points,
@@ -142,6 +127,14 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         let mut owner = Owner {
             steward: Steward::new(parts.config.core.id, election_timeout),
             points: Points::new(&parts.config, parts.shared.clone(), parts.transport.clone(), time::now()),
+            requests: Requests::new(parts.config.max_merged_bytes),
+            snapshots: Snapshots::new(
+                parts.config.clone(),
+                parts.shared.clone(),
+                parts.store,
+                parts.transport.clone(),
+                parts.newest,
+            ),
             loads: Loads::new(parts.reader),
             ticker: Ticker::new(parts.config.tick, time::now()),
             max_planned_ticks: heartbeat.saturating_mul(2).min(election / 2).max(1),
@@ -149,26 +142,16 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             core,
             applied: parts.shared.applied(),
             shared: parts.shared,
-            store: parts.store,
             transport: parts.transport,
             events: parts.events,
             sender: parts.sender,
             wal: Outbox::new(parts.wal),
             apply: Outbox::new(parts.apply),
-            newest: parts.newest,
-            next_tag: 1,
             persisted: 0,
-            proposed: BTreeMap::new(),
-            reading: BTreeMap::new(),
-            proposals: Vec::new(),
-            reads: Vec::new(),
             writing: 0,
             outgoing: BTreeMap::new(),
             effects: Vec::new(),
             unreachable: BTreeSet::new(),
-            transfers: BTreeSet::new(),
-            parts: BTreeMap::new(),
-            named: None,
             counters: ReplicaCounters::default(),
             peers: Vec::new(),
             traces: Traces::default(),
@@ -183,7 +166,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         let (role, term, counters) = (core.role(), core.term(), self.counters);
         let mut peers = std::mem::take(&mut self.peers);
         peers.extend(core.peers());
-        let snapshot_index = self.snapshot_index();
+        let snapshot_index = self.snapshots.newest_index();
         self.shared.set_caught_up(self.core.is_caught_up());
         self.shared.set_remembers(self.core.remembers());
         self.shared.set_last_entry(core.last());

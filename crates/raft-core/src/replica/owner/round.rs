@@ -7,7 +7,6 @@ use fiber_runtime::{time, yield_last};
 
 use crate::core::{Event, Message};
 use crate::replica::apply::ApplyJob;
-use crate::replica::error::{ProposeError, ReadError};
 use crate::replica::event::ReplicaEvent;
 use crate::replica::transfer::TransferEnd;
 use crate::wal::Disk;
@@ -41,8 +40,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             for event in gathered.drain(..) {
                 self.handle(event);
             }
-            self.propose();
-            self.read();
+            self.requests.propose(&mut self.core, self.writing > self.persisted);
+            self.requests.read(&mut self.core);
             for peer in std::mem::take(&mut self.unreachable) {
                 self.core.step(Event::Unreachable { peer });
             }
@@ -84,12 +83,12 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
     /// or a round of heartbeats. Requests that are in their sockets already then take part in it.
     /// Otherwise they would wait for its end, and cost a sync or a round of their own.
     fn expects_more_requests(&self, gathered: &[ReplicaEvent<O>]) -> bool {
-        let proposes = !self.proposals.is_empty()
-            || gathered.iter().any(|event| matches!(event, ReplicaEvent::Propose(_)));
+        let held = self.requests.held_proposals();
+        let proposes = held > 0 || gathered.iter().any(|event| matches!(event, ReplicaEvent::Propose(_)));
         let reads = self.core.waiting_reads() > 0
             || gathered.iter().any(|event| matches!(event, ReplicaEvent::Read(_) | ReplicaEvent::Point(_)));
         let may_write = self.writing <= self.shared.persisted();
-        (proposes && may_write || reads) && gathered.len() + self.proposals.len() < ENOUGH_REQUESTS
+        (proposes && may_write || reads) && gathered.len() + held < ENOUGH_REQUESTS
     }
 
     /// Tells the core how far away the farthest voter is.
@@ -123,41 +122,37 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                     self.traces.received(delivery.spans);
                 }
             }
-            ReplicaEvent::Propose(proposal) => self.proposals.push(proposal),
-            ReplicaEvent::Read(request) => self.reads.push(request),
+            ReplicaEvent::Propose(proposal) => self.requests.add_proposal(proposal),
+            ReplicaEvent::Read(request) => self.requests.add_read(request),
             ReplicaEvent::Point(request) => self.points.request(request),
             ReplicaEvent::ReadMessage(message) => self.points.receive(&mut self.core, message),
             ReplicaEvent::Apply(job) => self.apply.push(job),
             ReplicaEvent::SnapshotSaved(meta) => {
                 self.counters.snapshots_saved += 1;
-                self.note_snapshot(&meta);
+                self.snapshots.note_durable(&meta);
                 self.core.step(Event::SnapshotSaved { meta: meta.clone() });
                 self.compact(meta);
             }
             ReplicaEvent::Loaded(loaded) => {
-                let snapshot = self.snapshot_index();
+                let snapshot = self.snapshots.newest_index();
                 self.loads.finish(&mut self.core, loaded, snapshot);
             }
-            ReplicaEvent::SnapshotLost(id) => self.replace_snapshot(id),
+            ReplicaEvent::SnapshotLost(id) => self.snapshots.replace(id, &mut self.apply),
             ReplicaEvent::SnapshotNamed(named) => {
-                self.named = Some(named);
-                self.prune_snapshots();
+                self.snapshots.note_named(named);
+                self.snapshots.prune(&self.core);
             }
             ReplicaEvent::SnapshotReceived { from, term, meta, members } => {
                 self.core.receive_snapshot(from, term, meta, members);
             }
             ReplicaEvent::SnapshotSent { to, end: TransferEnd { sent, part, damaged } } => {
-                self.transfers.remove(&to);
-                match part {
-                    Some(part) => self.parts.insert(to, part),
-                    None => self.parts.remove(&to),
-                };
+                self.snapshots.end_transfer(to, part);
                 if let Some(id) = damaged {
-                    self.replace_snapshot(id);
+                    self.snapshots.replace(id, &mut self.apply);
                 }
                 self.core.step(Event::SnapshotSent { to, meta: sent });
                 // What was sent may have been the last use of an old one.
-                self.prune_snapshots();
+                self.snapshots.prune(&self.core);
             }
             ReplicaEvent::TriggerSnapshot => self.apply.push(ApplyJob::Snapshot { is_needed: false }),
             ReplicaEvent::Transfer(to) => self.core.step(Event::TransferLeadership { to }),
@@ -186,27 +181,11 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
 
     /// Refuses the requests that the core does not have yet. Clients of the others see that their
     /// sender was dropped.
-    fn end(self, mut left: Vec<ReplicaEvent<O>>) {
+    fn end(mut self, mut left: Vec<ReplicaEvent<O>>) {
         self.shared.set_lease(None);
         self.events.close();
         while self.events.try_recv_many(&mut left, MAX_GATHERED_EVENTS) > 0 {}
-        for proposal in self.proposals {
-            let _ = proposal.reply.send(Err(ProposeError::Stopped));
-        }
-        for event in left {
-            match event {
-                ReplicaEvent::Propose(proposal) => {
-                    let _ = proposal.reply.send(Err(ProposeError::Stopped));
-                }
-                ReplicaEvent::Read(read) => {
-                    let _ = read.reply.send(Err(ReadError::Stopped));
-                }
-                _ => {}
-            }
-        }
-        for read in self.reading.into_values().flatten() {
-            let _ = read.reply.send(Err(ReadError::Stopped));
-        }
+        self.requests.stop(left);
         self.shared.end();
     }
 }

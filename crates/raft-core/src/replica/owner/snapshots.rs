@@ -1,19 +1,67 @@
 //! The snapshots that the owner knows: the newest one, and those that peers are being sent.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use fiber_runtime::sync::channel::Sender;
 use fiber_runtime::{FiberBuilder, offload};
 
-use crate::core::{EntryId, Index, NodeId, SnapshotMeta, Term};
+use crate::core::{Core, EntryId, Index, NodeId, SnapshotMeta, Term};
 use crate::replica::apply::ApplyJob;
+use crate::replica::config::ReplicaConfig;
 use crate::replica::event::ReplicaEvent;
+use crate::replica::outbox::Outbox;
+use crate::replica::shared::Shared;
 use crate::replica::transfer::Transfer;
+use crate::replica::transport::Transport;
+use crate::snapshot::SnapshotStore;
 use crate::wal::Disk;
 
-use super::Owner;
+/// The snapshots that are in use.
+pub(super) struct Snapshots<D: Disk> {
+    config: Arc<ReplicaConfig>,
+    shared: Arc<Shared>,
+    store: Arc<SnapshotStore<D>>,
+    transport: Arc<dyn Transport>,
+    /// The newest durable snapshot, unless its file is lost.
+    newest: Option<SnapshotMeta>,
+    /// Peers that a snapshot is being sent to.
+    transfers: BTreeSet<NodeId>,
+    /// For each peer that a snapshot is being sent to, or that lost its connection meanwhile: the
+    /// snapshot.
+    parts: BTreeMap<NodeId, SnapshotMeta>,
+    /// The newest snapshot that the log has named since the start.
+    named: Option<EntryId>,
+}
 
-impl<O: Send + 'static, D: Disk> Owner<O, D> {
+impl<D: Disk> Snapshots<D> {
+    pub(super) fn new(
+        config: Arc<ReplicaConfig>,
+        shared: Arc<Shared>,
+        store: Arc<SnapshotStore<D>>,
+        transport: Arc<dyn Transport>,
+        newest: Option<SnapshotMeta>,
+    ) -> Snapshots<D> {
+        Snapshots {
+            config,
+            shared,
+            store,
+            transport,
+            newest,
+            transfers: BTreeSet::new(),
+            parts: BTreeMap::new(),
+            named: None,
+        }
+    }
+
+    /// Called when the log names a snapshot, so that a restart needs no older one.
+    pub(super) fn note_named(&mut self, named: EntryId) {
+        self.named = Some(named);
+    }
+
     /// Called when a snapshot is durable. An own one may be finished after a newer one was
     /// installed.
-    pub(super) fn note_snapshot(&mut self, meta: &SnapshotMeta) {
+    pub(super) fn note_durable(&mut self, meta: &SnapshotMeta) {
         if self.newest.as_ref().is_none_or(|newest| newest.last.index <= meta.last.index) {
             self.newest = Some(meta.clone());
             self.shared.newest_snapshot.lock(|newest| *newest = meta.last);
@@ -21,7 +69,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
     }
 
     /// Takes a new snapshot because the file of `lost` cannot be used, unless there is a newer one.
-    pub(super) fn replace_snapshot(&mut self, lost: EntryId) {
+    pub(super) fn replace<O>(&mut self, lost: EntryId, apply: &mut Outbox<ApplyJob<O>>) {
         match &self.newest {
             Some(newest) if newest.last != lost => return,
             Some(_) => {
@@ -30,24 +78,31 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             None => {}
         }
         self.newest = None;
-        self.apply.push(ApplyJob::Snapshot { is_needed: true });
+        apply.push(ApplyJob::Snapshot { is_needed: true });
     }
 
-    pub(super) fn snapshot_index(&self) -> Index {
+    pub(super) fn newest_index(&self) -> Index {
         self.newest.as_ref().map_or(0, |meta| meta.last.index)
     }
 
-    /// Starts a transfer to a peer, unless one is under way.
-    pub(super) fn send_snapshot(&mut self, to: NodeId, term: Term) {
+    /// Starts a transfer to a peer, unless one is in progress.
+    pub(super) fn send<O: Send + 'static>(
+        &mut self,
+        to: NodeId,
+        term: Term,
+        core: &Core,
+        apply: &mut Outbox<ApplyJob<O>>,
+        sender: &Sender<ReplicaEvent<O>>,
+    ) {
         if !self.transfers.insert(to) {
             return;
         }
         // The rest of an older snapshot is enough if the log still has the entries after it.
-        let part = self.parts.remove(&to).filter(|part| self.is_continued(part));
-        let snapshot = part.or_else(|| self.newest.clone().filter(|newest| self.is_continued(newest)));
+        let part = self.parts.remove(&to).filter(|part| is_continued(core, part));
+        let snapshot = part.or_else(|| self.newest.clone().filter(|newest| is_continued(core, newest)));
         if snapshot.is_none() {
             // It is damaged, or the log after it is. The transfer fails, and a later one succeeds.
-            self.apply.push(ApplyJob::Snapshot { is_needed: true });
+            apply.push(ApplyJob::Snapshot { is_needed: true });
         }
         self.parts.extend(snapshot.clone().map(|snapshot| (to, snapshot)));
         let transfer = Transfer {
@@ -59,7 +114,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             term,
             snapshot,
         };
-        let sender = self.sender.clone();
+        let sender = sender.clone();
         drop(FiberBuilder::new().name(format!("snapshot-to-{to}")).spawn(move || {
             let end = transfer.run();
             // The owner may have ended; then the event is not needed.
@@ -67,18 +122,22 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         }));
     }
 
-    /// Whether the log has the entries after a snapshot.
-    fn is_continued(&self, snapshot: &SnapshotMeta) -> bool {
-        self.core.term_at(snapshot.last.index) == Some(snapshot.last.term)
+    /// Called when a transfer has ended. `part` is the snapshot that a later one may continue.
+    pub(super) fn end_transfer(&mut self, to: NodeId, part: Option<SnapshotMeta>) {
+        self.transfers.remove(&to);
+        match part {
+            Some(part) => self.parts.insert(to, part),
+            None => self.parts.remove(&to),
+        };
     }
 
     /// Removes old snapshots in the background, because removing a large file takes long. Snapshots
     /// stay that are being sent, or of which a peer has a part.
-    pub(super) fn prune_snapshots(&self) {
+    pub(super) fn prune(&self, core: &Core) {
         let Some(named) = self.named else { return };
         let (store, applied) = (self.store.clone(), self.shared.applied());
         let parts =
-            self.parts.iter().filter(|(to, part)| self.transfers.contains(to) || self.is_continued(part));
+            self.parts.iter().filter(|(to, part)| self.transfers.contains(to) || is_continued(core, part));
         let needed: Vec<EntryId> = parts.map(|(_, part)| part.last).collect();
         let shared = self.shared.clone();
         drop(FiberBuilder::new().name("snapshot-prune").spawn(move || {
@@ -90,4 +149,9 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             shared.snapshot_failures.lock(|failures| failures.prune = reason);
         }));
     }
+}
+
+/// Whether the log has the entries after a snapshot.
+fn is_continued(core: &Core, snapshot: &SnapshotMeta) -> bool {
+    core.term_at(snapshot.last.index) == Some(snapshot.last.term)
 }
