@@ -27,6 +27,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         for effect in effects.drain(..) {
             match effect {
                 Effect::Persist { ticket, hard_state, entries, snapshot, must_sync } => {
+                    assert!(ticket > self.writing, "write {ticket} follows write {}", self.writing);
                     let installed = snapshot.clone();
                     if !entries.is_empty() {
                         self.writing = ticket;
@@ -71,7 +72,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
 
     fn appended(&mut self, tag: Tag, first: EntryId, count: u64) {
         let clients = self.requests.take_clients(tag);
-        debug_assert_eq!(clients.iter().map(|client| client.count).sum::<u64>(), count);
+        let proposed: u64 = clients.iter().map(|client| client.count).sum();
+        assert_eq!(proposed, count, "the entries from {first:?} on are not those of proposal {tag}");
         self.counters.proposals += 1;
         self.counters.proposed += count;
         let mut next = first;
@@ -99,7 +101,9 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         self.counters.reads += reads.len() as u64;
         let replies = reads.into_iter().map(|read| read.reply);
         if index <= self.shared.applied() {
-            replies.for_each(|reply| drop(reply.send(Ok(index))));
+            for reply in replies {
+                let _ = reply.send(Ok(index));
+            }
         } else {
             self.apply.push(ApplyJob::Read { index, replies: replies.collect() });
         }
@@ -121,7 +125,9 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         let id = self.config.core.id;
         tracing::info!(%id, ?role, term, leader = leader.map(|leader| leader.0), "role changed");
         self.shared.publish(|status| {
-            (status.role, status.term, status.leader) = (role, term, leader);
+            status.role = role;
+            status.term = term;
+            status.leader = leader;
         });
     }
 
@@ -130,7 +136,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         // Set before the attempt: if the apply fiber makes room right after it, the owner is
         // nudged.
         self.shared.apply_is_full.store(true, Ordering::SeqCst);
-        if !self.apply.flush() {
+        let is_full = self.apply.flush();
+        if !is_full {
             self.shared.apply_is_full.store(false, Ordering::SeqCst);
         }
     }

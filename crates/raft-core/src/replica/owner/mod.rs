@@ -74,6 +74,10 @@ pub(super) struct Parts<O, D: Disk> {
     pub(super) incarnations: (Vec<u64>, u16),
 }
 
+/// The state of the owner fiber.
+///
+/// # Invariants
+/// The tickets of writes ascend. The core appends all commands of a proposal, or none.
 pub(super) struct Owner<O, D: Disk> {
     config: Arc<ReplicaConfig>,
     core: Core,
@@ -120,7 +124,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             core.guard_against_forced_leaders();
         }
         core.campaign_only_as(&parts.incarnations.0, parts.incarnations.1);
-        let (heartbeat, election) = (parts.config.core.heartbeat_ticks, parts.config.core.election_ticks);
+        let heartbeat = parts.config.core.heartbeat_ticks;
+        let election = parts.config.core.election_ticks;
         let election_timeout = parts.config.tick * election;
         core.set_time(time::since_boot());
         core.use_leases(election_timeout, parts.asks_for_lease);
@@ -163,7 +168,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
 
     fn publish(&mut self) {
         let core = &self.core;
-        let (role, term, counters) = (core.role(), core.term(), self.counters);
+        let role = core.role();
+        let term = core.term();
         let mut peers = std::mem::take(&mut self.peers);
         peers.extend(core.peers());
         let snapshot_index = self.snapshots.newest_index();
@@ -174,10 +180,13 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         let mut shrunk = Vec::new();
         self.shared.publish(|status| {
             if (status.role, status.term) == (role, term) {
-                let before =
-                    |id| status.peers.iter().find(|peer| peer.id == id).map_or(0, |peer| peer.match_index);
-                let now = peers.iter().map(|peer| (peer.id, before(peer.id), peer.match_index));
-                shrunk.extend(now.filter(|(_, before, now)| now < before));
+                for peer in &peers {
+                    let before = status.peers.iter().find(|before| before.id == peer.id);
+                    let acknowledged = before.map_or(0, |before| before.match_index);
+                    if peer.match_index < acknowledged {
+                        shrunk.push((peer.id, acknowledged));
+                    }
+                }
             }
             status.role = role;
             status.term = term;
@@ -188,12 +197,12 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             status.snapshot_index = snapshot_index;
             status.backlog_bytes = core.leading_bytes();
             status.waiting_reads = core.waiting_reads();
-            status.counters = counters;
+            status.counters = self.counters;
             std::mem::swap(&mut status.peers, &mut peers);
         });
         peers.clear();
         self.peers = peers;
-        for (peer, acknowledged, _) in shrunk {
+        for (peer, acknowledged) in shrunk {
             tracing::error!(
                 %peer,
                 acknowledged,

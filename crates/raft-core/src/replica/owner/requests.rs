@@ -15,6 +15,9 @@ use crate::replica::group::{Client, Group};
 const MAX_HELD_BYTES: usize = 256 << 10;
 
 /// The requests that wait for the core, or for its answer.
+///
+/// # Invariants
+/// No tag is used twice, and the core appends each proposal at most once.
 pub(super) struct Requests<O> {
     max_merged_bytes: usize,
     last_tag: Tag,
@@ -108,7 +111,8 @@ impl<O> Requests<O> {
             return;
         }
         let tag = self.tag();
-        self.proposed.insert(tag, group.clients);
+        let replaced = self.proposed.insert(tag, group.clients);
+        assert!(replaced.is_none(), "two proposals have the tag {tag}");
         core.step(Event::Propose { tag, commands: group.commands });
     }
 
@@ -119,7 +123,8 @@ impl<O> Requests<O> {
         reads.retain(|read| read.deadline > now);
         if !reads.is_empty() {
             let tag = self.tag();
-            self.reading.insert(tag, reads);
+            let replaced = self.reading.insert(tag, reads);
+            assert!(replaced.is_none(), "two reads have the tag {tag}");
             core.step(Event::Read { tag });
         }
     }
@@ -155,7 +160,7 @@ impl<O> Requests<O> {
 
     /// Returns the clients of a proposal that the core has appended.
     pub(super) fn take_clients(&mut self, tag: Tag) -> Vec<Client<O>> {
-        self.proposed.remove(&tag).unwrap_or_default()
+        self.proposed.remove(&tag).unwrap_or_else(|| panic!("no proposal has the tag {tag}"))
     }
 
     /// Returns the reads that the core has confirmed. `None` for the tag of a read point.

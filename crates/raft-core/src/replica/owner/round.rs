@@ -33,7 +33,9 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             self.core.set_time(time::since_boot());
             let ticks = self.ticker.take_due(time::now());
             // All but the last tick passed before the events arrived.
-            (1..ticks).for_each(|_| self.core.step(Event::Tick));
+            for _ in 1..ticks {
+                self.core.step(Event::Tick);
+            }
             self.shared.take_nudge();
             self.report_progress();
             self.receive(self.shared.take_answers());
@@ -116,7 +118,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         match event {
             ReplicaEvent::Nudge => {}
             ReplicaEvent::Deliver(delivery) => {
-                self.shared.queued_bytes.fetch_sub(delivery.bytes, Ordering::Relaxed);
+                let queued = self.shared.queued_bytes.fetch_sub(delivery.bytes, Ordering::Relaxed);
+                assert!(delivery.bytes <= queued, "{} bytes leave a queue of {queued}", delivery.bytes);
                 self.receive(delivery.messages);
                 if !delivery.spans.is_empty() {
                     self.traces.received(delivery.spans);

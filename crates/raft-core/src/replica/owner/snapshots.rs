@@ -18,6 +18,9 @@ use crate::snapshot::SnapshotStore;
 use crate::wal::Disk;
 
 /// The snapshots that are in use.
+///
+/// # Invariants
+/// At most one transfer to a peer is in progress, and it ends once.
 pub(super) struct Snapshots<D: Disk> {
     config: Arc<ReplicaConfig>,
     shared: Arc<Shared>,
@@ -94,17 +97,19 @@ impl<D: Disk> Snapshots<D> {
         apply: &mut Outbox<ApplyJob<O>>,
         sender: &Sender<ReplicaEvent<O>>,
     ) {
-        if !self.transfers.insert(to) {
+        let is_new = self.transfers.insert(to);
+        if !is_new {
             return;
         }
         // The rest of an older snapshot is enough if the log still has the entries after it.
         let part = self.parts.remove(&to).filter(|part| is_continued(core, part));
         let snapshot = part.or_else(|| self.newest.clone().filter(|newest| is_continued(core, newest)));
-        if snapshot.is_none() {
+        if let Some(snapshot) = &snapshot {
+            self.parts.insert(to, snapshot.clone());
+        } else {
             // It is damaged, or the log after it is. The transfer fails, and a later one succeeds.
             apply.push(ApplyJob::Snapshot { is_needed: true });
         }
-        self.parts.extend(snapshot.clone().map(|snapshot| (to, snapshot)));
         let transfer = Transfer {
             config: self.config.clone(),
             shared: self.shared.clone(),
@@ -124,7 +129,8 @@ impl<D: Disk> Snapshots<D> {
 
     /// Called when a transfer has ended. `part` is the snapshot that a later one may continue.
     pub(super) fn end_transfer(&mut self, to: NodeId, part: Option<SnapshotMeta>) {
-        self.transfers.remove(&to);
+        let was_running = self.transfers.remove(&to);
+        assert!(was_running, "a transfer to {to} ends, but those in progress are {:?}", self.transfers);
         match part {
             Some(part) => self.parts.insert(to, part),
             None => self.parts.remove(&to),
@@ -135,7 +141,8 @@ impl<D: Disk> Snapshots<D> {
     /// stay that are being sent, or of which a peer has a part.
     pub(super) fn prune(&self, core: &Core) {
         let Some(named) = self.named else { return };
-        let (store, applied) = (self.store.clone(), self.shared.applied());
+        let store = self.store.clone();
+        let applied = self.shared.applied();
         let parts =
             self.parts.iter().filter(|(to, part)| self.transfers.contains(to) || is_continued(core, part));
         let needed: Vec<EntryId> = parts.map(|(_, part)| part.last).collect();
