@@ -47,7 +47,8 @@ impl<D: Disk> Wal<D> {
     /// Refuses writes that a later recovery would report as damage.
     fn check(&self, writes: &[Write]) -> Result<(), WalError> {
         let mut term = self.hard_state.term;
-        let (mut floor, mut last) = (self.snapshot_index(), self.terms.last_index());
+        let mut floor = self.snapshot_index();
+        let mut last = self.terms.last_index();
         let mut bytes = 0;
         for write in writes {
             if let Some(hard_state) = &write.hard_state {
@@ -95,20 +96,30 @@ impl<D: Disk> Wal<D> {
         let block = u64::from(self.config.block_bytes);
         let room = batch_bytes(writes).next_multiple_of(block) + block;
         let is_full = self.current.position + room > self.config.segment_bytes;
-        if (self.prefers_spare(room) || is_full) && !self.current.is_fresh {
+        let prefers_spare = self.prepare_spare(room);
+        if (prefers_spare || is_full) && !self.current.is_fresh {
             self.rotate()?;
         }
-        self.stats.syncs += u64::from(self.current.reserve(room, &self.config)?);
+        let has_synced = self.current.reserve(room, &self.config)?;
+        self.stats.syncs += u64::from(has_synced);
         Ok(())
     }
 
     fn append_or_undo(&mut self, writes: &[Write]) -> Result<(), NotWritten> {
-        let log = (self.terms.clone(), self.snapshot.clone(), self.current.max_index);
-        let rest = (self.hard_state, self.deferred, self.stats);
-        self.append_checked(writes).inspect_err(|_| {
-            (self.terms, self.snapshot, self.current.max_index) = log;
-            (self.hard_state, self.deferred, self.stats) = rest;
-        })
+        let terms = self.terms.clone();
+        let snapshot = self.snapshot.clone();
+        let max_index = self.current.max_index;
+        let Wal { hard_state, deferred, stats, .. } = *self;
+        let result = self.append_checked(writes);
+        if result.is_err() {
+            self.terms = terms;
+            self.snapshot = snapshot;
+            self.current.max_index = max_index;
+            self.hard_state = hard_state;
+            self.deferred = deferred;
+            self.stats = stats;
+        }
+        result
     }
 
     fn append_checked(&mut self, writes: &[Write]) -> Result<(), NotWritten> {
@@ -122,7 +133,9 @@ impl<D: Disk> Wal<D> {
                 self.defer(hard_state);
             }
             if let Some(meta) = &write.snapshot {
-                let keeps_suffix = self.terms.term(meta.last.index) == Some(meta.last.term);
+                let floor = self.snapshot_index();
+                assert!(meta.last.index >= floor, "snapshot {:?} follows one at {floor}", meta.last);
+                let keeps_suffix = self.holds(meta.last);
                 record::push_snapshot(&mut self.buffer, meta, keeps_suffix);
                 records += 1;
                 if keeps_suffix {
@@ -161,6 +174,8 @@ impl<D: Disk> Wal<D> {
     fn write_batch(&mut self, records: u32) -> Result<(), NotWritten> {
         let last = self.last();
         let OpenSegment { header, position, .. } = &self.current;
+        assert!(!self.failed, "batch {} follows a failure", self.place.batch);
+        assert!(self.unsealed.is_none(), "the segment before {} has no seal", header.segment);
         let crc = segment::finish_batch(&mut self.buffer, header, *position, self.place, records, last);
         self.current.write(&self.buffer)?;
         self.place = BatchPlace { batch: self.place.batch + 1, chain: crc };

@@ -52,7 +52,9 @@ impl<D: Disk> Wal<D> {
     pub(in crate::wal) fn reclaim(&mut self, files: usize) -> Result<(), WalError> {
         for _ in 0..files {
             if self.covered > 0 {
-                self.remove_first().inspect_err(|_| self.failed = true)?;
+                let removed = self.remove_first();
+                self.failed |= removed.is_err();
+                removed?;
             } else if self.spares.has_surplus() {
                 self.spares.remove_oldest(&*self.disk);
             } else {
@@ -79,7 +81,9 @@ impl<D: Disk> Wal<D> {
 
     /// Takes the oldest segment out of the log.
     fn remove_first(&mut self) -> Result<(), WalError> {
-        let Sealed { path, bytes, remains, .. } = self.sealed.remove(0);
+        let Sealed { path, bytes, max_index, remains } = self.sealed.remove(0);
+        let snapshot = self.snapshot_index();
+        assert!(max_index <= snapshot, "{path:?} has entry {max_index}, after the snapshot at {snapshot}");
         self.covered -= 1;
         let first = self.current.header.segment - self.sealed.len() as u64;
         self.catalog.spans.lock(|spans| spans.begin_at(first));

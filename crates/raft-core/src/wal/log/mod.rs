@@ -54,6 +54,11 @@ struct Sealed {
 }
 
 /// An open log.
+///
+/// # Invariants
+/// The snapshot never goes back, and a segment is removed only if the snapshot covers its entries.
+/// A segment gets batches and a successor only after the segment before it is sealed. After a
+/// failure no batch is written.
 pub struct Wal<D: Disk> {
     disk: Arc<D>,
     dir: PathBuf,

@@ -121,7 +121,9 @@ impl<D: Disk> Wal<D> {
         let sealed_bytes = opened.segments.iter().map(|segment| segment.bytes).sum::<u64>();
         let recovered = opened.recovered;
         let mut terms = TermRuns::of(&opened.evicted.marks);
-        recovered.entries.iter().for_each(|entry| terms.append(entry.id));
+        for entry in &recovered.entries {
+            terms.append(entry.id);
+        }
         let sealed = opened.segments.into_iter();
         let wal = Wal {
             disk,
@@ -184,7 +186,8 @@ impl<D: Disk> Wal<D> {
             batch: 1,
             chain: 0,
         };
-        let (mut spares, mut stats) = (Spares::default(), WalStats::default());
+        let mut spares = Spares::default();
+        let mut stats = WalStats::default();
         let head = Head { identity: identity.as_ref(), hard_state, snapshot: None, last: EntryId::default() };
         let (current, place) = make_segment(&*disk, &dir, &config, header, &head, &mut spares, &mut stats)
             .map_err(NotWritten::into_error)?;

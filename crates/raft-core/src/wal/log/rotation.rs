@@ -61,9 +61,10 @@ impl<D: Disk> Wal<D> {
             &mut self.stats,
         )?;
         let full = std::mem::replace(&mut self.current, next);
+        assert!(self.unsealed.is_none(), "the segment before {} has no seal", full.header.segment);
         self.unsealed = Some((full.file, full.path.clone(), full.header));
         // A batch that is larger than a segment leaves a file that is too long for the next ones.
-        let remains = full.remains.filter(|_| full.length <= self.usual_bytes());
+        let remains = if full.length <= self.usual_bytes() { full.remains } else { None };
         self.sealed.push(Sealed { path: full.path, bytes: full.length, max_index: full.max_index, remains });
         self.place = place;
         self.deferred = false;
@@ -87,15 +88,19 @@ impl<D: Disk> Wal<D> {
     }
 
     pub(in crate::wal) fn stop_filler(&mut self) {
-        self.filler.take().into_iter().for_each(Filler::stop);
+        if let Some(filler) = self.filler.take() {
+            filler.stop();
+        }
     }
 
-    /// Whether a spare saves the zeros that a batch of `room` would need in the current segment.
-    /// Has a spare made if small batches will need one soon.
-    pub(super) fn prefers_spare(&mut self, room: u64) -> bool {
+    /// Has a spare made if small batches will need one soon. Returns whether a spare saves the
+    /// zeros that a batch of `room` would need in the current segment.
+    pub(super) fn prepare_spare(&mut self, room: u64) -> bool {
         let bytes = self.usual_bytes();
         let Some(filler) = &mut self.filler else { return false };
-        filler.take().into_iter().for_each(|spare| self.spares.add(spare));
+        if let Some(spare) = filler.take() {
+            self.spares.add(spare);
+        }
         let needs_zeros = self.current.needs_zeros(room, &self.config);
         let is_due = needs_zeros || !is_large(room, &self.config) && self.current.position > bytes / 2;
         if is_due && self.spares.is_empty() && bytes > self.config.fill_bytes {
