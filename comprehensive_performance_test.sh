@@ -43,7 +43,7 @@ if [ -n "$keep" ]; then
 fi
 
 cd "$(dirname "$0")"
-[ -z "$build" ] || cargo build --release -p kvserver -p moon-bench
+[ -z "$build" ] || cargo build --profile dist -p kvserver -p moon-bench
 . bench/servers.sh
 results=${keep:-$dir/results}
 mkdir -p "$results"

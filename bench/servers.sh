@@ -1,6 +1,6 @@
 # The servers of comprehensive_performance_test.sh, which sources this file in the root of the repository.
-# `bin` has the release programs. `dir` is a temporary directory, and `children` are the running servers: both end with the script.
-bin=${CARGO_TARGET_DIR:-$PWD/target}/release
+# `bin` has the programs. `dir` is a temporary directory, and `children` are the running servers: both end with the script.
+bin=${CARGO_TARGET_DIR:-$PWD/target}/dist
 dir=$(mktemp -d)
 children=()
 

@@ -14,7 +14,7 @@ CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "moon
 
 
 class Programs:
-    """The release programs of this repository. Each group of them is built once, when it is first needed."""
+    """The optimised programs of this repository. Each group of them is built once, when it is first needed."""
 
     def __init__(self, directory: Path | None, may_build: bool) -> None:
         self.directory = directory and directory.resolve()
@@ -23,19 +23,19 @@ class Programs:
 
     def own(self, name: str) -> Path:
         """Returns kvserver or kv_bench."""
-        return self.find(ROOT, name, "-p", "kvserver", "-p", "moon-bench", "--bin", "kvserver", "--bin", "kv_bench")
+        return self.find(ROOT, "dist", name, "-p", "kvserver", "-p", "moon-bench", "--bin", "kvserver", "--bin", "kv_bench")
 
     def peer(self, name: str) -> Path:
         """Returns a program of the workspace `bench/peers`."""
-        return self.find(ROOT / "bench/peers", name, "-p", name)
+        return self.find(ROOT / "bench/peers", "release", name, "-p", name)
 
-    def find(self, workspace: Path, name: str, *selection: str) -> Path:
-        build = ("cargo", "build", "--quiet", "--release", *selection)
+    def find(self, workspace: Path, profile: str, name: str, *selection: str) -> Path:
+        build = ("cargo", "build", "--quiet", "--profile", profile, *selection)
         if self.may_build and build not in self.built:
             if subprocess.run(build, cwd=workspace, check=False).returncode:
                 raise Failure(f"{name} does not build")
             self.built.add(build)
-        program = (self.directory or workspace / os.environ.get("CARGO_TARGET_DIR", "target") / "release") / name
+        program = (self.directory or workspace / os.environ.get("CARGO_TARGET_DIR", "target") / profile) / name
         if not program.exists():
             raise Failure(f"{program} is missing; `{' '.join(build)}` in {workspace} builds it")
         return program
