@@ -35,17 +35,28 @@ heartbeat_ms=1000
 election_ms=4000
 request_timeout_ms={TIMEOUT_S * 1000}
 """
-# Replaces the clocks of a node by the number of nanoseconds in the file CLOCK.
+# Replaces the clocks of a node by the first number in the file CLOCK, in nanoseconds. The second
+# number pauses callgrind.
 CLOCK_LIBRARY = """
 #define _GNU_SOURCE
 #include <stdio.h>
 #include <sys/mman.h>
 #include <time.h>
 #include <unistd.h>
+#include <valgrind/callgrind.h>
+
+static long is_paused;
+
+static __attribute__((cold, noinline)) void set_paused(long value) {
+    is_paused = value;
+    if (value) CALLGRIND_STOP_INSTRUMENTATION;
+    else CALLGRIND_START_INSTRUMENTATION;
+}
 
 int clock_gettime(clockid_t clock, struct timespec *time) {
     static volatile long *shared;
-    if (!shared) shared = mmap(NULL, sizeof *shared, PROT_READ, MAP_SHARED, fileno(fopen(CLOCK, "r")), 0);
+    if (!shared) shared = mmap(NULL, 2 * sizeof *shared, PROT_READ, MAP_SHARED, fileno(fopen(CLOCK, "r")), 0);
+    if (shared[1] != is_paused) set_paused(shared[1]);
     /* The main thread waits for a timeout while it starts the runtime. Its deadlines have passed. */
     static __thread int thread;
     if (!thread) thread = gettid() == getpid() ? 1 : 2;
@@ -69,14 +80,21 @@ class Clock:
     def __init__(self, folder: Path) -> None:
         self.library = folder / "clock.so"
         path = folder / "clock"
-        path.write_bytes(self.START_NS.to_bytes(8, sys.byteorder))
+        path.write_bytes(self.START_NS.to_bytes(8, sys.byteorder) + bytes(8))
         with path.open("r+b") as file:
-            self.now = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")
+            self.shared = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")
         command = ["cc", "-O2", "-shared", "-fPIC", f'-DCLOCK="{path}"', "-xc", "-", "-o", str(self.library)]
         subprocess.run(command, input=CLOCK_LIBRARY, text=True, check=True)
 
     def step(self) -> None:
-        self.now[0] += self.STEP_NS
+        self.shared[0] += self.STEP_NS
+
+    @contextmanager
+    def uncounted(self) -> Iterator[None]:
+        """Pauses callgrind, so the nodes run much faster. A node notices a change with its next write."""
+        self.shared[1] = 1
+        yield
+        self.shared[1] = 0
 
     def run_during(self, work: Callable[[], None]) -> None:
         with ThreadPoolExecutor() as pool:
