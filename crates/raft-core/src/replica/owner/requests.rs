@@ -1,0 +1,191 @@
+//! The proposals and reads of clients, from their arrival until the core has answered them.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use fiber_runtime::time;
+
+use crate::core::{Core, EntryId, Event, RejectReason, Role, Tag};
+use crate::replica::appender::Place;
+use crate::replica::error::{ProposeError, ReadError};
+use crate::replica::event::{Proposal, ReadRequest, ReplicaEvent};
+use crate::replica::group::{Client, Group};
+
+/// Proposals wait for the log while they have fewer bytes than this.
+const MAX_HELD_BYTES: usize = 256 << 10;
+
+/// The requests that wait for the core, or for its answer.
+///
+/// # Invariants
+/// No tag is used twice, and the core appends each proposal at most once.
+pub(super) struct Requests<O> {
+    max_merged_bytes: usize,
+    last_tag: Tag,
+    /// Proposals that the core has and has not answered yet: it answers within the round.
+    proposed: BTreeMap<Tag, Vec<Client<O>>>,
+    /// Reads that the core has; they wait for a majority.
+    reading: BTreeMap<Tag, Vec<ReadRequest>>,
+    /// Proposals that the core does not have yet, see [`Requests::propose`].
+    proposals: Vec<Proposal<O>>,
+    /// The reads of this round.
+    reads: Vec<ReadRequest>,
+}
+
+impl<O> Requests<O> {
+    pub(super) fn new(max_merged_bytes: usize) -> Requests<O> {
+        Requests {
+            max_merged_bytes,
+            last_tag: 1,
+            proposed: BTreeMap::new(),
+            reading: BTreeMap::new(),
+            proposals: Vec::new(),
+            reads: Vec::new(),
+        }
+    }
+
+    pub(super) fn add_proposal(&mut self, proposal: Proposal<O>) {
+        self.proposals.push(proposal);
+    }
+
+    pub(super) fn add_read(&mut self, read: ReadRequest) {
+        self.reads.push(read);
+    }
+
+    /// The number of proposals that the core does not have yet.
+    pub(super) fn held_proposals(&self) -> usize {
+        self.proposals.len()
+    }
+
+    /// Passes the proposals to the core, merged as far as their size allows.
+    ///
+    /// Entries that arrive while others are being written wait for the end of that write: neither
+    /// the log nor the followers could start with them earlier. They then share one write, one
+    /// frame to each peer and one answer. Large entries do not wait: sending them takes longer than
+    /// a sync.
+    pub(super) fn propose(&mut self, core: &mut Core, is_writing: bool) {
+        let may_hold = is_writing && core.role() == Role::Leader;
+        if may_hold && self.proposals.iter().map(Proposal::bytes).sum::<usize>() < MAX_HELD_BYTES {
+            return;
+        }
+        let now = time::now();
+        let mut group = Group::default();
+        for mut proposal in std::mem::take(&mut self.proposals) {
+            if let Some(place) = proposal.place.take() {
+                self.propose_group(core, std::mem::take(&mut group));
+                self.propose_at(core, &place, proposal, now);
+                continue;
+            }
+            if proposal.deadline <= now {
+                // The client may give up at this moment.
+                let _ = proposal.reply.send(Err(ProposeError::Overloaded));
+                continue;
+            }
+            group.push(proposal);
+            if group.bytes >= self.max_merged_bytes {
+                self.propose_group(core, std::mem::take(&mut group));
+            }
+        }
+        self.propose_group(core, group);
+    }
+
+    /// Passes a proposal to the core if it is appended at `place` or not at all.
+    fn propose_at(&mut self, core: &mut Core, place: &Place, proposal: Proposal<O>, now: Instant) {
+        let last = core.last().index;
+        let fits = place.is(EntryId { term: core.term(), index: last + 1 }) && proposal.deadline > now;
+        // The core refuses it if this node does not lead, and names the leader.
+        if !fits && core.role() == Role::Leader {
+            place.refuse();
+            let _ = proposal.reply.send(Err(ProposeError::Overloaded));
+            return;
+        }
+        let mut group = Group::default();
+        group.push(proposal);
+        self.propose_group(core, group);
+        if core.last().index == last {
+            place.refuse();
+        }
+    }
+
+    fn propose_group(&mut self, core: &mut Core, group: Group<O>) {
+        if group.clients.is_empty() {
+            return;
+        }
+        let tag = self.tag();
+        let replaced = self.proposed.insert(tag, group.clients);
+        assert!(replaced.is_none(), "two proposals have the tag {tag}");
+        core.step(Event::Propose { tag, commands: group.commands });
+    }
+
+    /// Passes the reads of this round to the core, as one read.
+    pub(super) fn read(&mut self, core: &mut Core) {
+        let now = time::now();
+        let mut reads = std::mem::take(&mut self.reads);
+        reads.retain(|read| read.deadline > now);
+        if !reads.is_empty() {
+            let tag = self.tag();
+            let replaced = self.reading.insert(tag, reads);
+            assert!(replaced.is_none(), "two reads have the tag {tag}");
+            core.step(Event::Read { tag });
+        }
+    }
+
+    fn tag(&mut self) -> Tag {
+        self.last_tag += 1;
+        self.last_tag
+    }
+
+    /// Answers the clients of a rejected proposal or read. Returns the reason as that of a read.
+    pub(super) fn reject(&mut self, tag: Tag, reason: RejectReason) -> ReadError {
+        for mut client in self.proposed.remove(&tag).unwrap_or_default() {
+            if let Some(span) = &mut client.span {
+                span.fail("not_appended");
+            }
+            let error = match reason {
+                RejectReason::NotLeader { leader } => ProposeError::NotLeader { leader },
+                RejectReason::Overloaded => ProposeError::Overloaded,
+                RejectReason::Transferring { to } => ProposeError::Transferring { to },
+            };
+            let _ = client.reply.send(Err(error));
+        }
+        let error = match reason {
+            RejectReason::NotLeader { leader } => ReadError::NotLeader { leader },
+            RejectReason::Transferring { to } => ReadError::NotLeader { leader: Some(to) },
+            RejectReason::Overloaded => ReadError::Overloaded,
+        };
+        for read in self.reading.remove(&tag).unwrap_or_default() {
+            let _ = read.reply.send(Err(error.clone()));
+        }
+        error
+    }
+
+    /// Returns the clients of a proposal that the core has appended.
+    pub(super) fn take_clients(&mut self, tag: Tag) -> Vec<Client<O>> {
+        self.proposed.remove(&tag).unwrap_or_else(|| panic!("no proposal has the tag {tag}"))
+    }
+
+    /// Returns the reads that the core has confirmed. `None` for the tag of a read point.
+    pub(super) fn take_reads(&mut self, tag: Tag) -> Option<Vec<ReadRequest>> {
+        self.reading.remove(&tag)
+    }
+
+    /// Refuses the proposals that the core does not have yet, the requests in `left`, and reads.
+    pub(super) fn stop(&mut self, left: Vec<ReplicaEvent<O>>) {
+        for proposal in self.proposals.drain(..) {
+            let _ = proposal.reply.send(Err(ProposeError::Stopped));
+        }
+        for event in left {
+            match event {
+                ReplicaEvent::Propose(proposal) => {
+                    let _ = proposal.reply.send(Err(ProposeError::Stopped));
+                }
+                ReplicaEvent::Read(read) => {
+                    let _ = read.reply.send(Err(ReadError::Stopped));
+                }
+                _ => {}
+            }
+        }
+        for read in std::mem::take(&mut self.reading).into_values().flatten() {
+            let _ = read.reply.send(Err(ReadError::Stopped));
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! The snapshots that the owner knows: the newest one, and those that peers are being sent.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use fiber_runtime::sync::channel::Sender;
+use fiber_runtime::{FiberBuilder, offload};
+
+use crate::core::{Core, EntryId, Index, NodeId, SnapshotMeta, Term};
+use crate::replica::apply::ApplyJob;
+use crate::replica::config::ReplicaConfig;
+use crate::replica::event::ReplicaEvent;
+use crate::replica::outbox::Outbox;
+use crate::replica::shared::Shared;
+use crate::replica::transfer::Transfer;
+use crate::replica::transport::Transport;
+use crate::snapshot::SnapshotStore;
+use crate::wal::Disk;
+
+/// The snapshots that are in use.
+///
+/// # Invariants
+/// At most one transfer to a peer is in progress, and it ends once.
+pub(super) struct Snapshots<D: Disk> {
+    config: Arc<ReplicaConfig>,
+    shared: Arc<Shared>,
+    store: Arc<SnapshotStore<D>>,
+    transport: Arc<dyn Transport>,
+    /// The newest durable snapshot, unless its file is lost.
+    newest: Option<SnapshotMeta>,
+    /// Peers that a snapshot is being sent to.
+    transfers: BTreeSet<NodeId>,
+    /// For each peer that a snapshot is being sent to, or that lost its connection meanwhile: the
+    /// snapshot.
+    parts: BTreeMap<NodeId, SnapshotMeta>,
+    /// The newest snapshot that the log has named since the start.
+    named: Option<EntryId>,
+}
+
+impl<D: Disk> Snapshots<D> {
+    pub(super) fn new(
+        config: Arc<ReplicaConfig>,
+        shared: Arc<Shared>,
+        store: Arc<SnapshotStore<D>>,
+        transport: Arc<dyn Transport>,
+        newest: Option<SnapshotMeta>,
+    ) -> Snapshots<D> {
+        Snapshots {
+            config,
+            shared,
+            store,
+            transport,
+            newest,
+            transfers: BTreeSet::new(),
+            parts: BTreeMap::new(),
+            named: None,
+        }
+    }
+
+    /// Called when the log names a snapshot, so that a restart needs no older one.
+    pub(super) fn note_named(&mut self, named: EntryId) {
+        self.named = Some(named);
+    }
+
+    /// Called when a snapshot is durable. An own one may be finished after a newer one was
+    /// installed.
+    pub(super) fn note_durable(&mut self, meta: &SnapshotMeta) {
+        if self.newest.as_ref().is_none_or(|newest| newest.last.index <= meta.last.index) {
+            self.newest = Some(meta.clone());
+            self.shared.newest_snapshot.lock(|newest| *newest = meta.last);
+        }
+    }
+
+    /// Takes a new snapshot because the file of `lost` cannot be used, unless there is a newer one.
+    pub(super) fn replace<O>(&mut self, lost: EntryId, apply: &mut Outbox<ApplyJob<O>>) {
+        match &self.newest {
+            Some(newest) if newest.last != lost => return,
+            Some(_) => {
+                tracing::error!(id = %self.config.core.id, ?lost, "the snapshot is damaged or missing; a new one is taken");
+            }
+            None => {}
+        }
+        self.newest = None;
+        apply.push(ApplyJob::Snapshot { is_needed: true });
+    }
+
+    pub(super) fn newest_index(&self) -> Index {
+        self.newest.as_ref().map_or(0, |meta| meta.last.index)
+    }
+
+    /// Starts a transfer to a peer, unless one is in progress.
+    pub(super) fn send<O: Send + 'static>(
+        &mut self,
+        to: NodeId,
+        term: Term,
+        core: &Core,
+        apply: &mut Outbox<ApplyJob<O>>,
+        sender: &Sender<ReplicaEvent<O>>,
+    ) {
+        let is_new = self.transfers.insert(to);
+        if !is_new {
+            return;
+        }
+        // The rest of an older snapshot is enough if the log still has the entries after it.
+        let part = self.parts.remove(&to).filter(|part| is_continued(core, part));
+        let snapshot = part.or_else(|| self.newest.clone().filter(|newest| is_continued(core, newest)));
+        if let Some(snapshot) = &snapshot {
+            self.parts.insert(to, snapshot.clone());
+        } else {
+            // It is damaged, or the log after it is. The transfer fails, and a later one succeeds.
+            apply.push(ApplyJob::Snapshot { is_needed: true });
+        }
+        let transfer = Transfer {
+            config: self.config.clone(),
+            shared: self.shared.clone(),
+            store: self.store.clone(),
+            transport: self.transport.clone(),
+            to,
+            term,
+            snapshot,
+        };
+        let sender = sender.clone();
+        drop(FiberBuilder::new().name(format!("snapshot-to-{to}")).spawn(move || {
+            let end = transfer.run();
+            // The owner may have ended; then the event is not needed.
+            let _ = sender.send(ReplicaEvent::SnapshotSent { to, end });
+        }));
+    }
+
+    /// Called when a transfer has ended. `part` is the snapshot that a later one may continue.
+    pub(super) fn end_transfer(&mut self, to: NodeId, part: Option<SnapshotMeta>) {
+        let was_running = self.transfers.remove(&to);
+        assert!(was_running, "a transfer to {to} ends, but those in progress are {:?}", self.transfers);
+        match part {
+            Some(part) => self.parts.insert(to, part),
+            None => self.parts.remove(&to),
+        };
+    }
+
+    /// Removes old snapshots in the background, because removing a large file takes long. Snapshots
+    /// stay that are being sent, or of which a peer has a part.
+    pub(super) fn prune(&self, core: &Core) {
+        let Some(named) = self.named else { return };
+        let store = self.store.clone();
+        let applied = self.shared.applied();
+        let parts =
+            self.parts.iter().filter(|(to, part)| self.transfers.contains(to) || is_continued(core, part));
+        let needed: Vec<EntryId> = parts.map(|(_, part)| part.last).collect();
+        let shared = self.shared.clone();
+        drop(FiberBuilder::new().name("snapshot-prune").spawn(move || {
+            let result = offload(move || store.prune_except(named, applied, &needed));
+            let reason = result.err().map(|error| error.to_string());
+            if let Some(error) = &reason {
+                tracing::warn!(error, "cannot remove old snapshots");
+            }
+            shared.snapshot_failures.lock(|failures| failures.prune = reason);
+        }));
+    }
+}
+
+/// Whether the log has the entries after a snapshot.
+fn is_continued(core: &Core, snapshot: &SnapshotMeta) -> bool {
+    core.term_at(snapshot.last.index) == Some(snapshot.last.term)
+}
