@@ -10,11 +10,9 @@ use super::backend::{Request, Response};
 use super::choice::Choice;
 use super::codec::{DecodeError, Reader, put_bytes, put_optional, put_signed, put_varint};
 use super::error::{Error, Refusal};
+use super::limits::{CommandError, MAX_KEY_BYTES, MAX_KEYS_PER_COMMAND, MAX_VALUE_BYTES};
 use super::read::{MAX_SCAN_KEYS, Read, ReadOutcome, ScanPage};
-use super::write::{
-    Command, CommandError, Condition, MAX_KEY_BYTES, MAX_KEYS_PER_COMMAND, MAX_VALUE_BYTES, Outcome, Session,
-    Write,
-};
+use super::write::{Command, Condition, Outcome, Session, Write};
 
 /// Longest message of an error, in bytes.
 const MAX_MESSAGE_BYTES: usize = 4 << 10;

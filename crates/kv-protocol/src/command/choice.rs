@@ -10,9 +10,9 @@
 
 use bytes::Bytes;
 
+use super::call::{Call, MAX_SHORT_CALLS, check_calls, take_database};
 use super::codec::{DecodeError, Reader, put_bytes, put_signed, put_varint};
-use super::program::{Call, MAX_SHORT_CALLS, check_calls, take_database};
-use super::write::{CommandError, Limits, MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use super::limits::{CommandError, Limits, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 
 /// Most conditions of one transaction.
 pub const MAX_COMPARES: usize = 4096;

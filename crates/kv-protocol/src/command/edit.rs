@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use super::codec::{DecodeError, put_bytes, put_varint, take_byte, take_bytes, take_varint};
-use super::write::MAX_VALUE_BYTES;
+use super::limits::MAX_VALUE_BYTES;
 
 /// The type of a collection. Logs, snapshots and backups have its number; 1 is a string there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

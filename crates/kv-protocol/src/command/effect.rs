@@ -10,11 +10,12 @@
 use bytes::Bytes;
 use smallvec::SmallVec;
 
+use super::call::take_database;
 use super::codec::{DecodeError, Reader, put_bytes, put_optional, put_varint};
 use super::edit::{Edit, Kind};
 use super::events::Message;
-use super::program::take_database;
-use super::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES, Outcome, Session};
+use super::limits::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use super::write::{Outcome, Session};
 
 /// First byte of an entry with effects.
 pub(super) const EFFECTS: u8 = 3;

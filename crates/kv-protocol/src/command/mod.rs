@@ -50,16 +50,22 @@ pub mod glob;
 
 pub mod inline;
 
+mod batches;
+
 mod binary_form;
+
+mod call;
+
+mod limits;
 
 pub mod since;
 
 #[cfg(test)]
 mod tests;
 
-pub use backend::{
-    Activity, BackupStatus, DatabaseCounts, Member, NodeStatus, Request, Response, Role, decode_answers,
-    decode_requests, encode_answers, encode_requests,
+pub use backend::{Activity, BackupStatus, DatabaseCounts, Member, NodeStatus, Request, Response, Role};
+pub use batches::{
+    decode_answers, decode_requests, encode_answers, encode_answers_in_parts, encode_requests,
 };
 pub use change::{Change, Event};
 pub use choice::{Choice, Compare, Relation, Test};

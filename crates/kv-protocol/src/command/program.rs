@@ -20,33 +20,24 @@
 //!
 //! In such entries a command keeps its meaning for ever, see `machine/old_entries.rs`.
 
+pub use super::reply::Reply;
+
 use bytes::Bytes;
 
 use super::binary_form::{put_answer, take_answer};
+pub use super::call::{Call, DATABASES, MAX_CALLS, MAX_SHORT_CALLS, is_payload};
+use super::call::{check_calls, take_database};
 use super::choice::Choice;
 use super::codec::{DecodeError, Reader, VERSION, put_bytes, put_varint};
 use super::effect::{self, Effects};
 use super::error::Error;
-pub use super::reply::Reply;
+use super::limits::{CommandError, Limits, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use super::reply::Types;
 use super::since::CORRECTED_SINCE;
-use super::write::{Command, CommandError, Limits, MAX_KEY_BYTES, MAX_VALUE_BYTES};
-
-/// Databases that `SELECT` chooses from.
-pub const DATABASES: u8 = 16;
+use super::write::Command;
 
 /// Most programs in one entry of the log.
 pub const MAX_PROGRAMS: usize = 1024;
-
-/// Most commands in one transaction.
-pub const MAX_CALLS: usize = 1 << 20;
-
-/// Most commands in a transaction that members before version 5 of the application read. Also the
-/// most in a [`Choice`].
-pub const MAX_SHORT_CALLS: usize = 64 << 10;
-
-/// Most words of one command.
-const MAX_WORDS: usize = 1 << 20;
 
 /// Most keys of one command that a node may be configured to take.
 pub const MAX_COMMAND_KEYS: usize = 500_000;
@@ -59,15 +50,6 @@ const STAMPED: u8 = 2;
 
 /// Tag of [`Program::Limited`].
 const LIMITED: u8 = 4;
-
-/// One command: its name and arguments.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Call {
-    /// The database it works on, below [`DATABASES`].
-    pub database: u8,
-    /// The name first, in any case.
-    pub words: Vec<Bytes>,
-}
 
 /// A key that must not have changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,6 +91,11 @@ pub enum Program {
 }
 
 impl Program {
+    /// The first version of the application that understands programs, and entries of the log that
+    /// carry a time. It stays as it is: a higher one would turn off all commands of version 2 until
+    /// the end of an upgrade.
+    pub const SINCE: u16 = 2;
+
     /// The commands, in order.
     pub fn calls(&self) -> &[Call] {
         match self {
@@ -216,64 +203,6 @@ impl Program {
             3 => Program::Choice(Choice::take(reader)?),
             tag => return Err(DecodeError::Tag { what: "program", tag }),
         })
-    }
-}
-
-/// Whether the word at `place` of a command holds many elements. Only the limit on commands applies
-/// to it, and its command checks each element. `word` returns the words before it.
-pub fn is_payload<'a>(place: usize, word: impl Fn(usize) -> &'a [u8]) -> bool {
-    let is = |place, name: &str| word(place).eq_ignore_ascii_case(name.as_bytes());
-    match place {
-        3 => is(0, "restore"),
-        4 => is(0, "records"),
-        6 => is(0, "once") && is(3, "restore"),
-        _ => false,
-    }
-}
-
-/// Checks the commands of a program that weighs `payload_bytes`.
-pub(super) fn check_calls(calls: &[Call], payload_bytes: usize, limits: &Limits) -> Result<(), CommandError> {
-    let longest = limits.value_bytes.max(limits.key_bytes);
-    let has_long_value = |Call { words, .. }: &Call| {
-        let is_value = |place: usize| !is_payload(place, |before| &words[before]);
-        words.iter().enumerate().any(|(place, word)| word.len() > longest && is_value(place))
-    };
-    if calls.iter().any(has_long_value) {
-        return Err(CommandError::ValueTooLarge);
-    }
-    if calls.iter().any(|call| call.words.len() > 2 * limits.keys + 16) {
-        return Err(CommandError::TooManyKeys);
-    }
-    if payload_bytes > limits.command_bytes || calls.len() > MAX_CALLS {
-        return Err(CommandError::CommandTooLarge);
-    }
-    Ok(())
-}
-
-impl Call {
-    /// Returns the size of the command, for the limits of queues and of the log.
-    pub fn payload_bytes(&self) -> usize {
-        self.words.iter().map(|word| word.len() + 4).sum::<usize>() + 4
-    }
-
-    pub(super) fn put(&self, out: &mut Vec<u8>) {
-        out.push(self.database);
-        put_varint(out, self.words.len() as u64);
-        self.words.iter().for_each(|word| put_bytes(out, word));
-    }
-
-    pub(super) fn take(reader: &mut Reader) -> Result<Call, DecodeError> {
-        Ok(Call {
-            database: take_database(reader)?,
-            words: reader.list(MAX_WORDS, |reader| reader.bytes("word", MAX_VALUE_BYTES))?,
-        })
-    }
-}
-
-pub(super) fn take_database(reader: &mut Reader) -> Result<u8, DecodeError> {
-    match reader.byte()? {
-        database if database < DATABASES => Ok(database),
-        tag => Err(DecodeError::Tag { what: "database", tag }),
     }
 }
 

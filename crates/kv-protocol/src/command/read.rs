@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::write::{CommandError, Limits};
+use super::limits::{CommandError, Limits};
 
 /// Most keys on one page of a scan; a larger limit is cut to it.
 pub const MAX_SCAN_KEYS: u32 = 10_000;

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 
 use super::codec::{DecodeError, Reader, put_bytes, put_signed, put_varint};
-use super::write::MAX_VALUE_BYTES;
+use super::limits::MAX_VALUE_BYTES;
 
 /// Arrays in arrays that a decoder follows.
 const MAX_DEPTH: usize = 32;

@@ -15,7 +15,7 @@
 
 use bytes::Bytes;
 
-use crate::command::program::DATABASES;
+use super::call::DATABASES;
 
 /// All such keys begin with this.
 pub const RESERVED: &[u8] = b"\xffmoon\xff";

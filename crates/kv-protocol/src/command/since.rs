@@ -12,7 +12,7 @@
 //! As long as a member runs an older release, the nodes then refuse such requests with an error
 //! that names it.
 
-use super::{Program, Read, Request, Write};
+use super::{Read, Request, Write};
 
 /// The version of this program.
 pub const APPLICATION_VERSION: u16 = 8;
@@ -106,11 +106,4 @@ impl Request {
             Request::Read(read) => read.since(),
         }
     }
-}
-
-impl Program {
-    /// The first version of the application that understands programs, and entries of the log that
-    /// carry a time. It stays as it is: a higher one would turn off all commands of version 2 until
-    /// the end of an upgrade.
-    pub const SINCE: u16 = 2;
 }

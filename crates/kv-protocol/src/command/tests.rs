@@ -4,7 +4,7 @@ use bytes::Bytes;
 use raft_core::core::NodeId;
 
 use super::codec::{DecodeError, Reader, put_signed, put_varint};
-use super::write::{MAX_KEY_BYTES, MAX_KEYS_PER_COMMAND};
+use super::limits::{MAX_KEY_BYTES, MAX_KEYS_PER_COMMAND};
 use super::*;
 
 fn b(text: &'static str) -> Bytes {
@@ -224,7 +224,7 @@ fn answers_in_parts_are_the_answers_in_pieces() {
     answers.push(Ok(Response::Read(ReadOutcome::Values(vec![None; 300]))));
     for part_bytes in [1, 10, 100, 10_000] {
         let mut parts = Vec::new();
-        let sent: Result<(), ()> = backend::encode_answers_in_parts(&answers, part_bytes, |part| {
+        let sent: Result<(), ()> = encode_answers_in_parts(&answers, part_bytes, |part| {
             assert!(part.len() <= part_bytes.max(1), "{} bytes in a part of {part_bytes}", part.len());
             parts.push(part);
             Ok(())

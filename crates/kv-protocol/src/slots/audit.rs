@@ -70,7 +70,7 @@ pub enum Action<'a> {
     Decide(&'a Witness, Move),
     /// Replaces the map, unless it has changed.
     Revise(Box<Map>),
-    /// Carries out the [`Repair`](super::Repair) of a shard.
+    /// Carries out the [`Repair`](super::map::Repair) of a shard.
     Align(&'a Witness),
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Decision, FIRST_SHARD, Lineup, Loss, Move, Repair, ShardId, Slots, is_default};
+use super::{Decision, FIRST_SHARD, Lineup, Move, ShardId, Slots, is_default};
 
 /// Most shards at a time.
 const MAX_SHARDS: usize = 256;
@@ -221,4 +221,20 @@ impl Map {
         (self.finished, self.moving) = (ended.number, None);
         self.unclean = Some(if is_owned { ended.from } else { ended.to });
     }
+}
+
+/// The [`Ownership`](super::Ownership) of a shard is to be aligned with the map.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Repair {
+    /// Its place among the moves; 0 until the audit has given it one.
+    pub number: u64,
+    /// The slots that the shard gets without their keys. Only an operator decides that.
+    pub empty: Slots,
+}
+
+/// Slots that have lost data, and the shard that had it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Loss {
+    pub shard: ShardId,
+    pub slots: Slots,
 }

@@ -42,13 +42,13 @@ pub use breach::{Breach, BreachKind, silence};
 pub use holding::Holding;
 pub use limits::Sizes;
 pub use lineup::Lineup;
-pub use map::{Map, Shard, Task, Wish};
-pub use ownership::{Decision, Move, Ownership, Phase, Step};
+pub use map::{Loss, Map, Shard, Task, Wish};
+pub use ownership::{Decision, Move, Ownership, Phase, Standing, Step};
 pub use permit::{PERMIT_TIME, Permit};
-pub(crate) use repair::Repair;
-pub use repair::{Loss, Rank};
+
+pub use repair::Rank;
 pub use set::{SLOTS, Slots, slot};
-pub use standing::{Correction, Standing};
+pub use standing::Correction;
 
 /// The shard that was the whole cluster before. It keeps the map, the users and the functions.
 pub const FIRST_SHARD: ShardId = 0;

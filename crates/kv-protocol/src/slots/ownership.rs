@@ -18,7 +18,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ShardId, Slots, Standing, is_default};
+use super::{ShardId, Slots, is_default};
 use crate::command::program::DATABASES;
 
 /// A number of keys for each database.
@@ -268,4 +268,17 @@ impl Step {
             | Step::Clean { number, .. } => *number,
         }
     }
+}
+
+/// Only an active shard serves slots and takes steps of moves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Standing {
+    #[default]
+    Active,
+    /// Its log may have lost moves.
+    Recovered,
+    /// It is empty, and is to take the slots of a lost shard with its id.
+    Replacement,
+    /// Its slots belong to others. It keeps its keys for `kvserver backup`.
+    Fenced,
 }

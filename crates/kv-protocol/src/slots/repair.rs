@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::map::{Loss, Repair};
 use super::{Breach, BreachKind, FIRST_SHARD, Map, Move, Ownership, Shard, ShardId, Slots, Standing};
 
 /// Losses that the map remembers. The oldest one is dropped.
@@ -14,22 +15,6 @@ pub struct Rank(ShardId, u64, u64);
 
 impl Rank {
     pub(super) const MAX: Rank = Rank(ShardId::MAX, u64::MAX, u64::MAX);
-}
-
-/// The [`Ownership`] of a shard is to be aligned with the map.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Repair {
-    /// Its place among the moves; 0 until the audit has given it one.
-    pub number: u64,
-    /// The slots that the shard gets without their keys. Only an operator decides that.
-    pub empty: Slots,
-}
-
-/// Slots that have lost data, and the shard that had it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Loss {
-    pub shard: ShardId,
-    pub slots: Slots,
 }
 
 impl Shard {

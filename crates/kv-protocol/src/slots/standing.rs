@@ -1,5 +1,5 @@
-//! `Standing`: whether the [`Ownership`] of a shard can be trusted, and the corrections with which
-//! the [audit](super::audit) changes that record.
+//! The corrections with which the [audit](super::audit) changes the [`Ownership`] of a shard, and
+//! its [`Standing`]: whether that record can be trusted.
 //!
 //! ```text
 //!   Active ── kvserver recover, Suspend ──► Recovered ──┐
@@ -9,20 +9,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::ownership::Standing;
 use super::{FIRST_SHARD, Move, Ownership, Phase, Slots};
-
-/// Only an active shard serves slots and takes steps of moves.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Standing {
-    #[default]
-    Active,
-    /// Its log may have lost moves.
-    Recovered,
-    /// It is empty, and is to take the slots of a lost shard with its id.
-    Replacement,
-    /// Its slots belong to others. It keeps its keys for `kvserver backup`.
-    Fenced,
-}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Correction {

@@ -3,10 +3,7 @@
 
 use std::ops::Range;
 
-use super::flags::OTHER_DATABASE;
-use super::{AsWords, Signature, find, parse_integer};
-use crate::command::events::Topic;
-use crate::command::reserved::{RESERVED, RESERVED_DATABASE};
+use super::{AsWords, parse_integer};
 
 /// The command reads the key, changes it, overwrites it, or removes it.
 pub const RO: u8 = 1;
@@ -79,7 +76,7 @@ impl KeySearch {
 
 impl Narrowing {
     /// Returns the uses of a request that needs less than its command may.
-    fn of(self, words: &dyn AsWords) -> Option<u8> {
+    pub(super) fn of(self, words: &dyn AsWords) -> Option<u8> {
         match self {
             Narrowing::Set => set_uses(words),
             Narrowing::Bitfield => bitfield_uses(words),
@@ -90,7 +87,7 @@ impl Narrowing {
 
 impl Places {
     /// A request whose keys cannot be found has none: it fails when it is executed.
-    fn of(self, words: &impl AsWords) -> impl Iterator<Item = usize> {
+    pub(super) fn of(self, words: &impl AsWords) -> impl Iterator<Item = usize> {
         let count = words.count();
         let (first, end, step) = match self {
             Places::Range { first, last: last @ 0.., step } => (first, last as usize + 1, step),
@@ -107,50 +104,6 @@ impl Places {
             }
         };
         (first..end.min(count)).step_by(step)
-    }
-}
-
-impl Signature {
-    /// Returns the place of each key of a request, with its uses.
-    pub fn keys_of(&self, words: &impl AsWords) -> impl Iterator<Item = (usize, u8)> {
-        self.key_specs.iter().flat_map(move |keys| {
-            let uses = keys.narrow.and_then(|narrow| narrow.of(words)).unwrap_or(keys.uses);
-            keys.places.of(words).map(move |place| (place, uses))
-        })
-    }
-
-    /// The same with the keys of the command that it executes.
-    pub fn all_keys_of(&self, words: &impl AsWords) -> impl Iterator<Item = (usize, u8)> {
-        let inner = self.inner(words).and_then(|inner| {
-            let keys = find(&inner)?.keys_of(&inner).map(|(place, uses)| (inner.1 + place, uses));
-            Some(keys.collect::<Vec<_>>())
-        });
-        self.keys_of(words).chain(inner.unwrap_or_default())
-    }
-
-    /// Whether each request of this row has exactly one key.
-    pub fn has_one_key(&self) -> bool {
-        match self.key_specs[..] {
-            [KeySpec { places: Places::Range { first, last, .. }, .. }] => {
-                first as isize == last && self.inner.is_none()
-            }
-            _ => false,
-        }
-    }
-
-    /// Returns the place of each channel of a request, and whether it is a pattern.
-    pub fn channels_of(&self, words: &impl AsWords) -> impl Iterator<Item = (usize, bool)> {
-        let (last, topic) = self.channels.unwrap_or((0, Topic::Channel));
-        (1..=last).take(words.count().saturating_sub(1)).map(move |place| (place, topic == Topic::Pattern))
-    }
-
-    /// Refuses the keys in which the server keeps functions and users.
-    pub fn check_reserved(&self, database: u8, words: &impl AsWords) -> Result<(), &'static str> {
-        let reaches = database == RESERVED_DATABASE || self.has(OTHER_DATABASE);
-        if reaches && (1..words.count()).any(|place| words.word(place).starts_with(RESERVED)) {
-            return Err("NOPERM this key belongs to the server");
-        }
-        Ok(())
     }
 }
 

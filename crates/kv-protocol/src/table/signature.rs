@@ -2,11 +2,12 @@
 
 use std::ops::Range;
 
-use super::flags::{FLAG_NAMES, READONLY, category};
-use super::keys::KeySpec;
-use super::{AsWords, Behind, signatures};
+use super::flags::{FLAG_NAMES, OTHER_DATABASE, READONLY, category};
+use super::keys::{KeySpec, Places};
+use super::{AsWords, Behind, find, signatures};
 use crate::command::Program;
 use crate::command::events::Topic;
+use crate::command::reserved::{RESERVED, RESERVED_DATABASE};
 
 /// One command or subcommand.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,5 +93,47 @@ impl Signature {
         self.subcommands()
             .iter()
             .find(|row| row.name.as_bytes()[self.name.len() + 1..].eq_ignore_ascii_case(word))
+    }
+
+    /// Returns the place of each key of a request, with its uses.
+    pub fn keys_of(&self, words: &impl AsWords) -> impl Iterator<Item = (usize, u8)> {
+        self.key_specs.iter().flat_map(move |keys| {
+            let uses = keys.narrow.and_then(|narrow| narrow.of(words)).unwrap_or(keys.uses);
+            keys.places.of(words).map(move |place| (place, uses))
+        })
+    }
+
+    /// The same with the keys of the command that it executes.
+    pub fn all_keys_of(&self, words: &impl AsWords) -> impl Iterator<Item = (usize, u8)> {
+        let inner = self.inner(words).and_then(|inner| {
+            let keys = find(&inner)?.keys_of(&inner).map(|(place, uses)| (inner.1 + place, uses));
+            Some(keys.collect::<Vec<_>>())
+        });
+        self.keys_of(words).chain(inner.unwrap_or_default())
+    }
+
+    /// Whether each request of this row has exactly one key.
+    pub fn has_one_key(&self) -> bool {
+        match self.key_specs[..] {
+            [KeySpec { places: Places::Range { first, last, .. }, .. }] => {
+                first as isize == last && self.inner.is_none()
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns the place of each channel of a request, and whether it is a pattern.
+    pub fn channels_of(&self, words: &impl AsWords) -> impl Iterator<Item = (usize, bool)> {
+        let (last, topic) = self.channels.unwrap_or((0, Topic::Channel));
+        (1..=last).take(words.count().saturating_sub(1)).map(move |place| (place, topic == Topic::Pattern))
+    }
+
+    /// Refuses the keys in which the server keeps functions and users.
+    pub fn check_reserved(&self, database: u8, words: &impl AsWords) -> Result<(), &'static str> {
+        let reaches = database == RESERVED_DATABASE || self.has(OTHER_DATABASE);
+        if reaches && (1..words.count()).any(|place| words.word(place).starts_with(RESERVED)) {
+            return Err("NOPERM this key belongs to the server");
+        }
+        Ok(())
     }
 }

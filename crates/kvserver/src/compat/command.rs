@@ -38,11 +38,11 @@ pub mod read {
 
 /// The interface between the protocol servers and the node.
 pub mod backend {
-    pub use kv_protocol::command::Refusal;
     pub use kv_protocol::command::backend::{
         Activity, BackupStatus, DatabaseCounts, MAX_BATCH_REQUESTS, Member, NodeStatus, Request, Response,
-        Role, decode_requests, encode_requests,
+        Role,
     };
+    pub use kv_protocol::command::{Refusal, decode_requests, encode_requests};
 
     pub use crate::compat::backend::Backend;
     pub use crate::compat::error::{KvError, decode_answers, encode_answers};

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use kv_protocol::text::lines;
 
-use super::written::{is_blank, is_invisible};
+use super::written::{canonical, is_blank};
 use super::{Assignments, ConfigError, Origin, is_key, mistakes, nodes, read_value};
 
 /// The assignments of a file, and remarks on it.
@@ -51,10 +51,4 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<(Assignments, Vec<String>
     }
     let remarks = repeated.iter().map(|error| format!("{error}; this line is ignored")).collect();
     Ok((assignments, remarks))
-}
-
-/// A key as the lists of keys have it: `Tick-MS` is `tick_ms`.
-pub(super) fn canonical(key: &str) -> String {
-    let key = key.trim_matches(is_blank).to_lowercase().replace('-', "_");
-    key.chars().filter(|c| !is_invisible(*c)).collect()
 }

@@ -20,7 +20,7 @@ pub(super) fn unknown_key<'a>(
 pub(super) fn bad_line<'a>(line: &str, origin: Origin, lines: impl Iterator<Item = &'a str>) -> ConfigError {
     let word = first_word(line);
     of_redis(word, &origin, lines).unwrap_or_else(|| {
-        let key = super::file::canonical(word);
+        let key = super::written::canonical(word);
         let is_key = nodes::is_key(&key) || similar_key(&key).is_some();
         let text = match is_key {
             true if word == line => word.to_owned(),
@@ -35,7 +35,7 @@ pub(super) fn bad_line<'a>(line: &str, origin: Origin, lines: impl Iterator<Item
 fn of_redis<'a>(name: &str, origin: &Origin, lines: impl Iterator<Item = &'a str>) -> Option<ConfigError> {
     let mut problem = format!("is a setting of Redis. {}", redis::advice(name)?);
     let is_valid =
-        |line: &str| line.contains('=') && settings::is_key(&super::file::canonical(first_word(line)));
+        |line: &str| line.contains('=') && settings::is_key(&super::written::canonical(first_word(line)));
     let others = redis::advice_lines(&Vec::from_iter(lines.filter(|line| !is_valid(line)).map(first_word)));
     if !others.is_empty() {
         problem += &format!("\nThe file has more settings of Redis:{others}");

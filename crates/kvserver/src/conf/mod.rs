@@ -6,6 +6,7 @@ pub(crate) mod endpoint;
 mod file;
 
 mod mistakes;
+mod modes;
 
 mod nodes;
 
@@ -42,23 +43,22 @@ use kv_protocol::text;
 
 use crate::logging;
 
+pub use modes::{LeaseUse, LogFormat, SyncMode, TlsClients};
 pub(crate) use nodes::is_place;
 pub use nodes::{Advertised, MAX_NODE_ID, NodeAddresses, look_up};
-pub use settings::{
-    LeaseUse, LogFormat, Settings, SyncMode, local_cluster, node_lines, reference, reference_for,
-};
-pub use tls::{NodeTls, TlsClients};
+pub use settings::{Settings, local_cluster, node_lines, reference, reference_for};
+pub use tls::NodeTls;
 pub(crate) use written::is_quote;
 pub use written::quote;
 
 /// Returns whether no output may show the value of `key`, which may be in any letter case.
 pub fn is_secret(key: &str) -> bool {
-    matches!(&*file::canonical(key), "password" | "cluster_secret")
+    matches!(&*written::canonical(key), "password" | "cluster_secret")
 }
 
 /// Returns whether conf files have `key`, which may be in any letter case.
 pub fn is_key(key: &str) -> bool {
-    let key = file::canonical(key);
+    let key = written::canonical(key);
     settings::is_key(&key) || nodes::is_key(&key)
 }
 
@@ -251,12 +251,12 @@ impl Config {
         for (key, value) in flags {
             if !is_key(&key) {
                 let origin = Origin::Flag("--set".to_owned());
-                return Err(mistakes::unknown_key(&file::canonical(&key), origin, [].into_iter()));
+                return Err(mistakes::unknown_key(&written::canonical(&key), origin, [].into_iter()));
             }
             // A URL may have a password before its `@`.
             let shown = if is_secret(&key) || value.contains('@') { "..." } else { &value };
             let origin = Origin::Flag(format!("--set {key}={shown}"));
-            let key = file::canonical(&key);
+            let key = written::canonical(&key);
             if let Some((_, first)) = given.get(&key) {
                 return Err(ConfigError::Duplicate { origin, key, first: first.clone() });
             }

@@ -153,7 +153,7 @@ pub(super) fn assemble(file: &Path, keys: &[(&str, &str, &Origin)]) -> Result<No
         nodes.insert(id, addresses);
         advertised.extend(place.map(|place| (id, place)));
         if let Some((key, text, origin)) = fields.get("zone") {
-            let zone = super::settings::zone(text).map_err(|problem| fail(key, origin, problem))?;
+            let zone = super::values::zone(text).map_err(|problem| fail(key, origin, problem))?;
             zones.extend(zone.map(|zone| (id, zone)));
         }
     }

@@ -15,42 +15,12 @@ use kv_protocol::secret::{self, ClusterSecret};
 use kv_protocol::text::is_none;
 
 use super::endpoint::Endpoint;
+use super::modes::{LeaseUse, LogFormat, SyncMode, TlsClients};
 use super::nodes::Advertised;
 use super::share::Share;
 use super::shown::Shown as _;
-use super::tls::TlsClients;
-use super::values::{bytes, choice, count, milliseconds, switch};
+use super::values::{bytes, choice, count, milliseconds, switch, zone};
 use crate::logging;
-
-/// When the log is synced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SyncMode {
-    /// Before a write counts as durable. What every guarantee rests on.
-    Full,
-    /// Never: a power failure, or the crash of a majority of machines, loses acknowledged writes.
-    None,
-}
-
-/// Which reads a leader answers under a lease, which depends on clocks. For the others it asks a
-/// majority.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LeaseUse {
-    /// None, and it has no lease.
-    Never,
-    /// Those whose client asks for it, see [`ReadMode`](kv_protocol::command::ReadMode).
-    OnRequest,
-    /// All but those whose client wants a majority to be asked.
-    Always,
-}
-
-/// How log lines are written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogFormat {
-    /// For people.
-    Text,
-    /// One JSON object a line.
-    Json,
-}
 
 /// One key that is not about a single node.
 #[derive(Clone, Copy, Debug)]
@@ -375,18 +345,6 @@ fn parsed<T: FromStr<Err = String>>(text: &str) -> Result<Option<T>, String> {
 /// Without a share all commands are traced, so `none` must not stand for that.
 fn share(text: &str) -> Result<Option<Share>, String> {
     if text.is_empty() { Ok(None) } else { text.parse().map(Some) }
-}
-
-/// The name of a zone, or none.
-pub(super) fn zone(text: &str) -> Result<Option<String>, String> {
-    let is_name =
-        text.len() <= 63 && text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it));
-    if !is_name {
-        return Err(format!(
-            "{text:?} is not a name of up to 63 letters, digits, '-', '_' and '.', such as eu-west-1a"
-        ));
-    }
-    Ok(Some(text.to_ascii_lowercase()).filter(|text| !text.is_empty() && text != "none"))
 }
 
 fn optional(text: &str) -> Result<Option<String>, String> {

@@ -4,18 +4,8 @@ use std::path::PathBuf;
 
 use fiber_rpc::tls::{ClientAuth, ClientTls, ClientTlsBuilder, ServerTls, ServerTlsBuilder, TlsError, Trial};
 
+use super::modes::TlsClients;
 use super::{Config, Settings};
-
-/// Who must show a certificate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TlsClients {
-    /// No client.
-    None,
-    /// Other nodes and clerks.
-    Nodes,
-    /// Redis and HTTP clients, too.
-    All,
-}
 
 /// TLS for the listeners and the connections of a node.
 #[derive(Clone, Debug)]

@@ -101,3 +101,15 @@ fn one_of<T: Copy>(choices: &[(&'static str, T)]) -> impl Fn(&str) -> Result<T, 
         })
     }
 }
+
+/// The name of a zone, or none.
+pub(super) fn zone(text: &str) -> Result<Option<String>, String> {
+    let is_name =
+        text.len() <= 63 && text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it));
+    if !is_name {
+        return Err(format!(
+            "{text:?} is not a name of up to 63 letters, digits, '-', '_' and '.', such as eu-west-1a"
+        ));
+    }
+    Ok(Some(text.to_ascii_lowercase()).filter(|text| !text.is_empty() && text != "none"))
+}

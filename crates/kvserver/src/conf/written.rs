@@ -135,3 +135,9 @@ fn variable(value: &str) -> Option<&str> {
     let end = value[at + 1..].find(|c: char| !is_part(c)).map_or(value.len(), |length| at + 1 + length);
     Some(&value[at..end])
 }
+
+/// A key as the lists of keys have it: `Tick-MS` is `tick_ms`.
+pub(super) fn canonical(key: &str) -> String {
+    let key = key.trim_matches(is_blank).to_lowercase().replace('-', "_");
+    key.chars().filter(|c| !is_invisible(*c)).collect()
+}

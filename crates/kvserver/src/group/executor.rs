@@ -8,7 +8,9 @@
 //!
 //! When the pending entries have allocated their share of the budget, the executor waits for apply.
 
+mod replier;
 mod room;
+pub(super) mod task;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -26,20 +28,21 @@ use kv_protocol::command::{Error, Origin, Program, Refusal};
 use kv_store::budget::{Budget, Charge, Part};
 use kv_store::keyspace::draft::MAX_WORK;
 use kv_store::keyspace::{Audience, Bounds, Draft, Pending, Usage};
-use kv_store::legacy;
 use kv_store::machine::KvMachine;
-use kv_store::redis;
 use kv_store::tunable::Tunable;
+use kv_store::{legacy, redis};
 use raft_core::core::{EntryId, Term};
 use raft_core::replica::Appender;
 
 use super::eviction::Policy;
-use super::job::{Executed, Failure, Head, Task, answer_rounds};
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, Operation};
 use super::presence::Presence;
+use super::scripts::Context;
 use super::{Group, MAX_WAITING, from_read};
 use crate::runtime;
+use replier::{Executed, answer_rounds};
 use room::Room;
+use task::{Failure, Head, Task};
 
 /// Most jobs of one round.
 const ROUND_JOBS: Tunable = Tunable::new(1024, &[1024, 2]);

@@ -6,14 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use fiber_rpc::trace::TraceContext;
-use fiber_runtime::sync::channel::{Receiver, RecvTimeoutError};
+use fiber_runtime::sync::channel::RecvTimeoutError;
 use fiber_runtime::sync::oneshot;
 use fiber_runtime::time;
-use kv_protocol::command::{Error, Origin, Outcome, Refusal};
+use kv_protocol::command::{Error, Refusal};
 use kv_store::budget::{Charge, SMALL_BYTES};
 use raft_core::core::Term;
-use raft_core::replica::{Appending, ProposeError};
+use raft_core::replica::ProposeError;
 
+use super::executor::task::{End, Failure, Head, Task};
 use super::executor::{Appended, Round};
 use super::operation::{Answer, Operation};
 use super::{RequestOptions, from_propose};
@@ -24,49 +25,6 @@ const TURN: Duration = Duration::from_millis(100);
 
 /// A batch without scripts reads the clock only after so much work.
 const TIMED_WORK: usize = 256 << 10;
-
-/// A job, whatever its operations are.
-pub(super) trait Task: Send {
-    fn head(&self) -> &Head;
-
-    /// Executes its first operations, at least one.
-    fn run(&mut self, round: &mut Round<'_>);
-
-    /// Sends the answers, or why there are none.
-    fn finish(self: Box<Self>, end: Result<End<'_>, Failure>);
-}
-
-/// What the executor must know before it runs a job.
-pub(super) struct Head {
-    pub(super) arrived: Instant,
-    pub(super) deadline: Instant,
-    pub(super) needs_lua: bool,
-    pub(super) operations: usize,
-    pub(super) payload_bytes: usize,
-    /// Whether its first operation [is opaque](Operation::is_opaque).
-    pub(super) is_opaque: bool,
-    pub(super) origin: Origin,
-    pub(super) trace: Option<TraceContext>,
-    /// Set by the executor before it runs the job, or by the client that gives up before.
-    is_taken: Arc<AtomicBool>,
-}
-
-/// Why a job has no answers.
-#[derive(Clone, Debug)]
-pub(super) enum Failure {
-    /// It has no effect, because the state that it saw is not that of the log.
-    Again,
-    Final(Error),
-}
-
-/// How a round has ended well.
-#[derive(Clone, Copy)]
-pub(super) enum End<'a> {
-    /// Its entries are applied, with these outcomes.
-    Committed(&'a [Outcome]),
-    /// It has no entry, and all before it are applied. It was executed in this term.
-    Unconfirmed(Term),
-}
 
 /// The answers, and the term of [`End::Unconfirmed`].
 type Finished<T> = Result<(Vec<Answer<T>>, Option<Term>), Failure>;
@@ -88,14 +46,6 @@ pub(super) struct Job<T: Operation> {
 pub(super) struct Ticket<T: Operation> {
     is_taken: Arc<AtomicBool>,
     reply: oneshot::Receiver<Finished<T>>,
-}
-
-impl Head {
-    /// Returns whether the client still waits. From now on it cannot take the job back.
-    pub(super) fn take(&self) -> bool {
-        // Relaxed here and in `Ticket`: only the order of the two swaps matters.
-        !self.is_taken.swap(true, Ordering::Relaxed)
-    }
 }
 
 impl<T: Operation> Job<T> {
@@ -206,44 +156,5 @@ impl<T: Operation> Ticket<T> {
             true => from_propose(&ProposeError::OutcomeUnknown { reason }),
             false => Error::refused(refusal),
         }))
-    }
-}
-
-/// Jobs that were executed together.
-pub(super) struct Executed {
-    pub(super) jobs: Vec<Box<dyn Task>>,
-    /// Their entries, if they have any.
-    pub(super) appending: Option<Appending<Outcome>>,
-    /// Their changes count against the budget until they are applied.
-    pub(super) drafts: Charge,
-    /// Rounds with the same number build on each other.
-    pub(super) chain: u64,
-    pub(super) term: Term,
-}
-
-/// Answers the jobs of each round when its entries are applied, in order, until the executor ends.
-pub(super) fn answer_rounds(rounds: &Receiver<Executed>, has_failed: &AtomicBool) {
-    let mut failed_chain = None;
-    while let Ok(Executed { jobs, appending, drafts, chain, term }) = rounds.recv() {
-        #[cfg(test)]
-        if super::tests::REPLIES_EARLY.get() {
-            jobs.into_iter().for_each(|job| job.finish(Ok(End::Committed(&[]))));
-            continue;
-        }
-        let outcomes = appending.map(Appending::wait);
-        drop(drafts);
-        let end = match &outcomes {
-            Some(Ok(outcomes)) => Ok(End::Committed(outcomes)),
-            Some(Err(ProposeError::Overloaded)) => Err(Failure::Again),
-            Some(Err(error)) => Err(Failure::Final(from_propose(error))),
-            None if failed_chain == Some(chain) => Err(Failure::Again),
-            None => Ok(End::Unconfirmed(term)),
-        };
-        if end.is_err() {
-            failed_chain = Some(chain);
-            // Relaxed: a job that comes again passes the queue.
-            has_failed.store(true, Ordering::Relaxed);
-        }
-        jobs.into_iter().for_each(|job| job.finish(end.clone()));
     }
 }

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! - `executor`: one order for all writes, over the changes that are not applied yet.
-//! - `job`: a batch on its way through the executor, and the fiber that answers it.
+//! - `job`: a batch on its way through the executor.
 //! - `operation`: what programs and the requests of clerks have in common; `requests`: the latter
 //!   as commands.
 //! - `reads`: batches without a write. `scripts`: what runs Lua, and stops it.
@@ -46,6 +46,7 @@ pub(crate) mod requests;
 mod scripts;
 
 mod summary;
+mod ticks;
 mod transfer;
 mod versions;
 mod watches;
@@ -54,6 +55,9 @@ mod watches;
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
+
+pub(crate) use eviction::{POLICIES, POLICY_SETTING};
+pub(crate) use memory::MEMORY_SETTING;
 
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -73,11 +77,11 @@ use crate::background::Failures;
 use crate::runtime;
 use crate::stop::Stop;
 use clock::Clock;
-pub(crate) use eviction::{POLICIES, POLICY_SETTING};
-use job::{Failure, Job, Task};
+use executor::task::{Failure, Task};
+use job::Job;
 use load::Load;
-pub(crate) use memory::MEMORY_SETTING;
 use operation::Chore;
+
 pub(crate) use operation::{Answer, Operation};
 pub(crate) use options::{Forwarding, RequestOptions};
 pub(crate) use presence::Sockets;
@@ -199,7 +203,7 @@ impl Group {
             (FiberBuilder::new().name("keep-time"), clock::keep_time),
             (FiberBuilder::new().name("budget"), budget::keep_current),
             (FiberBuilder::new().name("expiry"), expiry::remove_keys),
-            (FiberBuilder::new().name("lease-ticks"), presence::count_ticks),
+            (FiberBuilder::new().name("lease-ticks"), ticks::count_ticks),
             (FiberBuilder::new().name("tell-watches"), watches::tell_watches),
         ];
         for (builder, run) in fibers {
@@ -367,6 +371,12 @@ impl Group {
                 return Err(Error::refused(Refusal::Overloaded));
             }
         }
+    }
+
+    /// Queues a chore unless the queue is full, and does not wait for it.
+    fn try_queue(&self, chore: Chore, options: RequestOptions) {
+        let (job, _) = Job::new(vec![chore], false, options);
+        let _ = self.jobs.try_send(job);
     }
 }
 

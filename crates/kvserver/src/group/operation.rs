@@ -1,6 +1,6 @@
 //! What the executor executes: programs, the requests of clerks (`requests.rs`), and chores.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv_protocol::command::program::encode_answers;
@@ -12,8 +12,8 @@ use kv_store::redis::{self, Needs, Route};
 use kv_store::tunable::Tunable;
 use raft_core::core::NodeId;
 
-use super::presence::{self, Presence};
-use super::{Group, RequestOptions, Scripts};
+use super::scripts::Context;
+use super::{Group, RequestOptions, Scripts, presence};
 
 /// Most bytes of replies in one receipt.
 const RECEIPT_BYTES: Tunable = Tunable::new(32 << 10, &[32 << 10, 32 << 10, 64]);
@@ -119,23 +119,6 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     fn from_outcome(outcome: Outcome) -> Self::Output {
         unreachable!("only opaque operations are answered by {outcome:?}")
     }
-}
-
-/// What an operation needs beside the draft, and leaves beside its answer.
-pub(crate) struct Context<'a> {
-    pub(super) scripts: &'a Scripts,
-    /// Set at the executor.
-    pub(super) presence: Option<&'a mut Presence>,
-    /// When its batch came to the group.
-    pub(super) arrived: Instant,
-    pub(super) deadline: Instant,
-    /// The version of the application that all members understand.
-    pub(super) version: u16,
-    /// Whether this thread may run scripts.
-    pub(super) has_lua: bool,
-    /// See [`Notes`](kv_store::redis::session::Notes).
-    pub(super) texts: Vec<(String, Bytes)>,
-    pub(super) has_missed: bool,
 }
 
 impl Operation for Program {
@@ -271,7 +254,7 @@ pub(super) enum Chore {
     Evict,
     /// Keeps the texts of scripts that have only read.
     Keep(Vec<(String, Bytes)>),
-    /// See [`Presence::tick`]. The connections to the `lost` members are broken.
+    /// See [`tick`](presence::Presence::tick). The connections to the `lost` members are broken.
     Tick { round_trip: Duration, lost: Vec<NodeId> },
 }
 

@@ -17,9 +17,9 @@ use kv_store::contain::contain;
 use kv_store::keyspace::{Draft, View};
 use kv_store::redis::WRONG_TYPE;
 
-use super::job::Job;
-use super::operation::{Answer, Chore, Context, Operation};
+use super::operation::{Answer, Chore, Operation};
 use super::requests::NOT_ROUTED;
+use super::scripts::Context;
 use super::{Group, RequestOptions};
 
 impl Group {
@@ -53,7 +53,7 @@ impl Group {
         if !context.texts.is_empty() {
             // The client does not wait for a long script of another one. If the queue is full, it
             // gets NOSCRIPT later and sends the text again.
-            let _ = self.jobs.try_send(Job::new(vec![Chore::Keep(context.texts)], false, options).0);
+            self.try_queue(Chore::Keep(context.texts), options);
         }
         // The executor may know a text that is not applied yet.
         Ok(answers.filter(|_| !context.has_missed))

@@ -14,7 +14,8 @@ use kv_store::keyspace::Draft;
 use kv_store::keyspace::sessions::{self, Admission};
 use kv_store::redis::{self, Needs, Route};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, Operation};
+use super::scripts::Context;
 use super::{Group, RequestOptions};
 
 /// "Not my slot", as the table of sessions has it. [`Outcome`] is public and cannot grow, and no

@@ -19,7 +19,7 @@ use kv_store::redis::{self, Reach, Route};
 use kv_store::script::{self, Patience};
 
 use super::Group;
-use super::operation::Context;
+use super::presence::Presence;
 use crate::conf::Password;
 use crate::hazards::Hazards;
 
@@ -150,4 +150,21 @@ impl Scripts {
             Reply::Error("NOTBUSY No scripts in execution right now.".into())
         }
     }
+}
+
+/// What an operation needs beside the draft, and leaves beside its answer.
+pub(crate) struct Context<'a> {
+    pub(super) scripts: &'a Scripts,
+    /// Set at the executor.
+    pub(super) presence: Option<&'a mut Presence>,
+    /// When its batch came to the group.
+    pub(super) arrived: Instant,
+    pub(super) deadline: Instant,
+    /// The version of the application that all members understand.
+    pub(super) version: u16,
+    /// Whether this thread may run scripts.
+    pub(super) has_lua: bool,
+    /// See [`Notes`](kv_store::redis::session::Notes).
+    pub(super) texts: Vec<(String, Bytes)>,
+    pub(super) has_missed: bool,
 }

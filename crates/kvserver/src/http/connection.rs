@@ -6,10 +6,10 @@ use std::time::Instant;
 use bytes::{Buf, BytesMut};
 use fiber_runtime::time;
 
+use super::config::Config;
 use super::request::{self, BadRequest, Method, Request};
 use super::response::Response;
 use super::routes::Pages;
-use super::server::Config;
 use crate::listener::{self, Connection};
 use crate::stream::Stream;
 

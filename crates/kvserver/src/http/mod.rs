@@ -15,6 +15,7 @@
 
 pub mod server;
 
+mod config;
 mod connection;
 
 mod request;
@@ -23,4 +24,5 @@ mod response;
 
 mod routes;
 
-pub use server::{Config, Server, ServerHandle};
+pub use config::Config;
+pub use server::{Server, ServerHandle};

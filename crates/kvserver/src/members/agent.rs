@@ -22,10 +22,12 @@ use super::facts::{
 };
 use super::gate::Votes;
 use super::inquiry::inquire;
-use super::notes::{self, Notes, Start};
+use super::notes::{self, Notes};
 use super::premise::objection_to_start;
 use super::roster::Roster;
-use super::rules::{LISTENING, Loss, PATIENCE, Service, Step, VOTE_FLAG, decide};
+use super::rules::{LISTENING, VOTE_FLAG, decide};
+use super::start::Start;
+use super::step::{Loss, PATIENCE, Service, Step};
 use super::upkeep::{Upkeep, process};
 
 /// How long a node may take to answer.

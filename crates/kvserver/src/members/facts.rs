@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use raft_core::core::{EntryId, Index, Member, Membership, NodeId, Term};
 
-use super::notes::Start;
 use super::occasion::Occasion;
+use super::start::Start;
 
 /// The version of the application from which the incarnations in a list are true. Earlier nodes do
 /// not always record a new directory, and announce no stand-in. While one of them is a member, only

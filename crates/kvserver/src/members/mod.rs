@@ -20,11 +20,13 @@
 //! |---|---|
 //! | [`facts`] | what a node says about itself, and what it knows when it decides |
 //! | [`rules`] | from facts to a step |
+//! | [`step`] | what a node does next |
 //! | [`upkeep`] | the part of the rules by which a leader keeps the list true |
 //! | [`refusals`] | the part that says which directories must not be used |
 //! | [`claims`] | the part by which the claims of stand-ins spread and end |
 //! | [`gate`] | which Raft messages reach the replica |
 //! | [`notes`] | the small files beside the log |
+//! | [`start`] | one start of a directory, as the notes record it |
 //! | [`inquiry`] | asks the other nodes |
 //! | [`occasion`] | the one situation in which a vote is forced |
 //! | [`roster`] | the shared state: answers peers, applies the gate |
@@ -32,6 +34,7 @@
 //! | [`changes`] | the changes that operators ask for |
 //! | [`recover`] | makes a stopped survivor a cluster of its own |
 //! | [`premise`] | the rules that refuse a needless recovery |
+//! | [`kept`] | the files from before a recovery |
 //! | [`undo`](mod@undo) | reverts a recovery |
 //!
 //! Nothing here opens a socket or knows the store. A [`Host`] supplies both, so that the simulator
@@ -43,6 +46,7 @@ mod claims;
 mod facts;
 mod gate;
 mod inquiry;
+mod kept;
 mod notes;
 mod occasion;
 mod premise;
@@ -50,6 +54,8 @@ mod recover;
 mod refusals;
 mod roster;
 mod rules;
+mod start;
+mod step;
 mod undo;
 mod upkeep;
 
@@ -62,12 +68,12 @@ pub(crate) use agent::{Agent, Host, StartError};
 pub(crate) use changes::{Change, Failure, change};
 pub(crate) use facts::{Conf, Data, Holds, Introduction, Question, Reply, StandIn, Zone};
 pub(crate) use inquiry::Ask;
-pub(crate) use notes::Start;
 pub use occasion::Occasion;
 pub use recover::{RecoverError, Survivor};
 pub(crate) use recover::{Recoverable, recover};
 pub(crate) use roster::Roster;
 pub use rules::VOTE_FLAG;
+pub(crate) use start::Start;
 pub use undo::Undone;
 pub(crate) use undo::undo;
 

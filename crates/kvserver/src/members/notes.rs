@@ -26,12 +26,12 @@
 use std::io;
 use std::path::Path;
 
-use bytes::{Buf, BufMut, Bytes};
 use raft_core::core::{EntryId, NodeId};
 use raft_core::wal::{Disk, DiskFile, is_damage};
 
 use super::facts::{Place, StandIn};
 use super::random_number;
+use super::start::Start;
 
 pub(super) const STARTS: &str = "starts";
 pub(super) const REFUSED: &str = "refused";
@@ -48,16 +48,6 @@ const KEPT: usize = 256;
 /// A longer file is damaged.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// One start of a directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Start {
-    node: u64,
-    /// Drawn at the first start that the file records.
-    directory: u64,
-    number: u64,
-    random: u64,
-}
-
 /// The contents of `starts`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Notes {
@@ -66,33 +56,6 @@ pub(super) struct Notes {
     pub(super) earlier: Vec<u64>,
     pub(super) stand_ins: Vec<StandIn>,
     pub(super) ancestors: Vec<u64>,
-}
-
-impl Start {
-    const BYTES: usize = 4 * 8;
-
-    pub(crate) fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(Start::BYTES);
-        [self.node, self.directory, self.number, self.random].iter().for_each(|field| out.put_u64_le(*field));
-        Bytes::from(out)
-    }
-
-    pub(crate) fn decode(mut bytes: &[u8]) -> Option<Start> {
-        (bytes.len() == Start::BYTES).then(|| Start {
-            node: bytes.get_u64_le(),
-            directory: bytes.get_u64_le(),
-            number: bytes.get_u64_le(),
-            random: bytes.get_u64_le(),
-        })
-    }
-
-    pub(super) fn node(&self) -> NodeId {
-        NodeId(self.node)
-    }
-
-    fn is_of(&self, other: &Start) -> bool {
-        (self.node, self.directory) == (other.node, other.directory)
-    }
 }
 
 impl Notes {

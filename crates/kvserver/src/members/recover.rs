@@ -22,10 +22,10 @@ use raft_core::wal::{Beginning, Disk, Identity, Wal, WalConfig, WalError, Write}
 
 use super::facts::{Conf, Data, Facts, Holds, Introduction, Place, is_recorded, recorded_place, successor};
 use super::inquiry::{Ask, inquire};
+use super::kept::{copy_notes, keep, kept_path};
 use super::notes::{self, Notes};
 use super::premise::objection;
 use super::random_number;
-use super::undo::{copy_notes, keep, kept_path};
 
 /// Why a directory was not recovered.
 #[derive(Debug, thiserror::Error)]

@@ -2,7 +2,7 @@
 //! that another one has replaced. Pure, as all rules.
 
 use super::facts::{Data, Facts, Peer, is_majority, recorded_place};
-use super::rules::{PATIENCE, Step};
+use super::step::{PATIENCE, Step};
 
 /// What to do with a directory that must not be used.
 pub(super) const START_EMPTY: &str = "move this directory away, keep it, and start the node without data";

@@ -19,8 +19,9 @@ use super::facts::{
     voting_directory,
 };
 use super::gate::{self, Votes};
-use super::notes::{self, Notes, Start};
+use super::notes::{self, Notes};
 use super::random_number;
+use super::start::Start;
 
 /// Most callers that are kept for the next round. Further ones call again.
 const MAX_CALLERS: usize = 64;

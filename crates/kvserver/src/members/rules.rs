@@ -17,13 +17,11 @@ use super::facts::{
 use super::gate::Votes;
 use super::occasion::Occasion;
 use super::refusals::{START_EMPTY, is_rival, refusal, rivalry};
+use super::step::{Loss, PATIENCE, Service, Step};
 use super::upkeep::{Upkeep, upkeep};
 
 /// The flag that lets a node without data vote at once.
 pub const VOTE_FLAG: &str = "--vote-without-data";
-
-/// How long silent nodes are waited for before a node goes on without them.
-pub(super) const PATIENCE: Duration = Duration::from_secs(3);
 
 /// How long a node listens before it founds a cluster. A running cluster that has it as a member
 /// reconnects within 200 ms.
@@ -32,55 +30,6 @@ pub(super) const LISTENING: Duration = Duration::from_millis(300);
 /// Added to the highest known term if a voter has not reported its own. Each further term needs the
 /// PreVote of a majority, so a silent voter cannot be far ahead of a majority that answers.
 const UNKNOWN_TERMS: Term = 1 << 16;
-
-/// What a node does next. Texts are for operators.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Step {
-    /// Ask again. The reason is empty if the wait is short.
-    Wait(String),
-    /// End the process.
-    Refuse {
-        reason: String,
-        /// Whether the directory could serve clients if it were started again unnoticed.
-        is_final: bool,
-    },
-    /// Make the directory of a founder of a new cluster.
-    Found(Membership),
-    /// Make the directory of a node that this cluster has never had.
-    Enter { cluster: u64 },
-    /// Make a new directory for a member that has lost its own.
-    Join(Loss),
-    /// Go on with a directory that the list does not have, and give no vote until the leader has
-    /// recorded it.
-    Replace(String),
-    /// Let this directory vote in the place of the listed one.
-    StandIn(StandIn),
-    /// Take part.
-    Serve(Service),
-}
-
-/// What a member has lost with its directory.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Loss {
-    /// It has not voted in a later term.
-    pub(super) term: Term,
-    /// The members with which the log begins, if a peer knows them, and the number of the cluster.
-    pub(super) founders: Membership,
-    pub(super) stand_in: Option<StandIn>,
-    /// Whether it stands in only because of [`VOTE_FLAG`].
-    pub(super) is_forced: bool,
-}
-
-/// How a node takes part.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Service {
-    pub(super) votes: Votes,
-    /// What an operator should know; mostly empty.
-    pub(super) note: String,
-    pub(super) upkeep: Upkeep,
-    /// Whether there is no reason to ask again before something changes.
-    pub(super) is_settled: bool,
-}
 
 /// Decides the next step of a node.
 pub(super) fn decide(facts: Facts<'_>) -> Step {

@@ -12,7 +12,8 @@ use super::facts::{
 use super::gate::Votes;
 use super::occasion::Occasion;
 use super::premise::{objection, objection_to_start};
-use super::rules::{Loss, PATIENCE, Service, Step, decide};
+use super::rules::decide;
+use super::step::{Loss, PATIENCE, Service, Step};
 
 const CLUSTER: u64 = 0x1234_5678_9abc_def0;
 

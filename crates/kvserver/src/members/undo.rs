@@ -1,17 +1,16 @@
-//! Keeps the files from before a recovery, and brings them back.
+//! Brings back the files from before a recovery.
 //!
-//! They are a whole data directory inside the recovered one, named after the new cluster ID. An
-//! undo names that ID, too. So a repeated undo never reverts an earlier recovery.
+//! An undo names the new cluster ID. So a repeated undo never reverts an earlier recovery.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use raft_core::core::EntryId;
 use raft_core::replica::{ReplicaConfig, StateMachine, set_aside};
 use raft_core::wal::Disk;
 
 use super::facts::{ids, numbers};
+use super::kept::{copy_notes, kept_path};
 use super::notes;
 use super::recover::{RecoverError, Recoverable, has_log};
 
@@ -25,38 +24,6 @@ pub enum Undone {
     Readmitted,
     /// That recovery has no effect on the directory.
     Nothing,
-}
-
-/// Where `dir` has its files from before it became the cluster `cluster`.
-pub(super) fn kept_path(dir: &Path, cluster: u64) -> PathBuf {
-    dir.join(format!("before-{cluster:016x}"))
-}
-
-/// Gives `to` the same notes as `from`.
-pub(super) fn copy_notes<D: Disk>(disk: &D, from: &Path, to: &Path) -> io::Result<()> {
-    for name in notes::ALL {
-        match notes::read_or_skip(disk, &from.join(name))? {
-            Some(text) => notes::write(disk, to, name, &text)?,
-            None => notes::remove(disk, &to.join(name))?,
-        }
-    }
-    disk.sync_dir(to)
-}
-
-/// Moves the former log `old`, and the snapshots before the entry `first`, from `dir` to `kept`.
-pub(super) fn keep<D: Disk>(disk: &D, dir: &Path, old: &Path, first: EntryId, kept: &Path) -> io::Result<()> {
-    let [from, to] = [dir, kept].map(|parent| parent.join("snapshots"));
-    disk.create_dir(&to)?;
-    // The name of a snapshot begins with its index.
-    let new = format!("{:016x}", first.index);
-    for name in disk.list(&from)?.into_iter().filter(|name| *name < new) {
-        disk.rename(&from.join(&name), &to.join(&name))?;
-    }
-    disk.sync_dir(&to)?;
-    disk.sync_dir(&from)?;
-    disk.rename(old, &kept.join("wal"))?;
-    disk.sync_dir(kept)?;
-    disk.sync_dir(dir)
 }
 
 /// Undoes the recovery that has made `cluster`, in the directory of a stopped node. After a crash

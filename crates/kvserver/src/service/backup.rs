@@ -9,8 +9,7 @@ use kv_protocol::wire::{Extent, tag};
 use kv_store::keyspace::Dump;
 
 use super::kv::KvService;
-use super::server::DEFAULT_DEADLINE;
-use super::{gate, proto};
+use super::{DEFAULT_DEADLINE, gate, proto};
 
 fn unavailable(reason: impl ToString) -> Status {
     Status::new(Code::Unavailable, reason.to_string())

@@ -23,8 +23,8 @@ use kv_store::acl::clerks::Rights;
 use kv_store::keyspace::USERS;
 use kv_store::redis;
 
+use super::DEFAULT_DEADLINE;
 use super::login::{Caller, Claim, Identity, identity};
-use super::server::DEFAULT_DEADLINE;
 use crate::auth::users::Auth;
 use crate::metrics::{Counter, Registry};
 

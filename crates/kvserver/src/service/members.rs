@@ -7,8 +7,7 @@ use kv_protocol::wire::proto::{
 };
 use raft_core::core::NodeId;
 
-use super::server::DEFAULT_DEADLINE;
-use super::{KvService, gate};
+use super::{DEFAULT_DEADLINE, KvService, gate};
 
 impl KvMembers for KvService {
     /// A change that still waits for a leader must not be made after its operator has given up.

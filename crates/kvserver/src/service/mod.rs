@@ -13,7 +13,12 @@ pub(crate) mod login;
 pub(crate) mod peers;
 pub(crate) mod shards;
 
+use std::time::Duration;
+
 pub use kv_protocol::wire::proto;
 
 pub use kv::KvService;
 pub(crate) use server::options;
+
+/// Time for a call whose caller gave no deadline.
+const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);

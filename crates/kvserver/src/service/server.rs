@@ -8,9 +8,10 @@ use std::time::Duration;
 use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Code, Dispatch, Status};
 use fiber_runtime::time;
-use kv_protocol::command::backend::{answer_bytes, encode_answers_in_parts};
+use kv_protocol::command::backend::answer_bytes;
 use kv_protocol::command::{
     Command, Error, Origin, ReadMode, Request, Response, Write, decode_requests, encode_answers,
+    encode_answers_in_parts,
 };
 use kv_protocol::slots::FIRST_SHARD;
 use kv_protocol::wire::programs::ORIGIN;
@@ -21,13 +22,10 @@ use kv_protocol::wire::tag;
 use kv_store::budget::Part;
 
 use super::kv::KvService;
-use super::{gate, proto};
+use super::{DEFAULT_DEADLINE, gate, proto};
 use crate::conf::Settings;
 use crate::group::{Forwarding, RequestOptions};
 use crate::traces::{Traces, names};
-
-/// Time for a call whose caller gave no deadline.
-pub(super) const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Bytes of answers in one message of a stream.
 const PART_BYTES: usize = 512 << 10;

@@ -25,8 +25,7 @@ use kv_store::acl::clerks::Rights;
 use kv_store::keyspace::{Compacted, Place};
 
 use super::kv::KvService;
-use super::server::DEFAULT_DEADLINE;
-use super::{gate, proto};
+use super::{DEFAULT_DEADLINE, gate, proto};
 
 /// Most watches of a node.
 const MAX_WATCHES: usize = 10_000;

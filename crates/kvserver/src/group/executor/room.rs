@@ -9,7 +9,6 @@ use kv_protocol::command::DatabaseCounts;
 use super::{Executor, Round};
 use crate::group::Group;
 use crate::group::eviction::{Evicted, Policy, Pool};
-use crate::group::job::Job;
 use crate::group::operation::Chore;
 use crate::group::options::RequestOptions;
 
@@ -52,7 +51,7 @@ impl Executor<'_> {
             self.room.is_behind = false;
             let options = RequestOptions::until(time::now() + group.leader_patience());
             // If the queue is full, its jobs evict.
-            let _ = group.jobs.try_send(Job::new(vec![Chore::Evict], false, options).0);
+            group.try_queue(Chore::Evict, options);
         }
     }
 }

@@ -10,14 +10,8 @@ use kv_protocol::command::random;
 use kv_store::keyspace::receipts::Receipts;
 use raft_core::core::NodeId;
 
-use crate::group::Group;
-use crate::group::job::Job;
-use crate::group::operation::Chore;
-use crate::group::options::RequestOptions;
-
-/// Pause between two ticks, and between two looks whether there are leases.
-const TICK: Duration = Duration::from_millis(100);
-const IDLE_TICK: Duration = Duration::from_millis(500);
+/// Pause between two ticks.
+pub(in crate::group) const TICK: Duration = Duration::from_millis(100);
 
 /// A lease ends after so many ticks without a request, and sooner if the connection to its node is
 /// broken. Four round trips are added to these limits and to the next two.
@@ -152,27 +146,5 @@ impl Leases {
 
     fn is_older(&self, tick: u64, limit: u64) -> bool {
         self.now - tick > limit + self.slack
-    }
-}
-
-/// Sends ticks through the executor while it has leases. Returns when the node stops.
-pub(crate) fn count_ticks(group: &Group) {
-    /// A tick that the executor has not taken after this time is dropped.
-    const TIMEOUT: Duration = Duration::from_secs(60);
-    while !group.stop.has_begun() {
-        if group.presence().leases == 0 {
-            group.stop.tick(IDLE_TICK);
-            continue;
-        }
-        let members = group.replica().members();
-        let lost = members.members().iter().map(|it| it.id).filter(|id| group.host.has_lost(*id)).collect();
-        let deadline = fiber_runtime::time::now() + TIMEOUT;
-        let tick = Chore::Tick { round_trip: group.round_trip(), lost };
-        let (job, ticket) = Job::new(vec![tick], false, RequestOptions::until(deadline));
-        if group.jobs.send_until(job, deadline).is_ok() {
-            // Nobody sees its answer, so no majority has to confirm the leader.
-            let _ = ticket.wait(deadline);
-        }
-        group.stop.sleep(TICK);
     }
 }

@@ -42,8 +42,9 @@ use kv_store::redis::blocking::{self, AWAIT, GIVE_BACK, PRESENCE, decode_reply, 
 use kv_store::redis::{self, Words, give_back};
 use raft_core::core::NodeId;
 
+pub(crate) use leases::Counts;
 use leases::Leases;
-pub(crate) use leases::{Counts, count_ticks};
+pub(super) use leases::TICK;
 use queues::{QueueName, Queues, State, Waiter};
 pub(crate) use sockets::Sockets;
 

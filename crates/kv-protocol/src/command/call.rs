@@ -1,0 +1,86 @@
+//! `Call`: one Redis command, as programs and the transactions of clerks hold it.
+
+use bytes::Bytes;
+
+use super::codec::{DecodeError, Reader, put_bytes, put_varint};
+use super::limits::{CommandError, Limits, MAX_VALUE_BYTES};
+
+/// Databases that `SELECT` chooses from.
+pub const DATABASES: u8 = 16;
+
+/// Most commands in one transaction.
+pub const MAX_CALLS: usize = 1 << 20;
+
+/// Most commands in a transaction that members before version 5 of the application read. Also the
+/// most in a [`Choice`](super::Choice).
+pub const MAX_SHORT_CALLS: usize = 64 << 10;
+
+/// Most words of one command.
+const MAX_WORDS: usize = 1 << 20;
+
+/// One command: its name and arguments.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Call {
+    /// The database it works on, below [`DATABASES`].
+    pub database: u8,
+    /// The name first, in any case.
+    pub words: Vec<Bytes>,
+}
+
+impl Call {
+    /// Returns the size of the command, for the limits of queues and of the log.
+    pub fn payload_bytes(&self) -> usize {
+        self.words.iter().map(|word| word.len() + 4).sum::<usize>() + 4
+    }
+
+    pub(super) fn put(&self, out: &mut Vec<u8>) {
+        out.push(self.database);
+        put_varint(out, self.words.len() as u64);
+        self.words.iter().for_each(|word| put_bytes(out, word));
+    }
+
+    pub(super) fn take(reader: &mut Reader) -> Result<Call, DecodeError> {
+        Ok(Call {
+            database: take_database(reader)?,
+            words: reader.list(MAX_WORDS, |reader| reader.bytes("word", MAX_VALUE_BYTES))?,
+        })
+    }
+}
+
+/// Whether the word at `place` of a command holds many elements. Only the limit on commands applies
+/// to it, and its command checks each element. `word` returns the words before it.
+pub fn is_payload<'a>(place: usize, word: impl Fn(usize) -> &'a [u8]) -> bool {
+    let is = |place, name: &str| word(place).eq_ignore_ascii_case(name.as_bytes());
+    match place {
+        3 => is(0, "restore"),
+        4 => is(0, "records"),
+        6 => is(0, "once") && is(3, "restore"),
+        _ => false,
+    }
+}
+
+/// Checks the commands of a program that weighs `payload_bytes`.
+pub(super) fn check_calls(calls: &[Call], payload_bytes: usize, limits: &Limits) -> Result<(), CommandError> {
+    let longest = limits.value_bytes.max(limits.key_bytes);
+    let has_long_value = |Call { words, .. }: &Call| {
+        let is_value = |place: usize| !is_payload(place, |before| &words[before]);
+        words.iter().enumerate().any(|(place, word)| word.len() > longest && is_value(place))
+    };
+    if calls.iter().any(has_long_value) {
+        return Err(CommandError::ValueTooLarge);
+    }
+    if calls.iter().any(|call| call.words.len() > 2 * limits.keys + 16) {
+        return Err(CommandError::TooManyKeys);
+    }
+    if payload_bytes > limits.command_bytes || calls.len() > MAX_CALLS {
+        return Err(CommandError::CommandTooLarge);
+    }
+    Ok(())
+}
+
+pub(super) fn take_database(reader: &mut Reader) -> Result<u8, DecodeError> {
+    match reader.byte()? {
+        database if database < DATABASES => Ok(database),
+        tag => Err(DecodeError::Tag { what: "database", tag }),
+    }
+}

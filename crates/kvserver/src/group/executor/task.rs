@@ -1,0 +1,62 @@
+//! `Task`: what the executor and the replier need of a job.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use fiber_rpc::trace::TraceContext;
+use kv_protocol::command::{Error, Origin, Outcome};
+use raft_core::core::Term;
+
+use super::Round;
+
+/// A job, whatever its operations are.
+pub(in crate::group) trait Task: Send {
+    fn head(&self) -> &Head;
+
+    /// Executes its first operations, at least one.
+    fn run(&mut self, round: &mut Round<'_>);
+
+    /// Sends the answers, or why there are none.
+    fn finish(self: Box<Self>, end: Result<End<'_>, Failure>);
+}
+
+/// What the executor must know before it runs a job.
+pub(in crate::group) struct Head {
+    pub(in crate::group) arrived: Instant,
+    pub(in crate::group) deadline: Instant,
+    pub(in crate::group) needs_lua: bool,
+    pub(in crate::group) operations: usize,
+    pub(in crate::group) payload_bytes: usize,
+    /// Whether its first operation [is opaque](crate::group::Operation::is_opaque).
+    pub(in crate::group) is_opaque: bool,
+    pub(in crate::group) origin: Origin,
+    pub(in crate::group) trace: Option<TraceContext>,
+    /// Set by the executor before it runs the job, or by the client that gives up before.
+    pub(in crate::group) is_taken: Arc<AtomicBool>,
+}
+
+impl Head {
+    /// Returns whether the client still waits. From now on it cannot take the job back.
+    pub(in crate::group) fn take(&self) -> bool {
+        // Relaxed here and in `Ticket`: only the order of the two swaps matters.
+        !self.is_taken.swap(true, Ordering::Relaxed)
+    }
+}
+
+/// Why a job has no answers.
+#[derive(Clone, Debug)]
+pub(in crate::group) enum Failure {
+    /// It has no effect, because the state that it saw is not that of the log.
+    Again,
+    Final(Error),
+}
+
+/// How a round has ended well.
+#[derive(Clone, Copy)]
+pub(in crate::group) enum End<'a> {
+    /// Its entries are applied, with these outcomes.
+    Committed(&'a [Outcome]),
+    /// It has no entry, and all before it are applied. It was executed in this term.
+    Unconfirmed(Term),
+}
