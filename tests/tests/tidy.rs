@@ -3,6 +3,8 @@
 //! contain, and links, paths and commands in documents.
 #![allow(clippy::unwrap_used, reason = "a test says what it expects by unwrapping it")]
 
+#[path = "tidy/circles.rs"]
+mod circles;
 #[path = "tidy/documents.rs"]
 mod documents;
 #[path = "tidy/layers.rs"]
@@ -14,6 +16,9 @@ use std::path::{Path, PathBuf};
 
 /// Longer files hold more than one mechanism.
 const MOST_LINES: usize = 900;
+
+/// The crates of the key-value store.
+const KV_CRATES: [&str; 4] = ["kv-protocol", "kv-client", "kv-store", "kvserver"];
 
 /// One source file or document of the workspace.
 struct Source {
