@@ -204,7 +204,12 @@ impl Forwarder {
             let has_waited = now + PAUSE >= waits_since + self.wait_limit(to, options.forwarding);
             let may_wait = now + PAUSE < options.deadline && (R::IS_PERSISTENT || !has_waited);
             match decide(error, request.retry(), may_wait) {
-                Decision::Retry => drop(call),
+                Decision::Retry => {
+                    let is_safe =
+                        matches!(error, Error::NotExecuted { .. }) || request.retry() == Retry::Always;
+                    assert!(is_safe, "a write is sent to {to:?} again after {error:?}");
+                    drop(call);
+                }
                 Decision::RecoverReply => {
                     return call.and_then(|call| R::recovered(call.recover_answers()?)).map_or(result, Ok);
                 }

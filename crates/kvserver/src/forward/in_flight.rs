@@ -94,7 +94,8 @@ impl InFlight {
     pub(crate) fn list(&self, to: Callee, channel: &Channel, sent: Instant) -> ListedCall<'_> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let count = self.entries.lock(|entries| {
-            entries.insert(number, Entry { to, channel: channel.clone(), sent });
+            let former = entries.insert(number, Entry { to, channel: channel.clone(), sent });
+            assert!(former.is_none(), "call {number} to {to:?} is listed twice");
             entries.len()
         });
         if count == 1 {

@@ -212,6 +212,7 @@ impl Executor<'_> {
         group.presence.lock(|counts| *counts = self.clients.0.counts());
         self.entry.clear();
         self.entry.shrink_to(ROUND_BYTES);
+        assert_eq!(chain.number, self.chains, "only the newest pipeline goes on");
         self.chain = Some(chain);
         result
     }
@@ -565,7 +566,10 @@ impl Output<'_> {
 
     /// Queues the entries for the log, and the jobs for their answers.
     fn flush(&mut self) {
-        let Some(deadline) = self.jobs.iter().map(|job| job.head().deadline).max() else { return };
+        let Some(deadline) = self.jobs.iter().map(|job| job.head().deadline).max() else {
+            assert!(self.entries.is_empty(), "{} entries have no job", self.entries.len());
+            return;
+        };
         // Exactly as long as it must be, because the log keeps it.
         let mut shared = Bytes::copy_from_slice(&self.shared);
         let entries: Vec<Bytes> = self
@@ -573,6 +577,7 @@ impl Output<'_> {
             .drain(..)
             .map(|entry| entry.unwrap_or_else(|length| shared.split_to(length)))
             .collect();
+        assert!(shared.is_empty(), "{} bytes belong to no entry", shared.len());
         self.shared.clear();
         self.bytes = 0;
         let appending = (!entries.is_empty()).then(|| self.appender.append(entries, deadline));

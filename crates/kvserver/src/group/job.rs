@@ -87,6 +87,7 @@ impl<T: Operation> Task for Job<T> {
     }
 
     fn run(&mut self, round: &mut Round<'_>) {
+        assert!(self.answers.is_empty(), "a job with {} answers runs again", self.answers.len());
         if self.head.origin.ticket != 0 && !round.leaves_receipts(self.head.origin.term) {
             // Its node would conclude that it was not executed.
             return self.answers.push(Err(Error::refused(Refusal::NotLeader)));
@@ -123,6 +124,7 @@ impl<T: Operation> Task for Job<T> {
                 break;
             }
         }
+        assert!(!self.answers.is_empty(), "none of {} operations was executed", self.operations.len());
         if bytes >= SMALL_BYTES {
             self.charge = Some(round.charge_answers(self.answers.iter().map(T::answer_memory).sum()));
         }
@@ -136,7 +138,10 @@ impl<T: Operation> Task for Job<T> {
                 }
                 Ok((self.answers, None))
             }
-            Ok(End::Unconfirmed(term)) => Ok((self.answers, Some(term))),
+            Ok(End::Unconfirmed(term)) => {
+                assert!(!self.has_entries, "a write of term {term} is answered without a commit");
+                Ok((self.answers, Some(term)))
+            }
             Err(Failure::Final(Error::OutcomeUnknown { .. })) if !self.has_entries => Err(Failure::Again),
             Err(failure) => Err(failure),
         };

@@ -203,12 +203,17 @@ impl Scattered<'_> {
             }
             has_failed |= matches!(answer, Err(Error::NotExecuted { .. } | Error::OutcomeUnknown { .. }));
             self.bytes += Program::answer_bytes(&answer);
-            self.answers[place] = Some(answer);
+            self.set_answer(place, answer);
         }
         for place in places.filter(|_| has_failed) {
-            self.answers[place] = Some(Err(Error::refused(Refusal::Skipped)));
+            self.set_answer(place, Err(Error::refused(Refusal::Skipped)));
         }
         None
+    }
+
+    fn set_answer(&mut self, place: usize, answer: Answer<Program>) {
+        let former = self.answers[place].replace(answer);
+        assert!(former.is_none(), "program {place} of {} is answered twice", self.batch.len());
     }
 
     fn redirect(
@@ -221,7 +226,7 @@ impl Scattered<'_> {
         let Elsewhere { slot, owner: Some(owner) } = elsewhere else { return Some(elsewhere) };
         if *self.slots[place].get_or_insert(slot) != slot {
             // Its own slot is served by `shard`, or that would have been named.
-            self.answers[place] = Some(Ok(Reply::Error(NOT_LOCAL.into())));
+            self.set_answer(place, Ok(Reply::Error(NOT_LOCAL.into())));
             return None;
         }
         if self.port == Port::Plain {

@@ -32,6 +32,7 @@ pub(super) fn answer_rounds(rounds: &Receiver<Executed>, has_failed: &AtomicBool
             jobs.into_iter().for_each(|job| job.finish(Ok(End::Committed(&[]))));
             continue;
         }
+        assert!(failed_chain <= Some(chain), "pipeline {chain} follows {failed_chain:?}");
         let outcomes = appending.map(Appending::wait);
         drop(drafts);
         let end = match &outcomes {

@@ -91,7 +91,8 @@ impl Leases {
     }
 
     pub(super) fn remove(&mut self, id: u64) {
-        self.all.remove(&id);
+        let removed = self.all.remove(&id);
+        assert!(removed.is_some(), "registration {id} ends twice");
     }
 
     pub(super) fn keeps_replies(&self, id: u64) -> bool {

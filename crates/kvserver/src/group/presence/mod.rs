@@ -163,6 +163,7 @@ impl Presence {
             .into_iter()
             .map(|((key, wanted), after)| (QueueName { database, key, wanted }, after))
             .collect();
+        assert!(self.leases.has(lease), "request {ticket} waits without its registration {lease}");
         self.turns += 1;
         let (turn, former) = match self.queues.remove(ticket) {
             Some(former) => (former.turn, former.state),

@@ -132,7 +132,8 @@ impl Queues {
             }
         }
         if let State::Offered { tick, .. } = waiter.state {
-            self.offers.insert((tick, ticket));
+            let is_new = self.offers.insert((tick, ticket));
+            assert!(is_new, "request {ticket} has two offers of tick {tick}");
         }
         let former = self.waiters.insert(ticket, waiter);
         assert!(former.is_none(), "ticket {ticket} waits twice");
@@ -150,7 +151,8 @@ impl Queues {
             }
         }
         if let State::Offered { tick, .. } = waiter.state {
-            self.offers.remove(&(tick, ticket));
+            let was_listed = self.offers.remove(&(tick, ticket));
+            assert!(was_listed, "request {ticket} has no offer of tick {tick}");
         }
         Some(waiter)
     }
@@ -249,6 +251,7 @@ impl Queues {
     pub(super) fn finish_ready(&mut self, draft: &Draft<'_>) {
         let name = self.ready.pop_front().expect("a queue is ready");
         let queue = self.queues.get_mut(&name).expect("a ready queue exists");
+        assert!(queue.is_ready, "{name:?} is listed as ready, and is not");
         queue.is_ready = false;
         self.deadlines.remove(&(queue.deadline, name.clone()));
         if queue.asleep.is_empty() && queue.offers.is_empty() {

@@ -164,7 +164,7 @@ impl Presence {
             return self.dismiss(draft, ticket);
         }
         self.leases.note_news(waiter.lease, draft.claim_revision(), ticket);
-        self.queues.remove(ticket);
+        self.remove_waiter(ticket);
     }
 
     fn read(&mut self, draft: &mut Draft<'_>, ticket: u64, readers: usize) {
@@ -176,7 +176,7 @@ impl Presence {
         match reply {
             Some(reply) if stop.is_none() && reply.bytes() <= limit => {
                 self.notify(draft, ticket, encode_reply(&reply));
-                self.queues.remove(ticket);
+                self.remove_waiter(ticket);
             }
             _ => self.dismiss(draft, ticket),
         }
@@ -185,7 +185,12 @@ impl Presence {
     fn dismiss(&mut self, draft: &mut Draft<'_>, ticket: u64) {
         tracing::debug!("a blocked client has to register again");
         self.notify(draft, ticket, Bytes::new());
-        self.queues.remove(ticket);
+        self.remove_waiter(ticket);
+    }
+
+    fn remove_waiter(&mut self, ticket: u64) {
+        let removed = self.queues.remove(ticket);
+        assert!(removed.is_some(), "request {ticket} is answered, and does not wait");
     }
 
     /// Logs a reply that has taken nothing. An empty one has the node ask again.

@@ -85,7 +85,8 @@ impl Blocked {
     /// Returns a new ticket, whose notices go to `mailbox`.
     pub(in crate::resp) fn register(&self, mailbox: &Arc<Mailbox>) -> u64 {
         let ticket = self.next.fetch_add(1, Ordering::Relaxed);
-        self.mailboxes.lock(|all| all.insert(ticket, Arc::clone(mailbox)));
+        let former = self.mailboxes.lock(|all| all.insert(ticket, Arc::clone(mailbox)));
+        assert!(former.is_none(), "request {ticket} is registered twice");
         self.sockets.insert(ticket, mailbox.socket.clone());
         ticket
     }

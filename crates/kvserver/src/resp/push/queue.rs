@@ -100,6 +100,7 @@ struct Waiting {
 
 impl Waiting {
     fn charge(&mut self) {
+        assert!(self.shared_bytes <= self.bytes, "{} of {} bytes are shared", self.shared_bytes, self.bytes);
         let Some((own, stake)) = &mut self.charges else { return };
         own.move_to(match (self.is_monitor, self.is_subscribed) {
             (true, _) => Part::Monitors,
@@ -238,7 +239,9 @@ impl Feed {
                 _ => blocks.push_back(block.into_owned()),
             }
             if let Some(on_sent) = on_sent.take() {
-                waiting.waits.insert(waiting.blocks.len() - 1, on_sent);
+                let last = waiting.blocks.len() - 1;
+                let other = waiting.waits.insert(last, on_sent);
+                assert!(other.is_none(), "block {last} ends with the replies of two blocking commands");
             }
             waiting.bytes = together;
             waiting.charge();
@@ -306,6 +309,7 @@ impl Feed {
             let counted = bytes.min(waiting.bytes);
             waiting.bytes -= counted;
             if waiting.state != State::Broken {
+                assert_eq!(counted, bytes, "more was sent than was queued");
                 waiting.shared_bytes -= shared_bytes;
                 waiting.charge();
             }

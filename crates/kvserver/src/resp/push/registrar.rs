@@ -302,7 +302,10 @@ impl Leases {
             lease.end(Some(grant));
             return Ok(known);
         };
-        lease.received.lock(|all| drop(all.drain(..tickets.len())));
+        lease.received.lock(|all| {
+            assert!(all.starts_with(&tickets), "another fiber has confirmed some of {tickets:?}");
+            all.drain(..tickets.len());
+        });
         let (news, _) = news.as_chunks();
         if let Some([last, _]) = news.last()
             && self.relay.await_delivery(lease, *last, time::now() + LOG_TIME).is_err()

@@ -147,6 +147,15 @@ impl Lease {
         failures.set_for(job, self.shard.map_or(u64::MAX, u64::from), reason);
     }
 
+    pub(super) fn add_waiter(&self) {
+        self.waiters.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn remove_waiter(&self) {
+        let before = self.waiters.fetch_sub(1, Ordering::Relaxed);
+        assert!(before > 0, "no client waits in shard {:?}", self.shard);
+    }
+
     pub(in crate::resp) fn unconfirmed(&self) -> usize {
         self.received.lock(|received| received.len())
     }

@@ -93,7 +93,7 @@ impl Ticket {
         call: Call,
     ) -> Ticket {
         let lease = leases.lease_in(slot.and_then(|slot| leases.node.routes()?.owner(slot)));
-        lease.waiters.fetch_add(1, Ordering::Relaxed);
+        lease.add_waiter();
         leases.metrics.tickets.add(1);
         Ticket {
             leases: Arc::clone(leases),
@@ -430,8 +430,8 @@ impl Ticket {
     fn turn_to(&mut self, shard: Option<ShardId>) {
         assert_eq!(self.state, State::Free, "ticket {} leaves a leader that may serve it", self.number);
         let former = std::mem::replace(&mut self.lease, self.leases.lease_in(shard));
-        self.lease.waiters.fetch_add(1, Ordering::Relaxed);
-        former.waiters.fetch_sub(1, Ordering::Relaxed);
+        self.lease.add_waiter();
+        former.remove_waiter();
         let former = std::mem::replace(&mut self.number, self.leases.blocked.register(&self.mailbox));
         self.leases.blocked.unregister(former);
         self.mailbox.mail.lock(|mail| mail.notice = None);
@@ -442,7 +442,7 @@ impl Ticket {
 impl Drop for Ticket {
     fn drop(&mut self) {
         self.set_since(None);
-        self.lease.waiters.fetch_sub(1, Ordering::Relaxed);
+        self.lease.remove_waiter();
         self.leases.blocked.unregister(self.number);
         self.leases.metrics.tickets.add(-1);
     }

@@ -236,7 +236,9 @@ impl Table {
         } else {
             self.key_bytes -= key.len();
         }
+        assert!(readers.len() <= self.items, "a key has {} of {} readers", readers.len(), self.items);
         self.items -= readers.len();
+        assert!(self.keys.len() <= self.items, "{} keys have {} readers", self.keys.len(), self.items);
         let bytes = self.bytes();
         self.charge.iter_mut().for_each(|charge| charge.set(bytes));
         readers
