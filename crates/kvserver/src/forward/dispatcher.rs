@@ -185,7 +185,8 @@ impl Dispatcher {
     /// # Errors
     /// The first one is not within the limits.
     fn fitting<'a, T: Routed>(&self, batch: &'a [T]) -> Result<&'a [T], Error> {
-        let (Some(first), limits) = (batch.first(), self.config.settings.limits()) else { return Ok(batch) };
+        let Some(first) = batch.first() else { return Ok(batch) };
+        let limits = self.config.settings.limits();
         first.check(&limits)?;
         let (most, mut bytes) = (self.config.settings.max_frame_bytes / 2, first.payload_bytes());
         let fitting = batch[1..].iter().take(T::MAX_BATCH - 1).take_while(|operation| {

@@ -132,7 +132,10 @@ fn call<C: Caller + Clone>(
         if writing.is_some() {
             // A write is executed, so its reply cannot be refused any more.
             executed.get_or_insert_with(|| budget.charge(Part::Replies)).set(answers.capacity());
-        } else if !scratch.set(budget, Part::Replies, answers.capacity()) {
+            continue;
+        }
+        let is_charged = scratch.set(budget, Part::Replies, answers.capacity());
+        if !is_charged {
             drop((parts, answers, scratch));
             if programs.len() > 1 {
                 // The large reply may be that of a later program.

@@ -125,13 +125,20 @@ impl FollowerReads {
             .iter()
             .take_while(|it| is_plain_read(*it) && it.check(&limits).is_ok() && is_own(it))
             .count();
-        let replica = self.readable().filter(|_| reads > 0)?;
+        let replica = self.readable()?;
+        if reads == 0 {
+            return None;
+        }
         let seen = *local.seen.get_or_insert_with(|| self.forwarder.newest_shown());
         let point =
             replica.read_point_within(local.staleness, seen, self.read_deadline(options.deadline)).ok()?;
         let mut answers = self.read_at(point, &batch[..reads], options)?;
         answers.pop_if(|last| Elsewhere::of(last).is_some());
-        Some(answers).filter(|answers| !answers.is_empty()).inspect(|_| self.local_reads.increment())
+        if answers.is_empty() {
+            return None;
+        }
+        self.local_reads.increment();
+        Some(answers)
     }
 
     /// The replica, if clients may see its state.

@@ -159,7 +159,8 @@ impl Executor<'_> {
         }
         let result = now.map(|now| {
             let (presence, audience, _) = &mut self.clients;
-            let events = group.store.view().setting(EVENTS_SETTING).filter(|_| version >= TYPES_SINCE);
+            let events =
+                if version >= TYPES_SINCE { group.store.view().setting(EVENTS_SETTING) } else { None };
             audience.events = Events(events.unwrap_or(0) as u16);
             self.room.begin(group, version);
             if self.room.policy().is_some_and(Policy::needs_usage) {
@@ -313,7 +314,8 @@ impl Round<'_> {
         let end = time::now() + ROUND_TIME;
         while let Some(mut job) = jobs.pop_front() {
             let head = job.head();
-            if head.take() {
+            let is_awaited = head.take();
+            if is_awaited {
                 // A script may take long, and the spans of a trace belong to one job.
                 let trace = head.trace.clone();
                 if head.needs_lua || trace.is_some() {
@@ -492,8 +494,10 @@ impl Round<'_> {
         }
         let mut old_entry = None;
         let mut fits = draft.entry().is_none_or(|entry| entry.len() <= self.entry_bytes);
-        if let Some(entry) = draft.entry().filter(|_| self.version < EFFECTS_SINCE) {
-            let command = operation.old_command(&answer).filter(|_| is_executed);
+        if let Some(entry) = draft.entry()
+            && self.version < EFFECTS_SINCE
+        {
+            let command = if is_executed { operation.old_command(&answer) } else { None };
             is_executed = command.is_some();
             old_entry = match command {
                 Some(command) => {

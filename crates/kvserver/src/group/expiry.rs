@@ -47,7 +47,10 @@ impl Group {
 pub(super) fn remove_keys(group: &Group) {
     while !group.stop.has_begun() {
         let result = group.remove_some_keys();
-        let error = result.as_ref().err().filter(|_| group.leads());
+        let error = match &result {
+            Err(error) if group.leads() => Some(error),
+            _ => None,
+        };
         group.failures.set(Job::Expiry, error.map(Error::to_string));
         group.stop.tick(result.unwrap_or(PERIOD));
     }

@@ -36,7 +36,7 @@ impl Group {
 
     /// The same for members that understand `version`.
     pub(super) fn policy_at(&self, version: u16) -> Option<Policy> {
-        self.policy().filter(|_| version >= TYPES_SINCE)
+        if version >= TYPES_SINCE { self.policy() } else { None }
     }
 
     pub(crate) fn evicts(&self) -> bool {

@@ -56,7 +56,7 @@ impl Group {
             self.try_queue(Chore::Keep(context.texts), options);
         }
         // The executor may know a text that is not applied yet.
-        Ok(answers.filter(|_| !context.has_missed))
+        Ok(if context.has_missed { None } else { answers })
     }
 
     pub(super) fn read_context(&self, has_lua: bool, options: RequestOptions) -> Context<'_> {
@@ -131,16 +131,17 @@ impl Group {
     fn admit_values(&self, view: &View, keys: &[Bytes], scratch: &mut Scratch) -> Result<(), Error> {
         let size: usize = keys.iter().map(|key| view.length(key)).sum();
         let limit = self.config.bounds.reply_bytes;
-        let message = if size > limit {
-            format!(
+        if size > limit {
+            let message = format!(
                 "the reply of {size} bytes exceeds max_client_backlog_bytes ({limit}): ask for less at a time"
-            )
-        } else if !scratch.set(&self.store.budget, Part::Replies, size) {
-            format!("the command {OVER_BUDGET}")
-        } else {
-            return Ok(());
-        };
-        Err(Error::Rejected { message })
+            );
+            return Err(Error::Rejected { message });
+        }
+        let is_charged = scratch.set(&self.store.budget, Part::Replies, size);
+        if !is_charged {
+            return Err(Error::Rejected { message: format!("the command {OVER_BUDGET}") });
+        }
+        Ok(())
     }
 
     /// Waits until the applied state is current, and has no expired key that `reads` would meet.

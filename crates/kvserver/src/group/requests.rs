@@ -94,10 +94,13 @@ impl Operation for Request {
         if let Some(session) = *session {
             // Every node has the former value, so the log only names its key.
             let mut logged = outcome.clone();
-            let value_of = change
-                .returned_key()
-                .filter(|_| logged.value_mut().and_then(Option::take).is_some())
-                .cloned();
+            let mut value_of = None;
+            if let Some(key) = change.returned_key()
+                && let Some(value @ Some(_)) = logged.value_mut()
+            {
+                *value = None;
+                value_of = Some(key.clone());
+            }
             draft.apply(Effect::Remember(Box::new(Remembered { session, outcome: logged, value_of })));
         }
         Ok(Response::Written(outcome))
@@ -140,7 +143,10 @@ impl Operation for Request {
             answer,
             Ok(Response::Written(Outcome::Failed(CommandError::KeyTooLarge | CommandError::ValueTooLarge)))
         );
-        if let Request::Write(command) = self { Some(command).filter(|_| !is_too_large) } else { None }
+        match self {
+            Request::Write(command) if !is_too_large => Some(command),
+            _ => None,
+        }
     }
 
     fn is_opaque(&self) -> bool {
@@ -165,7 +171,9 @@ fn check_slot(draft: &mut Draft<'_>, request: &Request, session: Option<Session>
         Route::Cut | Route::All | Route::Refused => return Err(Error::CrossSlot),
     };
     let Some(elsewhere) = elsewhere else { return Ok(()) };
-    if let Some(session) = session.filter(|_| elsewhere.owner.is_some()) {
+    if let Some(session) = session
+        && elsewhere.owner.is_some()
+    {
         draft.apply(Effect::Remember(Box::new(Remembered { session, outcome: NOT_MY_SLOT, value_of: None })));
     }
     Err(elsewhere.error())
@@ -243,7 +251,7 @@ fn write(draft: &mut Draft<'_>, write: &Write, revision: u64) -> Result<Outcome,
             if stored {
                 call(draft, "set", [key, new])?;
             }
-            Outcome::Stored { stored, previous: current.filter(|_| *return_old) }
+            Outcome::Stored { stored, previous: if *return_old { current } else { None } }
         }
         Write::Increment { key, delta } => {
             Outcome::Integer(number(&call(draft, "incrby", [key, &delta.to_string().into()])?))

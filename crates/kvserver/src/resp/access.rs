@@ -124,9 +124,10 @@ impl Login {
             pipeline.renew();
             return found(newest);
         }
-        let login = found(known).filter(|_| !access.node.knows_users());
-        if login.is_none() {
+        let login = found(known);
+        if login.is_none() || access.node.knows_users() {
             pipeline.fail();
+            return None;
         }
         login.map(|login| Login { is_provisional: true, ..login })
     }

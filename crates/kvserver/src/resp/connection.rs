@@ -232,7 +232,8 @@ impl Serving<'_> {
         let config = &self.door.config;
         let deadline = if self.buffer.is_empty() && !self.decoder.is_in_request() {
             self.partial = None;
-            let timeout = config.idle_timeout.filter(|_| !self.is_monitoring && !self.session.is_subscribed);
+            let only_listens = self.is_monitoring || self.session.is_subscribed;
+            let timeout = if only_listens { None } else { config.idle_timeout };
             timeout.map(|timeout| time::now() + timeout)
         } else {
             let arrived = self.buffer.len();

@@ -264,7 +264,7 @@ impl Output {
             Reply::Status(text) => self.simple(text),
             Reply::Error(text) => self.error(text),
             Reply::Line { is_error, text } => {
-                let code = text.split(|byte| *byte == b' ').next().filter(|_| *is_error);
+                let code = if *is_error { text.split(|byte| *byte == b' ').next() } else { None };
                 self.errors.extend(code.map(|code| String::from_utf8_lossy(code).into()));
                 self.buffer.push(if *is_error { b'-' } else { b'+' });
                 self.raw(text);

@@ -199,11 +199,12 @@ fn follow_shards(door: &Arc<Door>) {
         group.store.notices.shards.wait_until(time::now() + RETRY);
     }
     let offset = door.node.settings().map_or(0, |it| it.cluster_port_offset);
-    let mut listens_at = Some(time::now()).filter(|_| offset > 0);
+    let mut listens_at = (offset > 0).then(time::now);
     while !door.front.is_stopping() {
         door.leases.follow_map();
         group.store.notices.relay.forget_readers();
-        if listens_at.take_if(|at| time::now() >= *at).is_some() {
+        if listens_at.is_some_and(|at| time::now() >= at) {
+            listens_at = None;
             let port = door.address.port().checked_add(offset).ok_or(io::Error::other("it is above 65535"));
             match port.and_then(|port| TcpListener::bind(SocketAddr::new(door.address.ip(), port))) {
                 Ok(listener) => {

@@ -205,7 +205,8 @@ impl Door {
     }
 
     pub(super) fn change_setting(&self, place: usize, value: i64) {
-        if self.settings.set(place, value) {
+        let has_changed = self.settings.set(place, value);
+        if has_changed {
             self.statistics.slow.trim(self.settings.get(Setting::SlowEntries) as usize);
             self.caches.trim_caches();
         }

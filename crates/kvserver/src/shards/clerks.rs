@@ -74,7 +74,8 @@ impl ClerkRouter {
             }
             let mut answers = self.dispatcher.execute_first(batch, options);
             // The leader is a shard already, and this node is about to learn it.
-            if answers.pop_if(|last| Elsewhere::of(last).is_some()).is_none() || !answers.is_empty() {
+            let redirected = answers.pop_if(|last| Elsewhere::of(last).is_some());
+            if redirected.is_none() || !answers.is_empty() {
                 return answers;
             }
             if let Err(error) = backoff.pause() {
@@ -82,7 +83,10 @@ impl ClerkRouter {
             }
         };
         let has_failed = matches!(answer, Err(Error::NotExecuted { .. } | Error::OutcomeUnknown { .. }));
-        let skipped = rest.iter().filter(|_| has_failed).map(|_| Err(Error::refused(Refusal::Skipped)));
+        if !has_failed {
+            return vec![answer];
+        }
+        let skipped = rest.iter().map(|_| Err(Error::refused(Refusal::Skipped)));
         [answer].into_iter().chain(skipped).collect()
     }
 

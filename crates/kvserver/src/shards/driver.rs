@@ -72,7 +72,9 @@ impl Shards {
                 return false;
             }
             let Err(problem) = self.do_task(&task, &routes.map, failures) else {
-                failed = failed.filter(|_| !is_start);
+                if is_start {
+                    failed = None;
+                }
                 if failed.is_none() {
                     self.group.failures.clear(Job::SlotMove);
                 }
@@ -259,7 +261,8 @@ impl Shards {
     pub(crate) fn watch_freezes(&self) {
         let mut since: Option<(u64, Instant)> = None;
         self.as_leader(Job::SlotThaw, |routes| {
-            let Some(frozen) = routes.own.moving(Phase::Frozen).filter(|_| routes.own.is_active()) else {
+            let frozen = if routes.own.is_active() { routes.own.moving(Phase::Frozen) } else { None };
+            let Some(frozen) = frozen else {
                 self.group.failures.clear(Job::SlotThaw);
                 return false;
             };

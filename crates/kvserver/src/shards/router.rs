@@ -74,7 +74,8 @@ impl Shards {
         while self.routes().is_none() {
             let mut answers = self.leaders.run_here(batch, options);
             // The leader is in a shard already, and this node has yet to apply that entry.
-            if answers.pop_if(|last| Elsewhere::of(last).is_some()).is_none() || !answers.is_empty() {
+            let redirected = answers.pop_if(|last| Elsewhere::of(last).is_some());
+            if redirected.is_none() || !answers.is_empty() {
                 return answers;
             }
             if let Err(error) = backoff.pause_for_client(self) {
@@ -149,7 +150,10 @@ impl Shards {
                 let message =
                     format!("the replies exceed max_client_backlog_bytes ({limit}): ask for less at a time");
                 work.fail(&Error::Rejected { message });
-            } else if !scratch.set(&self.group.store.budget, Part::Replies, 2 * work.bytes) {
+                continue;
+            }
+            let is_charged = scratch.set(&self.group.store.budget, Part::Replies, 2 * work.bytes);
+            if !is_charged {
                 work.fail(&Error::Rejected { message: format!("the command {OVER_BUDGET}") });
             } else if must_wait && let Err(error) = backoff.pause_for_client(self) {
                 work.fail(&error);
@@ -178,7 +182,8 @@ impl Scattered<'_> {
     fn open_by_shard(&self, routes: &Routes) -> BTreeMap<ShardId, Vec<usize>> {
         let mut groups: BTreeMap<ShardId, Vec<usize>> = BTreeMap::new();
         for place in (0..self.answers.len()).filter(|place| self.answers[*place].is_none()) {
-            let owner = self.slots[place].filter(|_| self.port == Port::Plain).and_then(|slot| {
+            let slot = if self.port == Port::Plain { self.slots[place] } else { None };
+            let owner = slot.and_then(|slot| {
                 let hint = self.hints.get(&slot).filter(|hint| routes.map.shards.contains_key(hint));
                 hint.copied().or_else(|| routes.owner(slot))
             });
@@ -205,8 +210,10 @@ impl Scattered<'_> {
             self.bytes += Program::answer_bytes(&answer);
             self.set_answer(place, answer);
         }
-        for place in places.filter(|_| has_failed) {
-            self.set_answer(place, Err(Error::refused(Refusal::Skipped)));
+        if has_failed {
+            for place in places {
+                self.set_answer(place, Err(Error::refused(Refusal::Skipped)));
+            }
         }
         None
     }
@@ -224,7 +231,8 @@ impl Scattered<'_> {
         elsewhere: Elsewhere,
     ) -> Option<Elsewhere> {
         let Elsewhere { slot, owner: Some(owner) } = elsewhere else { return Some(elsewhere) };
-        if *self.slots[place].get_or_insert(slot) != slot {
+        let own_slot = *self.slots[place].get_or_insert(slot);
+        if own_slot != slot {
             // Its own slot is served by `shard`, or that would have been named.
             self.set_answer(place, Ok(Reply::Error(NOT_LOCAL.into())));
             return None;

@@ -113,7 +113,7 @@ impl Shards {
             let shards = routes.map.shards.iter();
             let shards = shards.filter(|(_, it)| !has_slots || !it.slots.is_empty() || !it.goal.is_empty());
             let target = routes.map.moving.as_ref().map(|moving| moving.to);
-            let own = Some(routes.own.shard).filter(|_| routes.map.shards.is_empty());
+            let own = routes.map.shards.is_empty().then_some(routes.own.shard);
             shards.map(|(id, _)| *id).chain(target).chain(own).collect::<BTreeSet<_>>()
         });
         routes.collect()
@@ -147,14 +147,14 @@ impl Shards {
                 return Err(if writes && !met.is_empty() { in_part(error) } else { error });
             }
             shards = self.ids(true);
-            match self.routes().filter(|_| writes) {
+            match self.routes() {
                 // The other shards may have new keys by now.
-                Some(routes) => {
+                Some(routes) if writes => {
                     let owners: BTreeSet<_> =
                         Slots::all().without(&met).iter().filter_map(|it| routes.owner(it)).collect();
                     shards.retain(|shard| owners.contains(shard));
                 }
-                None => met = Slots::default(),
+                _ => met = Slots::default(),
             }
         }
     }

@@ -497,8 +497,9 @@ impl Serving<'_> {
     /// first.
     fn show(&mut self, line: Option<Line>) {
         let Some(line) = line else { return };
-        if let Some(feeding) =
-            self.feeding.as_ref().filter(|_| self.is_monitoring && self.replies == Replies::Sent)
+        if let Some(feeding) = self.feeding.as_ref()
+            && self.is_monitoring
+            && self.replies == Replies::Sent
         {
             feeding.push(&mut self.output);
         }
@@ -527,7 +528,8 @@ impl Serving<'_> {
                 Step::Local(reply) => self.output.append(reply),
                 Step::Node { transaction, version, request, spec } => {
                     let answer = answers.next().expect("the step was taken because there is an answer");
-                    if std::mem::take(&mut is_first) {
+                    if is_first {
+                        is_first = false;
                         door.statistics.note_if_slow(self.connection, spec, batch.request(request), took);
                     }
                     if reply::is_refusal(&answer) {

@@ -19,8 +19,9 @@ impl Serving<'_> {
     /// Takes over what has changed about the users.
     pub(super) fn follow_users(&mut self) -> Result<(), Gone> {
         self.has_newest_users = self.door.node.knows_users();
-        let changes = self.door.access.user_changes().filter(|_| self.has_newest_users);
-        if std::mem::replace(&mut self.user_changes, changes) == changes && changes.is_some() {
+        let changes = if self.has_newest_users { self.door.access.user_changes() } else { None };
+        let former_changes = std::mem::replace(&mut self.user_changes, changes);
+        if former_changes == changes && changes.is_some() {
             return Ok(());
         }
         let is_there = self.session.login.follow(&self.door.access.users(), self.has_newest_users);

@@ -150,10 +150,11 @@ impl Serving<'_> {
     /// them arrives.
     pub(super) fn end_after_replies(&mut self) -> Result<(), Gone> {
         self.memory.owes_replies = true;
-        if let Some(feeding) = self.feeding.take()
-            && !feeding.finish()
-        {
-            return Err(Gone);
+        if let Some(feeding) = self.feeding.take() {
+            let is_sent = feeding.finish();
+            if !is_sent {
+                return Err(Gone);
+            }
         }
         match self.backlog.take() {
             None => listener::linger(self.stream),

@@ -109,7 +109,9 @@ impl Serving<'_> {
         self.send()?;
         self.hold_pushes(true);
         for name in words.tail(1).map(Bytes::copy_from_slice) {
-            if self.connection.data.change_subscriptions(|all| all[topic as usize].insert(name.clone())) {
+            let is_new =
+                self.connection.data.change_subscriptions(|all| all[topic as usize].insert(name.clone()));
+            if is_new {
                 self.door.subscriptions.add(topic, &name, &feed, Arc::clone(&after));
                 self.session.subscription_bytes += weight(&name);
                 self.charge_session();
@@ -143,7 +145,9 @@ impl Serving<'_> {
             self.confirm(spec, topic, None);
         }
         for name in &names {
-            if self.connection.data.change_subscriptions(|all| all[topic as usize].remove(name)) {
+            let is_removed =
+                self.connection.data.change_subscriptions(|all| all[topic as usize].remove(name));
+            if is_removed {
                 self.door.subscriptions.remove(topic, name, self.connection.id);
                 self.session.subscription_bytes -= weight(name);
             }

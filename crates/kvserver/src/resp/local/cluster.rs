@@ -212,7 +212,7 @@ fn keys_in_slot(context: &mut Context<'_>, words: Arguments<'_>) {
     };
     let door = context.door;
     let is_plain = door.port_of(context.connection.local.port()) == Port::Plain;
-    let mut shard = door.node.routes().filter(|_| is_plain).and_then(|routes| routes.owner(slot));
+    let mut shard = if is_plain { door.node.routes().and_then(|routes| routes.owner(slot)) } else { None };
     let call = Call {
         database: context.session.database,
         words: vec!["shardkeys".into(), word(slot), word(count.unwrap_or(0))],
@@ -297,9 +297,11 @@ pub(in crate::resp) fn moved(
         _ => return None,
     };
     let status = door.node.status();
-    let nodes = match door.node.routes().filter(|_| door.port_of(connection.local.port()) == Port::Cluster) {
-        Some(routes) => Layout::of(door, connection, routes.own.shard)?.nodes,
-        None => Endpoint::list(connection, &status),
+    let nodes = match door.node.routes() {
+        Some(routes) if door.port_of(connection.local.port()) == Port::Cluster => {
+            Layout::of(door, connection, routes.own.shard)?.nodes
+        }
+        _ => Endpoint::list(connection, &status),
     };
     let Endpoint { host, port, .. } =
         nodes.iter().find(|node| node.id == leader.0 && node.id != status.id)?;

@@ -154,7 +154,8 @@ impl Session {
 
     /// Ends its subscriptions and its tracking.
     pub(super) fn end_pushes(&mut self, door: &Door, connection: &Connection<Client>) {
-        if std::mem::take(&mut self.is_subscribed) {
+        if self.is_subscribed {
+            self.is_subscribed = false;
             for (topic, names) in
                 Topic::ALL.into_iter().zip(connection.data.subscriptions.lock(std::mem::take))
             {
@@ -162,7 +163,8 @@ impl Session {
             }
             door.leases.wake_leases();
         }
-        if self.tracking.take().is_some() {
+        if self.tracking.is_some() {
+            self.tracking = None;
             door.caches.track(connection.id, None);
             door.leases.need_leases();
         }

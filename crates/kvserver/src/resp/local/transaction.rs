@@ -110,9 +110,10 @@ pub(super) fn multi(context: &mut Context<'_>) {
 }
 
 pub(super) fn discard(context: &mut Context<'_>) {
-    if context.session.transaction.take().is_none() {
+    if context.session.transaction.is_none() {
         return context.out.error("ERR DISCARD without MULTI");
     }
+    context.session.transaction = None;
     context.session.forget_transaction();
     context.out.ok();
 }

@@ -229,7 +229,10 @@ impl Feed {
             let may_extend =
                 waiting.waits.last_key_value().is_none_or(|(last, _)| last + 1 < waiting.blocks.len());
             waiting.shared_bytes += block.shared_bytes();
-            let blocks = waiting.held.as_mut().filter(|_| kind == Kind::Push).unwrap_or(&mut waiting.blocks);
+            let blocks = match &mut waiting.held {
+                Some(held) if kind == Kind::Push => held,
+                _ => &mut waiting.blocks,
+            };
             match (blocks.back_mut(), &*block) {
                 (Some(Block::Own(last)), Block::Own(part))
                     if may_extend && last.len() + length <= BLOCK_BYTES =>
@@ -264,7 +267,8 @@ impl Feed {
 
     /// Ends the connection.
     pub(in crate::resp) fn cut_off(&self, reason: &str) {
-        if self.give_up() {
+        let was_intact = self.give_up();
+        if was_intact {
             tracing::warn!(connection = self.connection, "client disconnected: {reason}");
             self.fiber.cancel();
         }
@@ -407,9 +411,12 @@ impl Feeding {
             (waiting.version, waiting.is_subscribed) = (version, is_subscribed);
             if holds {
                 waiting.held.get_or_insert_default();
+                return false;
             }
-            let held = waiting.held.take_if(|_| !holds).filter(|held| !held.is_empty());
-            held.map(|held| waiting.blocks.extend(held)).is_some()
+            let Some(held) = waiting.held.take() else { return false };
+            let has_pushes = !held.is_empty();
+            waiting.blocks.extend(held);
+            has_pushes
         });
         if has_released {
             self.feed.changed.notify_one();

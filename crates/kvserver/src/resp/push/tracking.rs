@@ -117,7 +117,10 @@ impl Caches {
         let most = self.settings.get(Setting::TrackedKeys) as usize;
         let surplus = |table: &mut Table| {
             let is_full = (most > 0 && table.keys.len() > most) || table.bytes() > self.budget.share();
-            let key = table.keys.keys().next().filter(|_| is_full)?.clone();
+            if !is_full {
+                return None;
+            }
+            let key = table.keys.keys().next()?.clone();
             Some((table.take_readers(&key, 0), key))
         };
         while let Some((readers, key)) = self.table.lock(surplus) {
@@ -169,11 +172,10 @@ impl Caches {
             return;
         };
         let (mut out, receiver) = (Output::new(), tracking.redirect.unwrap_or(connection));
-        let Some(feed) = self.feeds.feed(receiver).filter(|_| self.front.has(receiver)) else {
-            if let Some(own) = self
-                .feeds
-                .feed(connection)
-                .filter(|own| own.version() == Version::Three && !self.front.has(receiver))
+        let feed = self.feeds.feed(receiver);
+        if !self.front.has(receiver) {
+            if let Some(own) = self.feeds.feed(connection)
+                && own.version() == Version::Three
             {
                 out.push(2, Version::Three);
                 out.bulk(b"tracking-redir-broken");
@@ -181,7 +183,8 @@ impl Caches {
                 own.push(&Block::Own(out.take()), || true);
             }
             return;
-        };
+        }
+        let Some(feed) = feed else { return };
         let version = feed.version();
         let start: &[&[u8]] = match version {
             Version::Three => &[b"invalidate"],
