@@ -88,7 +88,8 @@ impl BlockingClerk {
     /// # Errors
     /// As there.
     pub fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<u64, ClerkError> {
-        let (key, value) = (key.into(), value.into());
+        let key = key.into();
+        let value = value.into();
         self.run(|clerk| clerk.put(key, value))
     }
 
@@ -97,7 +98,8 @@ impl BlockingClerk {
     /// # Errors
     /// As there.
     pub fn append(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<u64, ClerkError> {
-        let (key, value) = (key.into(), value.into());
+        let key = key.into();
+        let value = value.into();
         self.run(|clerk| clerk.append(key, value))
     }
 
@@ -119,7 +121,8 @@ impl BlockingClerk {
         expected: Option<Bytes>,
         value: impl Into<Bytes>,
     ) -> Result<(bool, Option<Bytes>), ClerkError> {
-        let (key, value) = (key.into(), value.into());
+        let key = key.into();
+        let value = value.into();
         self.run(|clerk| clerk.compare_and_swap(key, expected, value))
     }
 
@@ -142,7 +145,8 @@ impl BlockingClerk {
         value: impl Into<Bytes>,
         time: Duration,
     ) -> Result<u64, ClerkError> {
-        let (key, value) = (key.into(), value.into());
+        let key = key.into();
+        let value = value.into();
         self.run(move |clerk| clerk.put_for(key, value, time))
     }
 

@@ -119,7 +119,8 @@ mod tests {
 
     #[test]
     fn a_target_waits_until_its_source_has_reported_all_changes() {
-        let (mut coverage, gain) = (two_shards(), holding(1, "5-16383", 2, (2, 1)));
+        let mut coverage = two_shards();
+        let gain = holding(1, "5-16383", 2, (2, 1));
         assert_eq!(coverage.pass(&gain), Ok(false));
         assert_eq!(coverage.pass(&holding(0, "0-4", 0, (2, 1))), Ok(true));
         assert_eq!((coverage.next_stream(), coverage.pass(&gain)), (None, Ok(true)));

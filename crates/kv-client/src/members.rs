@@ -77,7 +77,8 @@ impl Clerk {
         call: impl Fn(Channel, Instant) -> Result<T, CallError>,
     ) -> Result<T, ClerkError> {
         let mut attempts = self.attempts();
-        let (mut uncertain, mut is_first) = (false, true);
+        let mut uncertain = false;
+        let mut is_first = true;
         loop {
             // A node may have to wait for a leader, so an attempt takes longer than one at a key.
             let config = self.shared.config;

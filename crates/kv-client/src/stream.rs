@@ -71,15 +71,18 @@ impl Stream {
         let endpoints = &clerk.shared.endpoints;
         // Any node will do, so watches are spread over them.
         let mut node = (sessions::fraction() * endpoints.members(self.shard).len() as f64) as usize;
-        let (mut attempts, mut progress) = (clerk.attempts(), Progress::default());
-        let (mut without, mut oldest) = (BTreeSet::new(), u64::MAX);
+        let mut attempts = clerk.attempts();
+        let mut progress = Progress::default();
+        let mut without = BTreeSet::new();
+        let mut oldest = u64::MAX;
         loop {
             let members = endpoints.members(self.shard);
             node = (node + 1) % members.len();
             let end = self.follow(endpoints.watching_channel(&members[node]), &mut progress);
             if std::mem::take(&mut progress.has_news) {
                 attempts = clerk.attempts();
-                (without, oldest) = (BTreeSet::new(), u64::MAX);
+                without = BTreeSet::new();
+                oldest = u64::MAX;
             }
             let is_other_shard =
                 matches!(&end, Err(CallError::Remote(it)) if it.code() == Code::InvalidArgument);
@@ -135,7 +138,8 @@ impl Stream {
                     // Nodes before 0.3.0 have no shards, and report no holding.
                     Some(changes) if progress.holding.is_none() => (Holding::of(0, None), Some(changes)),
                     Some(changes) => {
-                        (self.request.from, self.request.skip) = (part.from, part.skip);
+                        self.request.from = part.from;
+                        self.request.skip = part.skip;
                         progress.has_news = true;
                         if self.tell(News::Changes(changes, part.from)) {
                             continue;
@@ -149,7 +153,9 @@ impl Stream {
                     }
                 },
             };
-            (self.request.from, self.request.skip, self.after_move) = (part.from, part.skip, None);
+            self.request.from = part.from;
+            self.request.skip = part.skip;
+            self.after_move = None;
             if progress.holding < Some(found.index) {
                 *progress = Progress { holding: Some(found.index), has_news: true };
                 let (answer, answered) = oneshot::channel();

@@ -151,11 +151,13 @@ impl Clerk {
 
     /// Opens streams that together have each slot of `scope` once.
     fn begin_watch(&self, scope: Scope, from: u64) -> Result<(Streams<'_>, Coverage), WatchError> {
-        let (watched, endpoints) = (Slots::of_scope(&scope), &self.shared.endpoints);
+        let watched = Slots::of_scope(&scope);
+        let endpoints = &self.shared.endpoints;
         let mut attempts = self.attempts();
         loop {
             let (sender, news) = channel::bounded(1);
-            let (scope, fibers) = (scope.clone(), BTreeMap::new());
+            let scope = scope.clone();
+            let fibers = BTreeMap::new();
             let mut streams = Streams { clerk: self, scope, fibers, waiting: Vec::new(), sender, news };
             let shards =
                 if from == 0 { endpoints.owners(&watched) } else { vec![(from >> SHARD_BIT) as ShardId] };
@@ -200,7 +202,8 @@ struct Streams<'a> {
 
 impl Streams<'_> {
     fn open(&mut self, shard: ShardId, from: u64, after_move: Option<u64>) {
-        let (Scope { key, is_prefix }, clerk) = (self.scope.clone(), self.clerk.clone());
+        let Scope { key, is_prefix } = self.scope.clone();
+        let clerk = self.clerk.clone();
         let request = WatchRequest { key, is_prefix, from, skip: 0 };
         let stream = Stream { shard, request, after_move, news: self.sender.clone() };
         self.fibers.insert(shard, fiber_runtime::spawn(move || stream.run(&clerk)));

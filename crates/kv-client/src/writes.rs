@@ -48,9 +48,11 @@ impl Clerk {
     }
 
     fn write_whole(&self, request: &mut Request) -> Result<Outcome, ClerkError> {
-        let (route, sessions) = (Route::of_request(request), &self.shared.sessions);
+        let route = Route::of_request(request);
+        let sessions = &self.shared.sessions;
         let mut shard = self.shared.endpoints.owner(route).unwrap_or(FIRST_SHARD);
-        let (mut attempts, mut hops) = (self.attempts(), 0);
+        let mut attempts = self.attempts();
+        let mut hops = 0;
         loop {
             let session =
                 sessions.take(shard).map_or_else(|| self.open_session(shard, route, &mut attempts), Ok);
@@ -75,7 +77,8 @@ impl Clerk {
                 Ok(outcome) => return Ok(outcome),
                 Err(Miss::Failed(error)) => return Err(error),
                 Err(Miss::Moved(owner)) => {
-                    (shard, hops) = (owner, hops + 1);
+                    shard = owner;
+                    hops += 1;
                     if hops < QUICK_HOPS {
                         continue;
                     }
@@ -90,7 +93,8 @@ impl Clerk {
     /// Registers a new session for a write with `route`. Repeating it is harmless, so every failure
     /// is one without effect.
     fn open_session(&self, shard: ShardId, route: Route, attempts: &mut Attempts) -> Result<Session, Miss> {
-        let (session, mut request) = (self.shared.sessions.make(), Request::Write(Write::OpenSession.into()));
+        let session = self.shared.sessions.make();
+        let mut request = Request::Write(Write::OpenSession.into());
         match self.write_in(shard, session, &mut request, route, attempts)? {
             Outcome::Done { .. } => Ok(session),
             other => Err(Miss::Failed(unexpected(&other))),
@@ -108,7 +112,8 @@ impl Clerk {
     ) -> Result<Outcome, Miss> {
         let Request::Write(command) = request else { unreachable!("it was made of a write") };
         command.session = Some(session);
-        let (endpoints, has_effect) = (&self.shared.endpoints, command.write != Write::OpenSession);
+        let endpoints = &self.shared.endpoints;
+        let has_effect = command.write != Write::OpenSession;
         // Whether some attempt may have been appended.
         let mut uncertain = false;
         loop {
@@ -173,7 +178,8 @@ impl Clerk {
         let mut parts: BTreeMap<u16, Vec<Bytes>> = BTreeMap::new();
         keys.into_iter().for_each(|key| parts.entry(slot(&key)).or_default().push(key));
         let fibers = parts.len().min(PARALLEL_SLOTS);
-        let (parts, results) = (Spin::new(parts), Spin::new(Vec::new()));
+        let parts = Spin::new(parts);
+        let results = Spin::new(Vec::new());
         fiber_runtime::scope(|scope| {
             let work = || {
                 while let Some((_, keys)) = parts.lock(BTreeMap::pop_first) {

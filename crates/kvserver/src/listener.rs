@@ -201,7 +201,8 @@ impl<T: Send + Sync + 'static> Front<T> {
     /// A listener without connections, which are counted in `metrics`.
     pub(crate) fn new(terms: Terms, metrics: &Registry) -> Arc<Self> {
         // Released metrics keep the name of their label.
-        let (labels, listener) = (&[("door", terms.door)], &[("listener", terms.door)]);
+        let labels = &[("door", terms.door)];
+        let listener = &[("listener", terms.door)];
         Arc::new(Front {
             connections: Spin::new(FxHashMap::default()),
             stop: Stop::default(),

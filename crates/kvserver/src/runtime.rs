@@ -41,7 +41,8 @@ pub(crate) fn beside_executor() -> FiberBuilder {
 
 /// Calls `work` for all items at the same time, on fibers of this worker.
 pub(crate) fn at_once<T, R>(items: impl IntoIterator<Item = T>, work: impl Fn(T) -> R) -> Vec<R> {
-    let (mut items, work) = (items.into_iter().peekable(), &work);
+    let mut items = items.into_iter().peekable();
+    let work = &work;
     let Some(first) = items.next() else { return Vec::new() };
     if items.peek().is_none() {
         return vec![work(first)];

@@ -71,7 +71,8 @@ mod tests {
     fn a_sleep_ends_with_its_time_or_when_the_stop_begins() {
         let runtime = crate::runtime::start(Runtime::builder().workers(1)).unwrap();
         runtime.block_on(|| {
-            let (stop, start) = (Arc::new(Stop::default()), time::now());
+            let stop = Arc::new(Stop::default());
+            let start = time::now();
             stop.sleep(Duration::from_millis(20));
             assert!(time::now() >= start + Duration::from_millis(20));
 

@@ -145,7 +145,8 @@ impl Stream {
 
     /// As [`Stream::read_append`], without waiting. The next read reports the end of the stream.
     pub(crate) fn append_arrived(&self, buffer: &mut Vec<u8>, max: usize) {
-        let (deadline, end) = (self.tcp().read_deadline(), buffer.len() + max);
+        let deadline = self.tcp().read_deadline();
+        let end = buffer.len() + max;
         self.set_read_deadline(Some(time::now()));
         match &self.socket {
             Socket::Plain(stream) => drop(self.received(stream.read_append(buffer, max))),

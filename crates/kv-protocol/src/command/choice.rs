@@ -152,7 +152,8 @@ pub struct Choice {
 impl Choice {
     /// Executes `then` if all conditions hold, and `otherwise` if not.
     pub fn new(compares: Vec<Compare>, then: Vec<Call>, otherwise: Vec<Call>) -> Choice {
-        let (first, mut calls) = (then.len(), then);
+        let first = then.len();
+        let mut calls = then;
         calls.extend(otherwise);
         Choice { compares, calls, first }
     }

@@ -198,7 +198,8 @@ impl Effect {
                 value: reader.bytes("value", MAX_VALUE_BYTES)?,
             },
             2 => {
-                let (database, key) = (take_database(reader)?, key(reader)?);
+                let database = take_database(reader)?;
+                let key = key(reader)?;
                 let offset = reader.length("offset", MAX_VALUE_BYTES)?;
                 Effect::Patch {
                     database,
@@ -226,7 +227,9 @@ impl Effect {
                 value_of: reader.optional("key", MAX_KEY_BYTES)?,
             })),
             8 => {
-                let (database, key, kind) = (take_database(reader)?, key(reader)?, Kind::of(reader.byte()?)?);
+                let database = take_database(reader)?;
+                let key = key(reader)?;
+                let kind = Kind::of(reader.byte()?)?;
                 let edits = reader.bytes("edits", usize::MAX)?;
                 Edit::all(&edits).try_for_each(|edit| edit.map(drop))?;
                 Effect::Edit { database, key, kind, edits }
@@ -257,7 +260,8 @@ mod tests {
 
     #[test]
     fn an_entry_is_read_as_written_and_a_cut_one_has_no_other_effects() {
-        let (key, bytes) = (Bytes::from("key"), Bytes::from("bytes"));
+        let key = Bytes::from("key");
+        let bytes = Bytes::from("bytes");
         let effects = [
             Effect::Set { database: 1, key: key.clone(), value: bytes.clone(), deadline: 1 << 40 },
             Effect::Patch { database: 2, key: key.clone(), offset: 300, bytes: bytes.clone() },

@@ -12,9 +12,11 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
 /// As [`matches()`]. Reports to `spend` the steps that it takes beyond a few for each byte of
 /// `text`, and gives up with false when `spend` does.
 pub fn matches_within(pattern: &[u8], text: &[u8], mut spend: impl FnMut(usize) -> bool) -> bool {
-    let (mut p, mut t) = (0, 0);
+    let mut p = 0;
+    let mut t = 0;
     let mut star: Option<(usize, usize)> = None;
-    let (mut steps, mut paid) = (0, 4 * text.len() + 64);
+    let mut steps = 0;
+    let mut paid = 4 * text.len() + 64;
     while t < text.len() || pattern.get(p) == Some(&b'*') {
         if steps > paid {
             if !spend(steps - paid + text.len()) {

@@ -39,7 +39,8 @@ pub fn split_words(buffer: &mut [u8], line: Range<usize>, spans: &mut Vec<Range<
 /// The words of a line as an inline command has them, quoted or not; `None` if a quote is not
 /// closed.
 pub fn split_line(line: &[u8]) -> Option<Vec<String>> {
-    let (mut line, mut spans) = (line.to_vec(), Vec::new());
+    let mut line = line.to_vec();
+    let mut spans = Vec::new();
     let whole = 0..line.len();
     split_words(&mut line, whole, &mut spans)?;
     Some(spans.into_iter().map(|span| String::from_utf8_lossy(&line[span]).into_owned()).collect())

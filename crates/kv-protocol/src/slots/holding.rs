@@ -47,9 +47,11 @@ impl Slots {
 
     /// Whether each of these slots is in exactly one of `parts`.
     pub fn is_divided_among<'a>(&self, parts: impl IntoIterator<Item = &'a Slots>) -> bool {
-        let (mut left, mut count) = (self.clone(), 0);
+        let mut left = self.clone();
+        let mut count = 0;
         for part in parts {
-            (left, count) = (left.without(part), count + part.within(self).len());
+            left = left.without(part);
+            count += part.within(self).len();
         }
         left.is_empty() && count == self.len()
     }

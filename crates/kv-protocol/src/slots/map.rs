@@ -218,7 +218,8 @@ impl Map {
                 shard.slots.without(&ended.slots)
             };
         }
-        (self.finished, self.moving) = (ended.number, None);
+        self.finished = ended.number;
+        self.moving = None;
         self.unclean = Some(if is_owned { ended.from } else { ended.to });
     }
 }

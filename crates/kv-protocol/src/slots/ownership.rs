@@ -180,7 +180,8 @@ impl Ownership {
     /// # Errors
     /// The step is late or out of order.
     pub fn after(&self, step: &Step) -> Result<Ownership, String> {
-        let (number, mut next) = (step.number(), self.clone());
+        let number = step.number();
+        let mut next = self.clone();
         // That of the step's move; `None` if it is a later one.
         let phase = self.last.as_ref().filter(|(last, _)| last.number == number).map(|(_, phase)| *phase);
         let refusal = |why: &str| Err(format!("shard {} refuses a step of move {number}: {why}", self.shard));
@@ -205,11 +206,15 @@ impl Ownership {
             }
             (Step::Begin(_), None) if self.foreign.is_some() => return refusal("it has foreign keys"),
             (Step::Begin(new), None) if new.to == self.shard && new.slots.within(&self.slots).is_empty() => {
-                (next.parts, next.checksum, next.imported) = (0, 0, Keys::default());
-                (next.last, next.foreign) = (Some((new.clone(), Phase::Importing)), Some(Keys::default()));
+                next.parts = 0;
+                next.checksum = 0;
+                next.imported = Keys::default();
+                next.last = Some((new.clone(), Phase::Importing));
+                next.foreign = Some(Keys::default());
             }
             (Step::Part { part, checksum, .. }, Some(Phase::Importing)) if *part == self.parts + 1 => {
-                (next.parts, next.checksum) = (*part, *checksum);
+                next.parts = *part;
+                next.checksum = *checksum;
             }
             (Step::Part { part, checksum, .. }, Some(Phase::Importing))
                 if *part < self.parts || (*part, *checksum) == (self.parts, self.checksum) => {}
@@ -218,8 +223,10 @@ impl Ownership {
                 if (*parts, *checksum) != (self.parts, self.checksum) {
                     return refusal("it has not got what was sent");
                 }
-                (next.slots, next.gained) = (self.slots.with(&present().slots), number);
-                (next.imported, next.foreign) = (self.foreign.unwrap_or_default(), None);
+                next.slots = self.slots.with(&present().slots);
+                next.gained = number;
+                next.imported = self.foreign.unwrap_or_default();
+                next.foreign = None;
                 next.last = Some((present(), Phase::Owned));
             }
             (Step::Abort(new), None | Some(Phase::Importing)) if new.to == self.shard => {
@@ -227,7 +234,8 @@ impl Ownership {
             }
             (Step::Handover { time, .. }, Some(Phase::Frozen | Phase::Released)) => next.handover = *time,
             (Step::End(_, Decision::Owned(keys)), Some(Phase::Frozen)) => {
-                (next.slots, next.foreign) = (self.slots.without(&present().slots), Some(*keys));
+                next.slots = self.slots.without(&present().slots);
+                next.foreign = Some(*keys);
                 next.last = Some((present(), Phase::Released));
             }
             (Step::End(new, Decision::Aborted), None | Some(Phase::Exporting | Phase::Frozen))

@@ -55,7 +55,8 @@ impl Slots {
     /// The runs of neighbouring slots, in ascending order.
     pub fn ranges(&self) -> Vec<RangeInclusive<u16>> {
         // A bit for each slot that differs from the one before it.
-        let (mut edges, mut carry) = (Vec::new(), 0);
+        let mut edges = Vec::new();
+        let mut carry = 0;
         for (first, word) in (0..).step_by(64).zip(self.0.iter()) {
             let mut bits = word ^ (word << 1 | carry);
             while bits != 0 {
@@ -114,7 +115,8 @@ impl FromStr for Slots {
                 ));
             };
             for word in first / 64..=last / 64 {
-                let (low, high) = (first.saturating_sub(word * 64), (last - word * 64).min(63));
+                let low = first.saturating_sub(word * 64);
+                let high = (last - word * 64).min(63);
                 set.0[usize::from(word)] |= u64::MAX << low & u64::MAX >> (63 - high);
             }
         }

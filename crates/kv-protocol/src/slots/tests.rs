@@ -51,7 +51,9 @@ fn no_order_of_steps_gives_a_slot_two_servers_or_loses_it() {
         Ownership { slots: slots("5-6"), ..Ownership::default() },
         Ownership { shard: 1, ..Ownership::default() },
     ];
-    let (mut open, mut seen, mut ends) = (vec![(start, false)], BTreeSet::new(), BTreeSet::new());
+    let mut open = vec![(start, false)];
+    let mut seen = BTreeSet::new();
+    let mut ends = BTreeSet::new();
     while let Some(([source, target], was_frozen)) = open.pop() {
         if !seen.insert((encode(&source), encode(&target), was_frozen)) {
             continue;

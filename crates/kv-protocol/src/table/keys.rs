@@ -138,7 +138,8 @@ fn geo_destination(words: &dyn AsWords, mut place: usize) -> Range<usize> {
 
 /// The places of the keys of `XREAD` and `XREADGROUP`.
 fn streams(words: &dyn AsWords) -> Range<usize> {
-    let (mut place, count) = (1, words.count());
+    let mut place = 1;
+    let count = words.count();
     while place < count {
         let is = |name: &str| words.word(place).eq_ignore_ascii_case(name.as_bytes());
         if is("streams") {

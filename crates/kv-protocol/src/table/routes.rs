@@ -26,7 +26,8 @@ pub enum Route {
 impl Route {
     /// With `is_whole`, a command about all keys means those of all shards.
     pub fn of(program: &Program, is_whole: bool) -> Route {
-        let (calls, watched) = (program.calls(), program.watched());
+        let calls = program.calls();
+        let watched = program.watched();
         let is_single = match program {
             Program::Limited { program, .. } => matches!(**program, Program::Single(_)),
             other => matches!(other, Program::Single(_)),

@@ -134,7 +134,8 @@ impl SecretLogin {
             Err(status) if status.code() == Code::UnknownService => return Ok(false),
             server => nonce(&server?)?,
         };
-        let (transcript, secrets) = (Transcript { client, server, node: self.node }, self.secret.reveal());
+        let transcript = Transcript { client, server, node: self.node };
+        let secrets = self.secret.reveal();
         let proofs = secrets.iter().map(|secret| transcript.proof(Side::Client, secret)).collect();
         let ProveResponse { proof } = call(calls, "Prove", &ProveRequest { node: self.node, proofs })?;
         Ok(secrets.iter().any(|secret| transcript.is_proof(Side::Server, secret, &proof)))

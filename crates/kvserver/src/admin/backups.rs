@@ -107,12 +107,14 @@ impl Backups {
             // A cluster that began with 0.1.0 gets its number while it runs.
             let number = self.group.replica.get().map_or(0, |replica| replica.cluster());
             let archive = Archive::new(directory, &settings.cluster, number, self.group.id().0);
-            let (look, latest_ms) = (archive.clone(), latest_ms(now_ms(), interval));
+            let look = archive.clone();
+            let latest_ms = latest_ms(now_ms(), interval);
             if let Some((last_ms, file)) = offload(move || look.until(latest_ms).pop()) {
                 self.reporter.update_backup(|status| {
                     // The newest file may have been moved to another machine.
                     if !(last_ms..=latest_ms).contains(&status.last_ms) {
-                        (status.file, status.last_ms) = (file, last_ms);
+                        status.file = file;
+                        status.last_ms = last_ms;
                     }
                 });
             }
@@ -146,8 +148,10 @@ impl Backups {
             Err(problem) => {
                 tracing::error!(directory = %archive.directory.display(), %problem, "a backup has failed");
                 self.journal.note_warning(format!("A backup of node {} failed: {problem}.", self.group.id()));
-                self.reporter
-                    .update_backup(|status| (status.problem, status.failed_ms) = (problem, now_ms()));
+                self.reporter.update_backup(|status| {
+                    status.problem = problem;
+                    status.failed_ms = now_ms();
+                });
             }
         }
         false
@@ -159,7 +163,8 @@ impl Backups {
     /// # Errors
     /// Why there is no new backup. The earlier ones are still there.
     fn write(&self, archive: &Archive, parts: Parts) -> io::Result<(BackupStatus, u64, u64)> {
-        let (directory, last_ms) = (&archive.directory, now_ms());
+        let directory = &archive.directory;
+        let last_ms = now_ms();
         durable::create_directory(directory, 0o700)?;
         let new = NewFile::at(archive.part())?;
         let bytes = self.fill(parts, directory, new.file())?;
@@ -182,7 +187,8 @@ impl Backups {
     /// Writes all keys, and returns the number of bytes.
     fn fill(&self, parts: Parts, directory: &Path, mut file: &File) -> io::Result<u64> {
         self.check_room(directory, self.group.store.summary().live_bytes)?;
-        let (mut bytes, mut looked) = (0, 0);
+        let mut bytes = 0;
+        let mut looked = 0;
         for commands in parts {
             let commands = commands?;
             if self.group.is_stopping() {
@@ -263,7 +269,8 @@ mod tests {
             backup.failed_ms = failed_ms;
             NodeStatus { id, role, backup: Some(backup), ..NodeStatus::default() }
         };
-        let (interval, now) = (Duration::from_secs(3600), 100_000_000);
+        let interval = Duration::from_secs(3600);
+        let now = 100_000_000;
         let mut members = vec![
             member(0, Role::Leader, 0, 0),
             member(1, Role::Follower, 0, 0),

@@ -61,10 +61,11 @@ impl SpaceWatch {
     /// Watches the disk from the start of the replica until the node stops.
     fn watch_space(&self) {
         let replica = self.group.replica();
-        let (mut relieved, mut growth) = (time::now(), LogGrowth::default());
+        let mut relieved = time::now();
+        let mut growth = LogGrowth::default();
         while !self.group.is_stopping() {
-            let (path, space) =
-                (directory::path(&self.config.settings.data, self.group.id()), Arc::clone(&self.space));
+            let path = directory::path(&self.config.settings.data, self.group.id());
+            let space = Arc::clone(&self.space);
             let live_bytes = self.group.store.summary().live_bytes;
             // Without an answer the log finds out by itself, and waits.
             let mut has_plenty = false;

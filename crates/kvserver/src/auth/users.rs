@@ -36,7 +36,8 @@ impl Openings {
         rpc: SocketAddr,
         resp: Option<SocketAddr>,
     ) -> Openings {
-        let (has_tls, clients) = (settings.has_tls(), settings.tls_clients);
+        let has_tls = settings.has_tls();
+        let clients = settings.tls_clients;
         let is_open = !secret.is_required() && (!has_tls || clients == TlsClients::None);
         let asks_for_certificate = has_tls && clients == TlsClients::All;
         let asks_for_password = !settings.protected_mode && !asks_for_certificate;

@@ -146,7 +146,9 @@ pub(super) fn assemble(file: &Path, keys: &[(&str, &str, &Origin)]) -> Result<No
     if fields.is_empty() {
         return Err(fail("node0ip", &nowhere, "no node is given: at least node0ip and node0port".to_owned()));
     }
-    let (mut nodes, mut advertised, mut zones) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+    let mut nodes = BTreeMap::new();
+    let mut advertised = BTreeMap::new();
+    let mut zones = BTreeMap::new();
     let mut taken: BTreeMap<String, String> = BTreeMap::new();
     for (id, fields) in fields {
         let (addresses, place) = node(id, &fields, &mut taken)?;
@@ -219,7 +221,8 @@ fn node(
         claim(key, origin, &place)?;
         Ok(Some((address, place)))
     };
-    let (resp, http) = (listener("resp")?, listener("http")?);
+    let resp = listener("resp")?;
+    let http = listener("http")?;
     let addresses = NodeAddresses {
         rpc: SocketAddr::new(own, port),
         resp: resp.as_ref().map(|(address, _)| *address),

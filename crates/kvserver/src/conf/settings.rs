@@ -362,7 +362,8 @@ const PORT_GROUP: usize = 10;
 pub fn node_lines(nodes: usize) -> String {
     let node = |id: usize| {
         let port = 21920 + id / PORT_GROUP * 3 * PORT_GROUP + id % PORT_GROUP;
-        let (resp, http) = (port + PORT_GROUP, port + 2 * PORT_GROUP);
+        let resp = port + PORT_GROUP;
+        let http = port + 2 * PORT_GROUP;
         format!("node{id}ip=127.0.0.1\nnode{id}port={port}\nnode{id}resp={resp}\nnode{id}http={http}\n")
     };
     (0..nodes).map(node).collect::<Vec<_>>().join("\n")

@@ -85,7 +85,8 @@ fn a_generated_password_is_kept_in_a_file_and_never_altered_in_silence() {
     for secret in ["s3cr$et", "ab\"cd", "abc #def", "'quoted'", " blank "] {
         std::fs::write(&path, secret).unwrap();
         assert_eq!(settings.client_password().unwrap().reveal(), Some(secret));
-        let (variable, flag) = (pairs(&[("KVSERVER_PASSWORD", secret)]), pairs(&[("password", secret)]));
+        let variable = pairs(&[("KVSERVER_PASSWORD", secret)]);
+        let flag = pairs(&[("password", secret)]);
         for (environment, flags) in [(variable, vec![]), (vec![], flag)] {
             let said = match Config::assemble(Path::new("t.conf"), NODES, environment, flags) {
                 Ok((_, _, remarks)) => remarks.concat(),
@@ -404,7 +405,8 @@ fn a_tilde_is_the_home_directory() {
 fn files_are_read_as_editors_save_them() {
     let text = format!("# Größe 大小\n{NODES}cluster=größe\n");
     let utf16 = |to_bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to_bytes).collect::<Vec<u8>>();
-    let (little, big) = (utf16(u16::to_le_bytes), utf16(u16::to_be_bytes));
+    let little = utf16(u16::to_le_bytes);
+    let big = utf16(u16::to_be_bytes);
     for (name, bytes) in [
         ("UTF-8", text.clone().into_bytes()),
         ("UTF-8 with a mark", [b"\xef\xbb\xbf", text.as_bytes()].concat()),

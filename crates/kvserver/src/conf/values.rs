@@ -47,7 +47,8 @@ pub(super) fn bytes(least: usize, most: usize) -> impl Fn(&str) -> Result<usize,
         ];
         let not_a_size = || match split_unit(text, &[("K", 3), ("M", 6), ("G", 9)]) {
             (digits, zeros @ 3..) if digits.parse::<u64>().is_ok() => {
-                let (unit, zeros) = (text[text.len() - 1..].to_uppercase(), "0".repeat(zeros as usize));
+                let unit = text[text.len() - 1..].to_uppercase();
+                let zeros = "0".repeat(zeros as usize);
                 format!("{text:?} is ambiguous: write {digits}{unit}iB, or {digits}{zeros} as Redis reads it")
             }
             _ => format!("{text:?} is not a size such as 4096, 64KiB or 8MiB"),

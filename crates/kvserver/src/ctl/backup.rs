@@ -53,8 +53,10 @@ pub(super) fn receive(
     extent: Extent,
     mut take: impl FnMut(&[u8]) -> io::Result<()>,
 ) -> Result<u64, DumpError> {
-    let (mut found, mut keys) = (Totals::default(), None);
-    let (mut bytes, mut progress) = (0, Progress::new());
+    let mut found = Totals::default();
+    let mut keys = None;
+    let mut bytes = 0;
+    let mut progress = Progress::new();
     clerk.dump_of(extent, |part| {
         if bytes == 0 && extent == Extent::Partial {
             Records::new().add(part, |record| {
@@ -96,7 +98,8 @@ pub(super) fn restore(
         return Err(format!("{name} is no complete backup: {advice}"));
     }
     clerk.run(move |clerk| {
-        let (mut preflight, mut users) = (Preflight::begin(clerk, assumed)?, None);
+        let mut preflight = Preflight::begin(clerk, assumed)?;
+        let mut users = None;
         if chosen.is_some() && !replaces {
             preflight.count_present_keys();
         }
@@ -145,8 +148,11 @@ pub(super) fn restore(
 fn read(mut file: &File, mut take: impl FnMut(Record) -> Result<(), String>) -> Result<(), String> {
     let mut read_all = || {
         file.rewind()?;
-        let (length, mut done, mut progress) = (file.metadata()?.len(), 0, Progress::new());
-        let (mut records, mut bytes) = (Records::new(), vec![0; READ_BYTES]);
+        let length = file.metadata()?.len();
+        let mut done = 0;
+        let mut progress = Progress::new();
+        let mut records = Records::new();
+        let mut bytes = vec![0; READ_BYTES];
         loop {
             let read = file.read(&mut bytes)?;
             if read == 0 {
@@ -292,7 +298,8 @@ impl Records {
 }
 
 fn record(database: u8, words: Arguments<'_>, deadline: Option<u64>) -> Record {
-    let (key, value) = (words.bytes(1), words.bytes(2));
+    let key = words.bytes(1);
+    let value = words.bytes(2);
     if !is_hidden(database, &key) {
         Record::Key { database, key, value: Value::String(value), deadline }
     } else if key == USERS {

@@ -22,7 +22,8 @@ pub(super) fn export(clerk: &BlockingClerk, path: &Path, extent: Extent) -> Resu
 }
 
 fn write(clerk: &Clerk, file: File, extent: Extent) -> Result<u64, DumpError> {
-    let (mut writer, mut records) = (Writer::new(BufWriter::new(file))?, Records::new());
+    let mut writer = Writer::new(BufWriter::new(file))?;
+    let mut records = Records::new();
     let keys = receive(clerk, extent, |part| {
         records.add(part, |record| match record {
             Record::Key { database, key, value, deadline } => writer.key(database, &key, &value, deadline),

@@ -275,7 +275,8 @@ fn each_dump(
     keys: &[(u64, Bytes)],
     mut take: impl FnMut(u64, Bytes, Result<Value, &'static str>, Reply) -> Result<(), String>,
 ) -> Result<(), String> {
-    let (mut progress, mut seen) = (Progress::new(), 0);
+    let mut progress = Progress::new();
+    let mut seen = 0;
     for page in keys.chunk_by(|one, next| one.0 == next.0).flat_map(|keys| keys.chunks(PAGE)) {
         redis.select(page[0].0)?;
         send(redis, page.iter().map(|(_, key)| &key[..]), ["DUMP", "PTTL"])?;
@@ -375,7 +376,8 @@ fn each_key(
     mut take: impl FnMut(u64, Bytes, Reply, Reply) -> Result<(), String>,
 ) -> Result<(), String> {
     let total = databases.iter().map(|(_, keys)| keys).sum();
-    let (mut seen, mut progress) = (0, Progress::new());
+    let mut seen = 0;
+    let mut progress = Progress::new();
     for (database, _) in databases {
         redis.select(*database)?;
         let mut cursor = "0".to_owned();

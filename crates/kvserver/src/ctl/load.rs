@@ -229,9 +229,11 @@ impl Loader<'_> {
             }
         };
         let room = self.capacity.command_bytes.saturating_sub(key.len() + 2 * SET_BYTES);
-        let (mut rank, bytes) = (0, room.min(self.capacity.value_bytes).min(64 << 10));
+        let mut rank = 0;
+        let bytes = room.min(self.capacity.value_bytes).min(64 << 10);
         while rank < collection.len() {
-            let ((part, next), kind) = (collection.part(rank, bytes), (collection.kind() as u8).to_string());
+            let (part, next) = collection.part(rank, bytes);
+            let kind = (collection.kind() as u8).to_string();
             self.add(call(vec![
                 "RECORDS".into(),
                 key.clone(),

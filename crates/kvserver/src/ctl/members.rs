@@ -18,7 +18,8 @@ pub(super) fn run(session: &Session, action: &MemberCommand) -> Result<u8, Failu
     let end = Instant::now() + session.timeout;
     let named = |id: u64| MemberEntry { id, ..MemberEntry::default() };
     let voter = |id: u64, rpc: &String, resp: &Option<String>, http: &Option<String>| {
-        let (resp, http) = (resp.clone().unwrap_or_default(), http.clone().unwrap_or_default());
+        let resp = resp.clone().unwrap_or_default();
+        let http = http.clone().unwrap_or_default();
         MemberEntry { rpc: rpc.clone(), resp, http, votes: true, ..named(id) }
     };
     let (change, entry, force) = match action {

@@ -198,7 +198,8 @@ impl Session {
         let bytes = |text: &String| Bytes::copy_from_slice(text.as_bytes());
         match command {
             Command::Get { key, read_mode } => {
-                let (name, mode) = (bytes(key), read_mode.unwrap_or_default());
+                let name = bytes(key);
+                let mode = read_mode.unwrap_or_default();
                 let value = clerk.run(move |clerk| clerk.clone().with_read_mode(mode).get(name))?;
                 output.value(key, value.as_ref());
                 Ok(if value.is_some() { OK } else { FAILED })

@@ -72,7 +72,8 @@ impl OfflineBackup {
     }
 
     fn describe(&self, stopped: &Stopped, members: &Membership, keys: u64) -> String {
-        let (last, committed) = (stopped.last(), stopped.commit_index());
+        let last = stopped.last();
+        let committed = stopped.commit_index();
         let mut lines = vec![format!("node:     {}", stopped.node)];
         if let Some(identity) = &stopped.identity {
             let number = if members.cluster() == 0 { identity.members.cluster() } else { members.cluster() };

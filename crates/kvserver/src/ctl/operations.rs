@@ -78,7 +78,8 @@ pub(super) fn batch(text: &[u8]) -> Result<Vec<Operation>, String> {
 pub(super) fn transaction(text: &[u8]) -> Result<Transaction, String> {
     const PARTS: [&[u8]; 3] = [b"if", b"then", b"else"];
     let mut transaction = Transaction::new();
-    let (mut part, mut has_operation) = (None, false);
+    let mut part = None;
+    let mut has_operation = false;
     for (number, line) in lines(text) {
         let line = at(number, line)?;
         let heading = PARTS.iter().position(|name| line.len() == 1 && name.eq_ignore_ascii_case(&line[0]));

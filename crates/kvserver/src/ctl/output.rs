@@ -185,7 +185,8 @@ impl Output {
         rows.extend(members.iter().map(|member| {
             let addresses = [&member.rpc, &member.resp, &member.http].map(or_none);
             let [rpc, resp, http] = addresses;
-            let (id, priority) = (member.id.to_string(), member.priority.to_string());
+            let id = member.id.to_string();
+            let priority = member.priority.to_string();
             [id, role(member).to_owned(), rpc, resp, http, priority]
         }));
         self.table(&rows, &["http", "priority", "resp"]);

@@ -40,7 +40,8 @@ impl Progress {
 
     fn show(&mut self, text: impl FnOnce() -> String) {
         if self.is_wanted && self.shown.elapsed() >= Duration::from_secs(1) {
-            (self.shown, self.has_shown) = (Instant::now(), true);
+            self.shown = Instant::now();
+            self.has_shown = true;
             // A shorter line covers a longer one.
             let _ = write!(io::stderr(), "\r{:<40}", text());
         }

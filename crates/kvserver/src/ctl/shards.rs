@@ -241,8 +241,10 @@ fn settle(
     patience: Duration,
     is_stopping: &dyn Fn() -> bool,
 ) -> Result<Report, ClerkError> {
-    let (mut progress, mut total) = (Progress::new(), 0);
-    let (mut unasked, mut answered) = (VecDeque::new(), Instant::now());
+    let mut progress = Progress::new();
+    let mut total = 0;
+    let mut unasked = VecDeque::new();
+    let mut answered = Instant::now();
     let mut shown_problems = Vec::new();
     let mut changed = Instant::now();
     while !is_granted(wish, &report) {
@@ -279,9 +281,13 @@ fn settle(
                 {
                     changed = Instant::now();
                 }
-                (report, answered) = (newer, Instant::now());
+                report = newer;
+                answered = Instant::now();
             }
-            Ok(_) => (_, answered) = (unasked.pop_front(), Instant::now()),
+            Ok(_) => {
+                unasked.pop_front();
+                answered = Instant::now();
+            }
             Err(problem) => {
                 unasked.pop_front();
                 if unasked.is_empty() && answered.elapsed() > patience {
@@ -359,7 +365,8 @@ pub(super) fn notes(report: &Report) -> Vec<String> {
         }
     }
     if let Some(it) = &report.moving {
-        let (slots, keys) = (abridged(&it.slots), super::load::counted(it.keys, "copied"));
+        let slots = abridged(&it.slots);
+        let keys = super::load::counted(it.keys, "copied");
         notes.push(format!("moving: {slots} from shard {} to shard {}, {keys}", it.from, it.to));
     }
     notes.extend(report.breaches.iter().map(|breach| format!("problem: {}", breach.message)));

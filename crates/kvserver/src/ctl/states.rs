@@ -44,8 +44,10 @@ impl Output {
     ) -> io::Result<()> {
         if self.is_json() {
             let shard = |(shard, survey): (Option<&Listed>, &Survey)| {
-                let (shard, mut object) = (shard?, json(survey));
-                (object["id"], object["slot_count"]) = (shard.id.into(), shard.slot_count.into());
+                let shard = shard?;
+                let mut object = json(survey);
+                object["id"] = shard.id.into();
+                object["slot_count"] = shard.slot_count.into();
                 Some(object)
             };
             let mut all = json(&surveys.given);
@@ -84,7 +86,8 @@ impl Output {
             ]
             .map(str::to_owned),
         ];
-        let (mut silent, mut notes) = (Vec::new(), Vec::new());
+        let mut silent = Vec::new();
+        let mut notes = Vec::new();
         for Look { id, place: address, status, .. } in &survey.nodes {
             let node = match status {
                 Ok(node) => node,
@@ -190,7 +193,8 @@ fn nodes_json(survey: &Survey) -> Value {
         object
     };
     let nodes: Vec<Value> = survey.nodes.iter().map(node).collect();
-    let (spare_voters, (spare_zones, _)) = (survey.health.spare_voters(), survey.health.spare_zones());
+    let spare_voters = survey.health.spare_voters();
+    let (spare_zones, _) = survey.health.spare_zones();
     json!({ "nodes": nodes, "spare_voters": spare_voters, "spare_zones": spare_zones })
 }
 

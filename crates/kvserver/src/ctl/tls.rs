@@ -33,7 +33,8 @@ impl TlsArguments {
     pub(super) fn load(&self, config: Option<&Config>) -> Result<Option<ClientTls>, String> {
         let mut settings = config.map_or_else(Settings::default, |config| config.settings.clone());
         if self.tls_cert.is_some() {
-            (settings.tls_cert, settings.tls_key) = (self.tls_cert.clone(), self.tls_key.clone());
+            settings.tls_cert = self.tls_cert.clone();
+            settings.tls_key = self.tls_key.clone();
             settings.tls_clients = TlsClients::Nodes;
         }
         settings.tls_ca = self.tls_ca.clone().or(settings.tls_ca);

@@ -103,8 +103,9 @@ mod tests {
         let start = Instant::now();
         let look = |seconds: u64, requests: u64, request_us: u64| {
             let mut activity = Activity::default();
-            (activity.requests, activity.timed_requests, activity.request_us) =
-                (requests, requests, request_us);
+            activity.requests = requests;
+            activity.timed_requests = requests;
+            activity.request_us = request_us;
             let status = NodeStatus { activity, applied_index: 10 * seconds, ..NodeStatus::default() };
             Look {
                 cluster: None,

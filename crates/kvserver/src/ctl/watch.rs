@@ -16,7 +16,8 @@ pub(super) fn show(session: &Session, watch: Watch, from: Option<u64>) -> Result
     let keys = session.is_prompt.then(StopKeys::listen).flatten();
     let (failed, failure) = mpsc::channel();
     let watcher = session.clerk.run(move |clerk| {
-        let (clerk, mut has_begun) = (clerk.clone(), false);
+        let clerk = clerk.clone();
+        let mut has_begun = false;
         fiber_runtime::spawn(move || {
             clerk.watch(watch.from(from.unwrap_or(0)), |changes, next| {
                 if !std::mem::replace(&mut has_begun, true) {

@@ -76,7 +76,8 @@ fn open_files() -> usize {
 fn raise(wanted: usize) -> usize {
     let as_count = |limit: Option<u64>| limit.map_or(usize::MAX, |limit| limit as usize);
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let (soft, hard) = (as_count(current), as_count(maximum));
+    let soft = as_count(current);
+    let hard = as_count(maximum);
     let target = wanted.min(hard);
     if target <= soft {
         return soft;

@@ -88,7 +88,8 @@ impl Host for NodeHost {
         let begin = time::now();
         let replica = replica_config(&config.settings, id, config, path);
         let prepared = Replica::prepare(origin, replica, KvMachine::behind(store.clone()), self.disk())?;
-        let (summary, took) = (store.summary(), time::now().saturating_duration_since(begin));
+        let summary = store.summary();
+        let took = time::now().saturating_duration_since(begin);
         tracing::info!(
             applied_index = summary.applied_index,
             keys = summary.keys,
@@ -148,7 +149,8 @@ impl Host for NodeHost {
         if let (Some(channel), Some(replica)) =
             (self.peers.transport().channel(leader), self.group.replica.get())
         {
-            let (id, application) = (self.group.id().0, self.group.config.application.into());
+            let id = self.group.id().0;
+            let application = self.group.config.application.into();
             let request = ReplaceRequest { id, incarnation: replica.incarnation(), application };
             // The next round asks again.
             let _ = KvPeerClient::new(channel.clone()).replace(&request, deadline);

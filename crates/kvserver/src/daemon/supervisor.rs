@@ -100,7 +100,8 @@ fn watch(running: &mut Running, events: &Sender<Event>) {
             .spawn(move || drop(wait().map(|event| events.try_send(event))))
             .detach();
     };
-    let (agent, comparing) = (running.agent.take(), running.comparing.take());
+    let agent = running.agent.take();
+    let comparing = running.comparing.take();
     let node = Arc::clone(&running.node);
     spawn("watch-cluster", Box::new(|| wait_for_refusal(agent?).map(Event::Stop)));
     spawn("watch-state", Box::new(|| comparing?.join().ok()?.map(Event::Differs)));

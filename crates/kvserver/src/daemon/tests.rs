@@ -269,14 +269,16 @@ fn a_node_shows_all_members_and_which_of_them_do_not_answer() {
 fn metrics_show_the_calls_between_the_nodes() {
     in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
-        let (leader, follower) = (cluster.leader(), cluster.follower());
+        let leader = cluster.leader();
+        let follower = cluster.follower();
         execute_one(cluster.node(follower), put("k", "v")).unwrap();
         let metrics = |id: usize| {
             let mut text = String::new();
             cluster.node(id).metrics(&mut text);
             text
         };
-        let (from, to) = (metrics(follower), metrics(leader));
+        let from = metrics(follower);
+        let to = metrics(leader);
         let forwarded = "calls_total{service=\"moon.kv.Kv\",method=\"Execute\",code=\"ok\"} 1\n";
         assert!(from.contains(&format!("fiber_rpc_client_{forwarded}")), "{from}");
         assert!(to.contains(&format!("fiber_rpc_server_{forwarded}")), "{to}");
@@ -319,7 +321,8 @@ fn all_nodes_are_replaced_while_a_clerk_writes() {
             Clerk::new(endpoints, ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() }).unwrap();
         let stop = Arc::new(AtomicBool::new(false));
         let writer = {
-            let (clerk, stop) = (clerk.clone(), Arc::clone(&stop));
+            let clerk = clerk.clone();
+            let stop = Arc::clone(&stop);
             fiber_runtime::spawn(move || {
                 let mut written = 0;
                 while !stop.load(Ordering::SeqCst) {

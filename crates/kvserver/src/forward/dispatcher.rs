@@ -188,7 +188,8 @@ impl Dispatcher {
         let Some(first) = batch.first() else { return Ok(batch) };
         let limits = self.config.settings.limits();
         first.check(&limits)?;
-        let (most, mut bytes) = (self.config.settings.max_frame_bytes / 2, first.payload_bytes());
+        let most = self.config.settings.max_frame_bytes / 2;
+        let mut bytes = first.payload_bytes();
         let fitting = batch[1..].iter().take(T::MAX_BATCH - 1).take_while(|operation| {
             bytes += operation.payload_bytes() + 64;
             bytes <= most && operation.check(&limits).is_ok()

@@ -152,10 +152,12 @@ impl LeaderCache {
         places: &[String],
         fits: impl Fn(&Description) -> bool,
     ) -> Result<Description, String> {
-        let (deadline, (tell, answers)) =
-            (self.group.call_deadline(DESCRIBE_TIME), channel::bounded(places.len().max(1)));
+        let deadline = self.group.call_deadline(DESCRIBE_TIME);
+        let (tell, answers) = channel::bounded(places.len().max(1));
         for place in places {
-            let (channel, place, tell) = (self.peers.pooled_channel(place), place.clone(), tell.clone());
+            let channel = self.peers.pooled_channel(place);
+            let place = place.clone();
+            let tell = tell.clone();
             let ask = move || {
                 let channel = channel.ok_or("it is no host:port".to_owned());
                 let answer =

@@ -133,7 +133,8 @@ impl ReplyRecovery {
         term: Term,
         deadline: Instant,
     ) -> Option<A> {
-        let (replica, patience) = (self.group.replica.get()?, time::now() + self.group.leader_patience());
+        let replica = self.group.replica.get()?;
+        let patience = time::now() + self.group.leader_patience();
         loop {
             if let Some(answers) = logged() {
                 return Some(answers);

@@ -90,7 +90,8 @@ struct Executor<'a> {
 
 /// Executes jobs until the queue is closed.
 pub(super) fn run(group: &Group) {
-    let ((rounds, executed), queue) = (channel::bounded(MAX_WAITING), &group.queue);
+    let (rounds, executed) = channel::bounded(MAX_WAITING);
+    let queue = &group.queue;
     let has_failed = Arc::clone(&group.has_failed);
     runtime::beside_executor().name("replier").spawn(move || answer_rounds(&executed, &has_failed)).detach();
     let mut executor = Executor {
@@ -127,7 +128,8 @@ pub(super) fn run(group: &Group) {
 impl Executor<'_> {
     /// Ends the chain, and so frees its changes, if nothing builds on it any more.
     fn rest(&mut self) {
-        let (applied, term) = (self.group.store.summary().applied_index, self.group.leading_term().ok());
+        let applied = self.group.store.summary().applied_index;
+        let term = self.group.leading_term().ok();
         self.chain.take_if(|chain| {
             chain.appender.next().index <= applied + 1 || Some(chain.appender.next().term) != term
         });
@@ -138,7 +140,8 @@ impl Executor<'_> {
     /// # Errors
     /// No job can be executed until `deadline`.
     fn round(&mut self, jobs: &mut Jobs, deadline: Instant) -> Result<(), Error> {
-        let (group, version) = (self.group, self.group.version());
+        let group = self.group;
+        let version = self.group.version();
         if self.chain.is_none() && version >= Program::SINCE {
             // A new leader asks for the dates while its first entry is committed.
             group.now(deadline)?;
@@ -167,8 +170,8 @@ impl Executor<'_> {
                 group.usage.get_or_init(|| Usage::new(now));
             }
             let bounds = Bounds { memory_bytes: self.room.limit, ..group.config.bounds };
-            let (full_disk, entry_bytes) =
-                (group.host.full_disk(), group.replica().config().max_command_bytes);
+            let full_disk = group.host.full_disk();
+            let entry_bytes = group.replica().config().max_command_bytes;
             let needs_lua = jobs.iter().any(|job| job.head().needs_lua);
             let Chain { number, appender, pending, time, is_guess } = &mut chain;
             let mut execute = || {
@@ -220,7 +223,8 @@ impl Executor<'_> {
 
     /// Returns a chain on which the job with `head` can be executed.
     fn ready_chain(&mut self, head: &Head, version: u16, deadline: Instant) -> Result<Chain, Error> {
-        let (replica, store) = (self.group.replica(), &self.group.store);
+        let replica = self.group.replica();
+        let store = &self.group.store;
         let most_pending = store.budget.share();
         loop {
             let term = self.group.leading_term()?;
@@ -243,7 +247,8 @@ impl Executor<'_> {
                 // committed.
                 None if replica.last_entry().term != term => {}
                 None => {
-                    let (last, summary) = (replica.last_entry().index, store.summary());
+                    let last = replica.last_entry().index;
+                    let summary = store.summary();
                     if summary.applied_index >= last {
                         self.chains += 1;
                         let appender = replica.append_at(EntryId { term, index: summary.applied_index + 1 });
@@ -443,7 +448,8 @@ impl Round<'_> {
         unlogged: &[Answer<T>],
         may_evict: bool,
     ) -> Result<(Answer<T>, Appended), Postponed> {
-        let (draft, index) = (&mut self.draft, self.output.next_index());
+        let draft = &mut self.draft;
+        let index = self.output.next_index();
         draft.begin(index);
         draft.limit_time(self.group.config.write_time, Stop::Time);
         let mut context = Context {
@@ -585,7 +591,8 @@ impl Output<'_> {
         self.shared.clear();
         self.bytes = 0;
         let appending = (!entries.is_empty()).then(|| self.appender.append(entries, deadline));
-        let (jobs, term) = (std::mem::take(&mut self.jobs), self.appender.next().term);
+        let jobs = std::mem::take(&mut self.jobs);
+        let term = self.appender.next().term;
         let drafts = self.budget.charge(Part::Drafts).of(std::mem::take(&mut self.allocated));
         // Without a replier the node stops, and the clients learn that.
         let _ = self.rounds.send(Executed { jobs, appending, drafts, chain: self.chain, term });

@@ -54,7 +54,8 @@ impl<T: Operation> Job<T> {
         needs_lua: bool,
         RequestOptions { deadline, reply_bytes, origin, .. }: RequestOptions,
     ) -> (Box<Job<T>>, Ticket<T>) {
-        let (is_taken, (reply, client)) = (Arc::<AtomicBool>::default(), oneshot::channel());
+        let is_taken = Arc::<AtomicBool>::default();
+        let (reply, client) = oneshot::channel();
         let head = Head {
             arrived: time::now(),
             deadline,
@@ -92,7 +93,10 @@ impl<T: Operation> Task for Job<T> {
             // Its node would conclude that it was not executed.
             return self.answers.push(Err(Error::refused(Refusal::NotLeader)));
         }
-        let (began, mut bytes, mut work, mut logged) = (time::now(), 0, 0, 0);
+        let began = time::now();
+        let mut bytes = 0;
+        let mut work = 0;
+        let mut logged = 0;
         if began >= self.head.origin.start_by(self.head.deadline) {
             tracing::debug!("a batch reaches the executor after its deadline");
             return self.answers.push(Err(Error::refused(Refusal::DeadlineExceeded)));
@@ -114,7 +118,8 @@ impl<T: Operation> Task for Job<T> {
                 self.from_log.push((self.answers.len(), entry));
             }
             self.has_entries |= appended != Appended::Nothing;
-            (bytes, work) = (bytes + T::answer_bytes(&answer), work + round.work());
+            bytes += T::answer_bytes(&answer);
+            work += round.work();
             self.answers.push(answer);
             if appended != Appended::Nothing {
                 logged = self.answers.len();

@@ -30,7 +30,8 @@ impl Group {
         has_lua: bool,
         options: RequestOptions,
     ) -> Result<Option<Vec<Answer<Program>>>, Error> {
-        let (deadline, mut context) = (options.deadline, self.read_context(has_lua, options));
+        let deadline = options.deadline;
+        let mut context = self.read_context(has_lua, options);
         self.confirm(deadline, options.read_mode)?;
         let now = self.now(deadline)?;
         let mut read = || self.read_once(batch, &mut context, now, options);
@@ -94,7 +95,8 @@ impl Group {
         let view = self.store.view();
         let reply_bytes = self.store.budget.batch_bytes(options.reply_bytes);
         view.prefetch(reads.iter().copied());
-        let (mut answers, mut bytes) = (Vec::with_capacity(reads.len()), 0);
+        let mut answers = Vec::with_capacity(reads.len());
+        let mut bytes = 0;
         for read in reads {
             let mut scratch = Scratch::default();
             if let Read::MultiGet { keys } = read
@@ -169,7 +171,8 @@ fn execute(
     reply_bytes: usize,
 ) -> Vec<Answer<Program>> {
     Program::prefetch(draft, batch);
-    let (mut answers, mut bytes) = (Vec::with_capacity(batch.len()), 0);
+    let mut answers = Vec::with_capacity(batch.len());
+    let mut bytes = 0;
     // The memory of the answers so far: other fibers may run during the next program.
     let mut held = 0;
     let mut charge = None;

@@ -123,7 +123,8 @@ impl Operation for Request {
         now: u64,
         options: RequestOptions,
     ) -> Option<Vec<Answer<Request>>> {
-        let (reads, view) = (reads(batch), group.store.view());
+        let reads = reads(batch);
+        let view = group.store.view();
         (!reads.iter().any(|read| view.has_ending(read, now))).then(|| group.read_requests(&reads, options))
     }
 

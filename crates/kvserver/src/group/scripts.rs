@@ -72,7 +72,8 @@ impl Scripts {
         program: &Program,
         context: &mut Context<'_>,
     ) -> Result<Reply, Error> {
-        let (began, killed) = (time::now(), Arc::<AtomicBool>::default());
+        let began = time::now();
+        let killed = Arc::<AtomicBool>::default();
         // The last tenth of the time is for the reply.
         let until = began + context.deadline.saturating_duration_since(began) * 9 / 10;
         draft.limit_time(until - began, Stop::Late);
@@ -115,7 +116,8 @@ impl Scripts {
 
     /// The rights of a user. One that was removed has none.
     fn rights(&self, name: &Bytes) -> FindPermit {
-        let (users, name) = (Arc::clone(&self.users), name.clone());
+        let users = Arc::clone(&self.users);
+        let name = name.clone();
         Box::new(move |draft| {
             let record = draft.get_from(RESERVED_DATABASE, &Bytes::from_static(USERS));
             let users =

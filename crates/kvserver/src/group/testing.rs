@@ -31,7 +31,8 @@ impl Host for Machine {
     }
 
     fn dates(&self, _: &Membership, _: u64, _: Instant) -> Dates {
-        let (own, date) = (self.id, self.date());
+        let own = self.id;
+        let date = self.date();
         Box::new((0..3).map(NodeId).filter(move |id| *id != own).map(move |id| (id, Some(date))))
     }
 
@@ -74,7 +75,8 @@ impl Network {
         let mut config = ReplicaConfig::new(id, (0..3).map(NodeId).collect(), "/data");
         config.core.seed = random_u64();
         // A crash copies the files, and a segment is filled with zeros.
-        (config.segment_bytes, config.fill_bytes) = (128 << 10, 16 << 10);
+        config.segment_bytes = 128 << 10;
+        config.fill_bytes = 16 << 10;
         let Network { application, started, ahead_ms, .. } = **self;
         let member = |id| {
             let mut member = Member::new(NodeId(id)).with(Standing::Voter);

@@ -33,7 +33,8 @@ fn program(number: usize, keys: &[usize], writes: bool, has_types: bool) -> Prog
         database: 0,
         words: words.iter().map(|word| Bytes::from(word.to_string())).collect(),
     };
-    let (mark, count) = (format!("{number} "), keys.len().to_string());
+    let mark = format!("{number} ");
+    let count = keys.len().to_string();
     let keys = keys.iter().map(|key| KEYS[*key]);
     if below(3) == 0 {
         let start = [if writes { "EVAL" } else { "EVAL_RO" }, SCRIPT, &count];
@@ -55,7 +56,8 @@ fn program(number: usize, keys: &[usize], writes: bool, has_types: bool) -> Prog
 
 /// Sends a batch of operations to a node, and records what becomes of them.
 fn send(node: &Group, history: &Mutex<Vec<Record>>, plans: Vec<(Vec<usize>, bool)>, has_types: bool) {
-    let (first, began) = (history.lock().unwrap().len(), time::now());
+    let first = history.lock().unwrap().len();
+    let began = time::now();
     let batch: Vec<Program> = plans
         .iter()
         .zip(first..)
@@ -103,7 +105,8 @@ fn history(seed: u64) -> Vec<Record> {
     let nodes = network.nodes();
     let end = time::now() + Duration::from_secs(6);
     let client = |_| {
-        let (nodes, history) = (nodes.clone(), Arc::clone(&history));
+        let nodes = nodes.clone();
+        let history = Arc::clone(&history);
         spawn(move || {
             while time::now() < end {
                 let plan =

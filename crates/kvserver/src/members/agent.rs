@@ -121,7 +121,9 @@ impl<H: Host> Agent<H> {
     pub(crate) fn open(host: Arc<H>, has_data: bool) -> Result<Agent<H>, StartError> {
         let now = time::now();
         let said = Default::default();
-        let (answers, is_settled, is_numbered) = (Vec::new(), false, false);
+        let answers = Vec::new();
+        let is_settled = false;
+        let is_numbered = false;
         let mut agent = Agent {
             host,
             began: now,
@@ -145,10 +147,10 @@ impl<H: Host> Agent<H> {
             match agent.start(Origin::new(Membership::of_voters(&configured))) {
                 Err(StartError::Replica(error)) if error.is_damage() => {
                     tracing::error!(%error, "asking the other nodes for their data");
-                    agent
-                        .roster()
-                        .state
-                        .lock(|state| (state.is_damaged, state.note) = (true, error.to_string()));
+                    agent.roster().state.lock(|state| {
+                        state.is_damaged = true;
+                        state.note = error.to_string();
+                    });
                     agent.damage = Some(error);
                 }
                 result => result?,
@@ -263,7 +265,8 @@ impl<H: Host> Agent<H> {
                 self.lone.remove(&node.id);
             }
         }
-        let (now, own) = (time::now(), self.roster().introduction());
+        let now = time::now();
+        let own = self.roster().introduction();
         if own.data().is_some_and(|data| data.leader.is_some()) {
             self.led_at = now;
         }
@@ -298,7 +301,8 @@ impl<H: Host> Agent<H> {
 
     /// Asks at all known places.
     fn ask_all(&self) -> Vec<Answer> {
-        let (roster, own) = (self.roster(), self.roster().introduction());
+        let roster = self.roster();
+        let own = self.roster().introduction();
         let (callers, answered) =
             roster.state.lock(|state| (std::mem::take(&mut state.callers), state.places.clone()));
         let before = self
@@ -391,7 +395,8 @@ impl<H: Host> Agent<H> {
 
     /// Takes over from the answers where the nodes are, their starts, stand-ins and ancestors.
     fn learn(&self) -> io::Result<()> {
-        let (roster, own) = (self.roster(), self.roster().introduction());
+        let roster = self.roster();
+        let own = self.roster().introduction();
         let Some(data) = own.data() else { return Ok(()) };
         let facts = Facts::timeless(&roster.conf, &own, &self.answers);
         let peers = facts.peers_of(data.cluster);
@@ -476,7 +481,8 @@ impl<H: Host> Agent<H> {
             self.host.end_term(answer.id, term, self.deadline(ANSWER_TIMEOUT));
         }
         let mut origin = Origin::new(founders);
-        (origin.forgotten_term, origin.votes_at_once) = (term, stand_in.is_some());
+        origin.forgotten_term = term;
+        origin.votes_at_once = stand_in.is_some();
         stand_in.iter().for_each(warn_of);
         self.create(origin, stand_in)
     }
@@ -535,15 +541,18 @@ impl<H: Host> Agent<H> {
             tracing::warn!("{note}");
             self.said[0].clone_from(&note);
         }
-        self.roster()
-            .state
-            .lock(|state| (state.votes, state.is_counted, state.note) = (votes, is_counted, note));
+        self.roster().state.lock(|state| {
+            state.votes = votes;
+            state.is_counted = is_counted;
+            state.note = note;
+        });
     }
 
     fn read_notes(&self) -> Result<(), StartError> {
         let path = self.roster().dir.join(notes::REFUSED);
         if let Some(reason) = self.with_files(|disk, dir| notes::read(disk, &dir.join(notes::REFUSED)))? {
-            let (reason, path) = (reason.trim(), path.display());
+            let reason = reason.trim();
+            let path = path.display();
             return Err(StartError::Refused(format!(
                 "{reason}. An earlier start has found that; to check again, remove {path}"
             )));
@@ -576,8 +585,10 @@ impl<H: Host> Agent<H> {
     }
 
     fn start(&mut self, mut origin: Origin) -> Result<(), StartError> {
-        let (roster, conf) = (self.roster(), &self.roster().conf);
-        (origin.cluster, origin.application) = (conf.name.clone(), conf.application);
+        let roster = self.roster();
+        let conf = &self.roster().conf;
+        origin.cluster = conf.name.clone();
+        origin.application = conf.application;
         let prepared = self.host.prepare(origin)?;
         let own = prepared.incarnation();
         let (before, claims) =
@@ -600,7 +611,8 @@ impl<H: Host> Agent<H> {
     }
 
     fn with_files<T: Send + 'static>(&self, work: impl FnOnce(&H::Disk, PathBuf) -> T + Send + 'static) -> T {
-        let (disk, dir) = (self.host.disk(), self.roster().dir.clone());
+        let disk = self.host.disk();
+        let dir = self.roster().dir.clone();
         offload(move || work(&disk, dir))
     }
 }

@@ -112,8 +112,8 @@ fn edit(
     // The others may have been upgraded since the new node was asked.
     let newcomer = newcomer.filter(|node| !is_too_old(node, members)).map(|node| {
         let mut member = Member::new(id);
-        (member.incarnation, member.application) =
-            (node.incarnation, node.application.max(FIRST_APPLICATION_VERSION));
+        member.incarnation = node.incarnation;
+        member.application = node.application.max(FIRST_APPLICATION_VERSION);
         if lowest_version(members) >= DIRECTORIES_SINCE {
             member.zone.clone_from(&node.zone.name);
         }
@@ -141,7 +141,10 @@ fn edit(
             member.promote |= *votes && !member.votes();
         }
         Change::Promote => member.promote = !member.votes(),
-        Change::Demote => (member.standing, member.promote) = (Standing::Learner, false),
+        Change::Demote => {
+            member.standing = Standing::Learner;
+            member.promote = false;
+        }
         Change::Prioritize(priority) => member.priority = *priority,
     }
     members.set(member);
@@ -156,7 +159,8 @@ fn meet<S: StateMachine>(
     place: &str,
     deadline: Instant,
 ) -> Result<Introduction, Failure> {
-    let (end, members) = (deadline.min(time::now() + ASK_TIMEOUT), replica.members());
+    let end = deadline.min(time::now() + ASK_TIMEOUT);
+    let members = replica.members();
     let node = loop {
         match ask(id, place, end) {
             Ok(node) => break node,

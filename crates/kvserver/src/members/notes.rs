@@ -145,8 +145,8 @@ impl Notes {
         if first != UNCHECKED && first != checksum(rest) {
             return None;
         }
-        let (hex, number) =
-            (|text: &str| u64::from_str_radix(text, 16).ok(), |text: &str| text.parse::<u64>().ok());
+        let hex = |text: &str| u64::from_str_radix(text, 16).ok();
+        let number = |text: &str| text.parse::<u64>().ok();
         let mut notes = Notes::default();
         for line in rest.lines() {
             match line.split(' ').collect::<Vec<_>>()[..] {

@@ -100,7 +100,8 @@ impl<S: StateMachine, D: Disk> Recoverable<S, D> {
         mut machine: S,
         disk: Arc<D>,
     ) -> Result<Recoverable<S, D>, RecoverError> {
-        let (wal, old) = (config.dir.join("wal"), config.dir.join("wal.old"));
+        let wal = config.dir.join("wal");
+        let old = config.dir.join("wal.old");
         if !has_log(&*disk, &wal) && has_log(&*disk, &old) {
             clear(&*disk, &wal)?;
             disk.rename(&old, &wal)?;
@@ -112,7 +113,8 @@ impl<S: StateMachine, D: Disk> Recoverable<S, D> {
         if stopped.node != config.core.id {
             return Err(RecoverError::OtherNode { path: config.dir, owner: stopped.node.0 });
         }
-        let (last, commit_index) = (stopped.last(), stopped.commit_index());
+        let last = stopped.last();
+        let commit_index = stopped.commit_index();
         let members = stopped.replay(&mut machine, last.index)?;
         if members.is_empty() && last.index == 0 {
             return Err(RecoverError::NoData(config.dir));
@@ -189,7 +191,8 @@ pub(crate) fn recover<S: StateMachine, D: Disk>(
     }
     let Recoverable { survivor, mut machine, config, disk, stopped, notes: former, .. } = directory;
     let store = SnapshotStore::open(Arc::clone(&disk), config.dir.join("snapshots"), config.snapshots)?;
-    let (cluster, wal_config) = (successor(survivor.cluster, random_number()), wal_config(&config));
+    let cluster = successor(survivor.cluster, random_number());
+    let wal_config = wal_config(&config);
     let members = Membership::new(cluster, [only_member(conf, wal_config.new_store_id)]);
     let last = EntryId {
         term: stopped.log.hard_state.term.max(survivor.last.term) + 1,
@@ -205,10 +208,12 @@ pub(crate) fn recover<S: StateMachine, D: Disk>(
     clear(&*disk, &new)?;
     clear(&*disk, &old)?;
     let mut identity = Identity::default();
-    (identity.cluster, identity.members) = (conf.name.clone(), Membership::new(cluster, []));
+    identity.cluster = conf.name.clone();
+    identity.members = Membership::new(cluster, []);
     let hard_state = HardState { term: last.term, ..HardState::default() };
     let mut beginning = Beginning::default();
-    (beginning.identity, beginning.hard_state) = (Some(identity), hard_state);
+    beginning.identity = Some(identity);
+    beginning.hard_state = hard_state;
     let (mut log, _) = Wal::open_or_begin(Arc::clone(&disk), &new, wal_config, beginning)?;
     let hard_state = Some(HardState { commit_index: last.index, ..hard_state });
     log.append(&[Write { hard_state, snapshot: Some(meta), entries: Vec::new() }])?;
@@ -249,7 +254,9 @@ fn finish<D: Disk>(
 
 fn only_member(conf: &Conf, incarnation: u64) -> Member {
     let mut member = Member::new(conf.id).with(Standing::Voter);
-    (member.incarnation, member.protocol, member.application) = (incarnation, PROTOCOL, conf.application);
+    member.incarnation = incarnation;
+    member.protocol = PROTOCOL;
+    member.application = conf.application;
     member.addresses = conf.nodes.get(&conf.id).cloned().unwrap_or_default();
     member
 }

@@ -10,7 +10,8 @@ pub(super) const START_EMPTY: &str = "move this directory away, keep it, and sta
 /// Why a directory with data must not be used. One stranger never stops a cluster that has others.
 pub(super) fn refusal(facts: Facts<'_>, data: &Data) -> Option<Step> {
     let refuse = |reason, is_final| Some(Step::Refuse { reason, is_final });
-    let (own, cluster) = (facts.own, data.cluster);
+    let own = facts.own;
+    let cluster = data.cluster;
     let says_outdated = |peer: &&Peer<'_>| peer.answer.reply.as_ref().is_ok_and(|reply| reply.is_outdated);
     if let Some(peer) = facts.peers_of(cluster).iter().find(says_outdated) {
         let reason = format!(
@@ -30,7 +31,8 @@ pub(super) fn refusal(facts: Facts<'_>, data: &Data) -> Option<Step> {
         facts.peers_of(cluster).iter().map(|it| it.data).chain([data]).any(|it| it.places.contains(&place))
     };
     for stranger in &strangers {
-        let (id, other) = (stranger.node.id, stranger.data.cluster);
+        let id = stranger.node.id;
+        let other = stranger.data.cluster;
         if stranger.data.succeeds(data) && (is_member(&stranger) || is_reached(stranger)) {
             let reason = format!(
                 "`kvserver recover` has made node {id} the cluster {other:016x}, and this directory is from before that. If it \

@@ -108,8 +108,9 @@ impl<S: StateMachine> Roster<S> {
 
     fn data(&self, replica: &Replica<S>) -> Data {
         // In this order the list is never older than the entry by which others rank it.
-        let (last, (_, term, leader), members) =
-            (replica.last_entry(), replica.standing(), replica.members());
+        let last = replica.last_entry();
+        let (_, term, leader) = replica.standing();
+        let members = replica.members();
         let notes = self.state.lock(|state| state.notes.clone());
         // A former directory that stands in for a later one lacks what that one has acknowledged.
         let is_behind = |claim: &StandIn| {

@@ -161,8 +161,9 @@ fn founders(facts: Facts<'_>, empty: &[&Introduction]) -> Membership {
     let founder = |id: &NodeId| {
         let mut member = Member::new(*id).with(Standing::Voter);
         if let Some(node) = empty.iter().chain([&facts.own]).find(|node| node.id == *id) {
-            (member.incarnation, member.protocol, member.application) =
-                (node.incarnation, PROTOCOL, node.application);
+            member.incarnation = node.incarnation;
+            member.protocol = PROTOCOL;
+            member.application = node.application;
         }
         member
     };
@@ -225,7 +226,8 @@ fn rejoin(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, cluster: u64) -> 
 
 /// The claim of a voter whose cluster has lost its majority, if it may make one.
 fn stand_in(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, is_forced: bool) -> Option<StandIn> {
-    let (own, members) = (facts.own, &newest.members);
+    let own = facts.own;
+    let members = &newest.members;
     let survivor = survivor(peers, newest)?;
     // The log of a leader still grows.
     if !members.quorum().contains(own.id) || peers.iter().any(|peer| peer.data.leader.is_some()) {
@@ -383,7 +385,8 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
 
 /// Says why the voters cannot elect a leader with the data that they have, if that is so.
 pub(super) fn deadlock(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> Option<String> {
-    let (members, held) = (&newest.members, |id| held(facts, peers, newest, id));
+    let members = &newest.members;
+    let held = |id| held(facts, peers, newest, id);
     if members.is_empty() {
         None
     } else if !is_majority(members, |id| held(id).is_some()) {

@@ -36,11 +36,12 @@ fn empty(id: u64) -> Introduction {
 fn member(id: u64, voters: &[u64]) -> Introduction {
     let listed = |id: &u64| {
         let mut member = Member::new(NodeId(*id)).with(Standing::Voter);
-        (member.incarnation, member.application) = (id + 1, DIRECTORIES_SINCE);
+        member.incarnation = id + 1;
+        member.application = DIRECTORIES_SINCE;
         member
     };
-    let (members, last) =
-        (Membership::new(CLUSTER, voters.iter().map(listed)), EntryId { term: 2, index: 9 });
+    let members = Membership::new(CLUSTER, voters.iter().map(listed));
+    let last = EntryId { term: 2, index: 9 };
     let data = Data { cluster: CLUSTER, members, term: 2, last, remembers: true, ..Data::default() };
     Introduction { incarnation: id + 1, holds: Holds::Data(Box::new(data)), ..empty(id) }
 }
@@ -65,7 +66,8 @@ fn case(own: Introduction, others: impl IntoIterator<Item = Introduction>) -> Ca
         is_expected: true,
         reply: Ok(Reply { node, is_outdated: false }),
     };
-    let (conf, answers) = (Conf { nodes, ..Conf::default() }, others.into_iter().map(answer).collect());
+    let conf = Conf { nodes, ..Conf::default() };
+    let answers = others.into_iter().map(answer).collect();
     Case { conf, own, answers, is_called: false, uptime: PATIENCE }
 }
 
@@ -194,12 +196,16 @@ fn a_member_with_its_data_serves_whatever_the_conf_file_names() {
 fn a_former_directory_that_stands_in_does_not_judge_candidates_by_its_old_log() {
     let last = EntryId { term: 3, index: 20 };
     let claim = StandIn { node: NodeId(0), former: 50, incarnation: 1, survivor: NodeId(1), last };
-    let own = changed(member(0, &[0, 1, 2]), |data| (data.stand_ins, data.remembers) = (vec![claim], false));
+    let own = changed(member(0, &[0, 1, 2]), |data| {
+        data.stand_ins = vec![claim];
+        data.remembers = false;
+    });
     let survivor = changed(member(1, &[0, 1]), |data| {
         let mut later = data.members.members()[0].clone();
         later.incarnation = claim.former;
         data.members.set(later);
-        (data.stand_ins, data.last) = (vec![claim], last);
+        data.stand_ins = vec![claim];
+        data.last = last;
     });
     let step = case(own, [survivor]).step();
     assert!(matches!(step, Step::Serve(Service { votes, .. }) if votes == Votes::From(last)), "{step:?}");

@@ -70,7 +70,8 @@ pub(super) fn process<'a>(data: &Data, peers: &[Peer<'a>], id: NodeId) -> Option
 /// Records a member that answers with another directory as a learner. It gets its vote back, if it
 /// had one, when it has caught up. One voter at a time, and only if the others have a majority.
 fn directories(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
-    let (own, members) = (facts.own, &data.members);
+    let own = facts.own;
+    let members = &data.members;
     let node = |id| if id == own.id { Some(own) } else { process(data, peers, id).map(|peer| peer.node) };
     let is_listed = |member: &Member| node(member.id).is_some_and(|it| is_recorded(member, it.incarnation));
     let is_promoting =
@@ -84,7 +85,8 @@ fn directories(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
         let Some(new) = node(member.id) else { continue };
         step = Upkeep::Later;
         let mut learner = member.clone().with(Standing::Learner);
-        (learner.incarnation, learner.application) = (new.incarnation, new.application);
+        learner.incarnation = new.incarnation;
+        learner.application = new.application;
         learner.promote |= member.votes();
         let mut next = members.clone();
         next.set(learner);
@@ -146,7 +148,8 @@ fn addresses(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
 /// Records what an earlier release has left out: the number of the cluster, incarnations, and
 /// versions that have risen.
 fn upgrade(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
-    let (own, members) = (facts.own, &data.members);
+    let own = facts.own;
+    let members = &data.members;
     let node = |id| if id == own.id { Some(own) } else { process(data, peers, id).map(|peer| peer.node) };
     let is_listed =
         |node: &Introduction| members.get(node.id).is_some_and(|it| is_recorded(it, node.incarnation));
@@ -190,7 +193,8 @@ fn upgrade(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
 /// Records the zone that each member names, and the priority that follows from it. Members before
 /// version 0.3 would drop the zones.
 fn zones(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
-    let (own, mut next) = (facts.own, data.members.clone());
+    let own = facts.own;
+    let mut next = data.members.clone();
     if lowest_version(&next) < DIRECTORIES_SINCE {
         return Upkeep::Done;
     }

@@ -61,7 +61,8 @@ fn histogram_buckets_are_cumulative() {
 
 #[test]
 fn prometheus_gets_the_released_bounds_and_close_ones_between_them() {
-    let (registry, mut out) = (Registry::new(), String::new());
+    let registry = Registry::new();
+    let mut out = String::new();
     registry.histogram("kv_a_seconds", "Time.", &[]);
     registry.encode(&mut out);
     let bounds: Vec<&str> = out.lines().filter_map(|line| line.split('"').nth(1)).collect();

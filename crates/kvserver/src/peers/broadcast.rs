@@ -34,7 +34,9 @@ where
         let Some(channel) = transport.channel(id) else {
             continue;
         };
-        let (channel, ask, tell) = (channel.clone(), ask.clone(), tell.clone());
+        let channel = channel.clone();
+        let ask = ask.clone();
+        let tell = tell.clone();
         let ask = move || {
             let heard = match ask(channel) {
                 Ok(answer) => Heard::Answer(answer),

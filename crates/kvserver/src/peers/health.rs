@@ -153,7 +153,8 @@ impl FailureDetector {
 
     /// Returns which members are up, without waiting for anything.
     pub(crate) fn health_now(&self) -> Health {
-        let (now, limit) = (time::now(), self.silence_limit());
+        let now = time::now();
+        let limit = self.silence_limit();
         let raft = self.group.replica.get().map(Replica::status);
         let leader = raft.as_ref().and_then(|raft| raft.leader);
         let (peers, last_contact, mut lags) = self.observed.lock(|observed| {
@@ -247,7 +248,8 @@ impl FailureDetector {
     /// Takes a look as the leader, and logs the changes against `gone`. Returns the pause until the
     /// next look.
     fn observe_peers(&self, peers: &[PeerStatus], gone: &mut BTreeSet<u64>) -> Duration {
-        let (now, limit) = (time::now(), self.silence_limit());
+        let now = time::now();
+        let limit = self.silence_limit();
         let peers = self.observed.lock(|observed| {
             observed.note_progress(peers, now, limit);
             observed.peers.clone()
@@ -342,7 +344,8 @@ mod tests {
         let start = Instant::now();
         let mut observed = Observed::new(start);
         let look = |observed: &mut Observed, milliseconds, recent_active| {
-            let (id, state) = (NodeId(1), ReplicationState::Replicate);
+            let id = NodeId(1);
+            let state = ReplicationState::Replicate;
             let peer = PeerStatus { id, match_index: 0, next_index: 1, state, inflight: 0, recent_active };
             observed.note_progress(&[peer], start + Duration::from_millis(milliseconds), SHORTEST_LIMIT);
             observed.peers[&1].is_up

@@ -40,8 +40,11 @@ pub(crate) fn encode(node: &Introduction) -> Acquaintance {
 
 /// Adds to `message` what version 0.2 knows of the data of node `id`, and returns the rest.
 fn encode_data(id: NodeId, data: &Data, message: &mut IntroduceResponse) -> LogState {
-    (message.has_data, message.number, message.term) = (true, data.cluster, data.term);
-    (message.remembers, message.members) = (data.remembers, data.founders.encode());
+    message.has_data = true;
+    message.number = data.cluster;
+    message.term = data.term;
+    message.remembers = data.remembers;
+    message.members = data.founders.encode();
     message.has_no_vote = !data.members.get(id).is_some_and(Member::votes);
     message.nodes = data.members.members().iter().map(|member| member.id.0).collect();
     let stand_in = |it: &StandIn| proto::StandIn {
@@ -86,7 +89,9 @@ pub(crate) fn decode(
 
 fn data(message: &IntroduceResponse, log: Option<&LogState>) -> Result<Data, String> {
     let list = |bytes| Membership::decode(bytes).map_err(|error| error.to_string());
-    let (cluster, term, remembers) = (message.number, message.term, message.remembers);
+    let cluster = message.number;
+    let term = message.term;
+    let remembers = message.remembers;
     let data = Data { cluster, term, remembers, founders: list(&message.members)?, ..Data::default() };
     let Some(log) = log else {
         // Version 0.2 names the members, and while it has a leader also their votes and addresses.
@@ -171,8 +176,10 @@ fn ask_first_release(config: &Config, channel: Channel, deadline: Instant) -> Re
         return Err("it is starting".to_owned());
     }
     let members = Membership::of_voters(&config.nodes.keys().map(|id| NodeId(*id)).collect::<Vec<_>>());
-    let (term, leader) = (status.term, status.leader_id.map(NodeId));
+    let term = status.term;
+    let leader = status.leader_id.map(NodeId);
     let data = Data { founders: members.clone(), members, term, leader, remembers: true, ..Data::default() };
-    let (id, name) = (NodeId(status.id), config.settings.cluster.clone());
+    let id = NodeId(status.id);
+    let name = config.settings.cluster.clone();
     Ok(Introduction { id, name, holds: Holds::Data(Box::new(data)), ..Introduction::default() })
 }

@@ -112,7 +112,9 @@ impl MemberView {
             (true, Some(configured)) => configured,
             _ => Member { id, rpc: address(0), resp: address(1), http: address(2) },
         };
-        let (votes, joins, priority) = (member.votes(), member.promote, member.priority.into());
+        let votes = member.votes();
+        let joins = member.promote;
+        let priority = member.priority.into();
         MemberEntry { id, rpc, resp, http, votes, joins, priority }
     }
 

@@ -348,7 +348,9 @@ mod tests {
 
     #[test]
     fn protected_mode_refuses_other_machines_until_there_is_a_password() {
-        let (own, mapped, other) = ("127.0.0.1", "::ffff:127.0.0.1", "10.0.0.1");
+        let own = "127.0.0.1";
+        let mapped = "::ffff:127.0.0.1";
+        let other = "10.0.0.1";
         let [own, mapped, other] = [own, mapped, other].map(|ip| ip.parse::<IpAddr>().unwrap());
         let welcomes = |password: &str, is_protected, ip| {
             welcomes(is_protected, ip, &Cache::default().directory(None, &Password::new(password)))

@@ -125,7 +125,8 @@ impl Backlog {
             let stream = stream.share();
             FiberBuilder::new().name(name).spawn_local(move || body(&shared, &stream))
         };
-        let (reader, writer) = (spawn("client-reader", read_on), spawn("client-writer", write_on));
+        let reader = spawn("client-reader", read_on);
+        let writer = spawn("client-writer", write_on);
         Backlog { shared, reader: Some(reader), writer: Some(writer) }
     }
 

@@ -284,13 +284,15 @@ impl Decoder {
 
     /// Requests beyond `limits` break the protocol from the next one on.
     pub(super) fn limit(&mut self, limits: Limits) {
-        (self.limits, self.kept) = (limits, limits);
+        self.limits = limits;
+        self.kept = limits;
     }
 
     /// Other limits hold from the next request on. `kept` is as in [`Decoder::keeping`].
     pub(super) fn keep(&mut self, kept: Limits) {
         let Decoder { limits, kept, .. } = Decoder::keeping(kept);
-        (self.limits, self.kept) = (limits, kept);
+        self.limits = limits;
+        self.kept = kept;
     }
 
     /// Moves the complete requests at the front of `buffer` into `batch`, at most

@@ -167,7 +167,8 @@ impl Statistics {
 
     /// Commands per second of late.
     pub(super) fn commands_per_second(&self) -> u64 {
-        let (now, commands) = (time::now(), self.metrics.commands());
+        let now = time::now();
+        let commands = self.metrics.commands();
         self.rate.lock(|rate| {
             let since = now.saturating_duration_since(rate.at).as_millis() as u64;
             if since >= 1000 {

@@ -72,7 +72,9 @@ impl Gate {
     }
 
     fn check(&self, call: &IncomingCall<'_>) -> Result<(), Status> {
-        let (cx, service, method) = (call.context(), call.service(), call.method());
+        let cx = call.context();
+        let service = call.service();
+        let method = call.method();
         let claim = match identity(cx) {
             Some(Identity::User(claim)) => claim,
             Some(Identity::Secret { .. }) => return Ok(()),
@@ -99,7 +101,8 @@ impl Interceptor for Gate {
         if let Some(status) = result.as_ref().err().filter(|status| is_refusal(status)) {
             self.refusals.increment();
             if self.log.admits() {
-                let (peer, service) = (call.context().peer(), call.service());
+                let peer = call.context().peer();
+                let service = call.service();
                 match status.code() {
                     Code::PermissionDenied => {
                         let caller = Caller(call.context());

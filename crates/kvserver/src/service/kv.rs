@@ -179,7 +179,8 @@ impl KvService {
         if self.config.settings.forward && matches!(forwarding, Forwarding::Off) {
             return execute();
         }
-        let (start, ClerkMetrics { duration, errors }) = (time::now(), &*self.clerk_metrics);
+        let start = time::now();
+        let ClerkMetrics { duration, errors } = &*self.clerk_metrics;
         let answers = execute();
         duration.observe_many(time::now().saturating_duration_since(start), answers.len() as u64);
         // After these two, a clerk goes to the owner, or deletes slot by slot.

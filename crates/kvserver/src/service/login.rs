@@ -94,7 +94,8 @@ impl LoginService {
 
 impl KvLogin for LoginService {
     fn challenge(&self, cx: &CallContext, request: Nonce) -> Result<Nonce, Status> {
-        let (client, server) = (nonce(&request)?, random_bytes());
+        let client = nonce(&request)?;
+        let server = random_bytes();
         cx.connection_state::<Connection>().nonces.lock(|nonces| *nonces = Some((client, server)));
         Ok(Nonce { nonce: Bytes::copy_from_slice(&server) })
     }
@@ -103,8 +104,8 @@ impl KvLogin for LoginService {
         let nonces = cx.connection_state::<Connection>().nonces.lock(Option::take);
         let (client, server) =
             nonces.ok_or_else(|| Status::invalid_argument("Challenge comes before Prove"))?;
-        let (transcript, own) =
-            (Transcript { client, server, node: request.node }, self.auth.cluster_secret());
+        let transcript = Transcript { client, server, node: request.node };
+        let own = self.auth.cluster_secret();
         let is_proved = |secret: &&String| {
             request
                 .proofs
@@ -133,7 +134,8 @@ impl KvLogin for LoginService {
             Some(_) => None,
             None => self.auth.current_users(self.group.call_deadline(LEADER_TIMEOUT)).ok(),
         };
-        let (name, password_hash) = (Bytes::copy_from_slice(&request.user), hash(&request.password));
+        let name = Bytes::copy_from_slice(&request.user);
+        let password_hash = hash(&request.password);
         identify(cx, Identity::User(Claim { name, password_hash, newer_users }))?;
         Ok(LogInResponse {})
     }

@@ -86,7 +86,8 @@ impl KvMeeting for PeerService {
         let node = answer.node.get_or_insert_default();
         node.is_outdated = reply.is_outdated;
         if let Some(report) = self.members.report_to_others() {
-            (node.present_term, node.present) = (report.term, report.members);
+            node.present_term = report.term;
+            node.present = report.members;
         }
         Ok(answer)
     }

@@ -104,7 +104,8 @@ impl proto::KvWatch for KvService {
             skip: place.seen as u64,
             oldest: 0,
         };
-        let (mut next_sign, mut last_holding) = (time::now(), None);
+        let mut next_sign = time::now();
+        let mut last_holding = None;
         loop {
             let told = changes.told();
             // In this order, so that no holding among the changes is missed.

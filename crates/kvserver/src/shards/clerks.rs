@@ -132,7 +132,8 @@ impl ClerkRouter {
 
     /// Has a shard execute a write. Waits while its slot is frozen there.
     fn write_in(&self, shard: ShardId, request: &Request, options: RequestOptions) -> Answer<Request> {
-        let (batch, mut backoff) = (std::slice::from_ref(request), Backoff::new(options));
+        let batch = std::slice::from_ref(request);
+        let mut backoff = Backoff::new(options);
         loop {
             let routes = self.group.store.routes().ok_or(Error::refused(Refusal::Starting))?;
             let answer = if shard == routes.own.shard {
@@ -197,13 +198,15 @@ impl ClerkRouter {
 
 /// Joins the pages of the shards. The result ends where the first of those ends that has more keys.
 fn merge(pages: impl Iterator<Item = ScanPage>, limit: u32) -> ScanPage {
-    let (mut all, mut ends) = (ScanPage::default(), Vec::new());
+    let mut all = ScanPage::default();
+    let mut ends = Vec::new();
     for page in pages {
         ends.extend(page.more.then(|| page.entries.last().map(|(key, _)| key.clone())));
         all.entries.extend(page.entries);
     }
     all.entries.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-    let (end, mut bytes) = (ends.into_iter().min(), 0);
+    let end = ends.into_iter().min();
+    let mut bytes = 0;
     let fitting = all.entries.iter().take(limit.min(MAX_SCAN_KEYS) as usize).take_while(|(key, value)| {
         let has_room = bytes < MAX_SCAN_BYTES;
         bytes += key.len() + value.as_ref().map_or(0, Bytes::len);

@@ -232,7 +232,8 @@ impl Shards {
     /// Until the node stops: as the leader of shard 0, brings all copies up to date. Whoever has
     /// changed the original may have died before it has done so.
     pub(crate) fn keep_copies(&self) {
-        let (group, mut copied) = (&*self.group, BTreeMap::<ShardId, u64>::new());
+        let group = &*self.group;
+        let mut copied = BTreeMap::<ShardId, u64>::new();
         let copy = |shard| self.copy_shared(shard, group.call_deadline(COPY_TIME)).map(|()| shard);
         self.as_leader(Job::ShardCopy, |routes| {
             let own = routes.own.shard;

@@ -159,7 +159,8 @@ mod tests {
         }
         let mut now = sent.clone();
         now.expire(1000);
-        let (sent, now) = (Value::Collection(sent), Value::Collection(now));
+        let sent = Value::Collection(sent);
+        let now = Value::Collection(now);
         assert!(is_same(sent.clone(), &now, 1000));
         assert!(!is_same(sent, &now, 100));
     }

@@ -112,7 +112,8 @@ impl Shards {
     ) -> Vec<Answer<Program>> {
         let answers = vec![None; batch.len()];
         let mut work = Scattered { batch, slots, answers, hints: BTreeMap::new(), bytes: 0, port };
-        let (mut backoff, mut redirections) = (Backoff::new(options), 0);
+        let mut backoff = Backoff::new(options);
+        let mut redirections = 0;
         let mut scratch = Scratch::default();
         while let Some(routes) = self.routes() {
             let groups = work.open_by_shard(&routes);
@@ -120,7 +121,8 @@ impl Shards {
                 break;
             }
             let run = |(shard, places): (ShardId, Vec<usize>)| {
-                let (first, last) = (places[0], places[places.len() - 1]);
+                let first = places[0];
+                let last = places[places.len() - 1];
                 self.bring_scripts(shard, &batch[..=last], &places, options);
                 let answers = if last - first + 1 == places.len() {
                     self.run_in(shard, &batch[first..=last], options)

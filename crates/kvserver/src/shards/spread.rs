@@ -124,14 +124,19 @@ impl Shards {
     fn for_all_slots(&self, call: &Call, writes: bool, options: RequestOptions) -> Result<Vec<Reply>, Error> {
         let calls = vec![command("shardslots", []).calls()[0].clone(), call.clone()];
         let program = [Program::Transaction { watched: Vec::new(), calls }];
-        let (mut backoff, mut met, mut shards) = (Backoff::new(options), Slots::default(), self.ids(true));
+        let mut backoff = Backoff::new(options);
+        let mut met = Slots::default();
+        let mut shards = self.ids(true);
         loop {
-            let (mut replies, mut count, mut failure) = (Vec::new(), 0, None);
+            let mut replies = Vec::new();
+            let mut count = 0;
+            let mut failure = None;
             for answer in at_once(shards, |shard| self.run_in(shard, &program, options).remove(0)) {
                 match answer.map(|reply| <[Reply; 2]>::try_from(items(reply))) {
                     Ok(Ok([Reply::Bulk(slots), reply])) if !matches!(reply, Reply::Error(_)) => {
                         let slots: Slots = String::from_utf8_lossy(&slots).parse().unwrap_or_default();
-                        (met, count) = (met.with(&slots), count + slots.len());
+                        met = met.with(&slots);
+                        count += slots.len();
                         replies.push(reply);
                     }
                     Ok(Ok([_, error])) => return Ok(vec![error]),
@@ -180,7 +185,8 @@ fn sum(one: Reply, other: Reply) -> Reply {
 /// All shards scan in the same order of positions. So the page ends where the shortest of theirs
 /// does, and its cursor holds wherever the slots go.
 fn merge_pages(pages: Vec<Reply>) -> Reply {
-    let (mut next, mut keys) = (None::<u64>, Vec::new());
+    let mut next = None::<u64>;
+    let mut keys = Vec::new();
     for page in pages {
         let Ok([Reply::Bulk(text), found]) = <[Reply; 2]>::try_from(items(page)) else { continue };
         let end = redis::parse_integer(&text).and_then(|it| cursor::position(it as u64)).filter(|it| *it > 0);

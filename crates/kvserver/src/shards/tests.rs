@@ -68,7 +68,8 @@ impl World {
 
     fn any_node(self: &Arc<Self>) -> Node {
         loop {
-            let (shard, place) = (below(3), below(3));
+            let shard = below(3);
+            let place = below(3);
             if let Some(group) = self.shards[shard].nodes().get(place) {
                 return self.node(shard as ShardId, Arc::clone(group));
             }
@@ -77,7 +78,8 @@ impl World {
 
     /// Crashes the leader of a shard or cuts it off, for a while.
     fn strike(self: &Arc<Self>, shard: ShardId) {
-        let (world, network) = (Arc::clone(self), Arc::clone(&self.shards[usize::from(shard)]));
+        let world = Arc::clone(self);
+        let network = Arc::clone(&self.shards[usize::from(shard)]);
         let Some(id) = self.leader(shard).map(|leader| leader.config.id) else { return };
         self.watch();
         if below(2) == 0 {
@@ -173,7 +175,8 @@ impl Leaders for Node {
             return vec![Err(Error::refused(Refusal::Stopping))];
         }
         if fault == 2 || fault == 3 {
-            let (world, batch) = (Arc::clone(world), batch.to_vec());
+            let world = Arc::clone(world);
+            let batch = batch.to_vec();
             spawn(move || {
                 time::sleep(millis(0, 2000));
                 world.execute(shard, &batch, RequestOptions::until(time::now() + millis(100, 200)));
@@ -191,8 +194,8 @@ impl Leaders for Node {
     }
 
     fn perform_there(&self, shard: ShardId, chore: &Chore) -> Result<(), String> {
-        let (node, chore) =
-            (self.world.node(shard, self.world.leader(shard).ok_or("no leader")?), chore.clone());
+        let node = self.world.node(shard, self.world.leader(shard).ok_or("no leader")?);
+        let chore = chore.clone();
         // It goes on if its caller dies.
         spawn(move || node.shards().perform(&chore)).join().unwrap()
     }
@@ -220,12 +223,12 @@ fn insist(world: &Arc<World>, program: &Program) -> Reply {
 
 /// Sends a pipeline to any node, and records what becomes of it.
 fn send(world: &Arc<World>) {
-    let (plans, began): (Vec<_>, _) =
-        ((0..1 + below(3)).map(|_| (below(4), below(3) > 0)).collect(), time::now());
+    let plans: Vec<_> = (0..1 + below(3)).map(|_| (below(4), below(3) > 0)).collect();
+    let began = time::now();
     let first = world.history.lock().unwrap().len();
     let program = |(number, (key, writes)): (usize, &(usize, bool))| {
-        let (get, append) =
-            (single(["GET", KEYS[*key]]), single(["APPEND".into(), KEYS[*key].into(), format!("{number} ")]));
+        let get = single(["GET", KEYS[*key]]);
+        let append = single(["APPEND".into(), KEYS[*key].into(), format!("{number} ")]);
         let calls = [get.calls(), append.calls()].concat();
         Program::Transaction { watched: Vec::new(), calls: calls[..1 + usize::from(*writes)].to_vec() }
     };
@@ -303,7 +306,8 @@ fn run(seed: u64) -> Result<Covered, String> {
     };
     let operate = |world: &Arc<World>| {
         let moved: Slots = KEYS.iter().filter(|_| below(2) == 0).map(|key| slot(key.as_bytes())).collect();
-        let (node, to) = (world.any_node(), below(3) as ShardId);
+        let node = world.any_node();
+        let to = below(3) as ShardId;
         // It may fail or not: the next one follows.
         let _ = node.group.store.routes().map(|_| node.shards().change_map(|map| map.assign(&moved, to)));
     };
@@ -328,7 +332,8 @@ fn verify(world: &Arc<World>) -> Result<Covered, String> {
             _ => time::sleep(Duration::from_millis(100)),
         }
     };
-    let (began, reply) = (time::now(), insist(world, &single(["MGET"].into_iter().chain(KEYS))));
+    let began = time::now();
+    let reply = insist(world, &single(["MGET"].into_iter().chain(KEYS)));
     let Reply::Array(values) = reply else { panic!("{reply:?}") };
     let seen = Some((time::now(), values.iter().map(numbers).collect()));
     let mut history = std::mem::take(&mut *world.history.lock().unwrap());
@@ -357,7 +362,8 @@ fn slots_have_one_owner_and_keys_are_linearizable_with_faults_at_every_step() {
     let mut all = Covered::default();
     let runs = raft_core::sim::seeds::for_each_seed(10, |seed| {
         let Covered { answered, moves, disturbed } = Sim::new(seed).run(move || run(seed))?;
-        (all.answered, all.moves) = (all.answered + answered, all.moves + moves);
+        all.answered += answered;
+        all.moves += moves;
         all.disturbed.extend(disturbed);
         Ok(())
     });

@@ -140,7 +140,8 @@ mod tests {
 
     #[test]
     fn the_log_gives_up_its_spare_files_before_the_disk_is_full() {
-        let (folder, space) = (tempfile::tempdir().unwrap(), Arc::new(Space::new(Volume::REAL)));
+        let folder = tempfile::tempdir().unwrap();
+        let space = Arc::new(Space::new(Volume::REAL));
         let file = NodeDisk::new(SyncMode::Full, space.clone(), &Registry::new())
             .create(&folder.path().join("file"))
             .unwrap();

@@ -155,7 +155,8 @@ mod tests {
 
     #[test]
     fn after_a_refused_write_a_disk_is_full_until_the_ballast_is_back() {
-        let (folder, space) = (tempfile::tempdir().unwrap(), Space::new(Volume::REAL));
+        let folder = tempfile::tempdir().unwrap();
+        let space = Space::new(Volume::REAL);
         let ballast = || folder.path().join(BALLAST).metadata().ok().map(|file| file.len());
         space.keep_ballast(folder.path(), 4096);
         assert_eq!(ballast(), Some(4096));

@@ -125,7 +125,8 @@ impl StatusReporter {
         let failures = self.group.failures.lasting().into_iter().map(|failure| failure.to_string());
         status.note = Vec::from_iter(note.into_iter().chain(failures)).join("; ");
         if self.findings.differs() {
-            (status.role, status.leader_id) = (Role::Follower, None);
+            status.role = Role::Follower;
+            status.leader_id = None;
         }
         status
     }

@@ -221,7 +221,8 @@ impl Resharder {
             self.require_silence(&newest, *shard, &routes.own, &[])?;
             self.require_upgrade(&newest, &routes.own)?;
         }
-        let (mut refusal, mut wanted) = (None, None);
+        let mut refusal = None;
+        let mut wanted = None;
         let change = |map: &mut Map| {
             let mut changed = map.clone();
             let result = match (wish, new) {
@@ -298,8 +299,8 @@ impl Resharder {
         ];
         // If another caller was first, both commands fail.
         let calls = steps.iter().flat_map(Program::calls).cloned().collect();
-        let (program, deadline) =
-            (Program::Transaction { watched: Vec::new(), calls }, self.group.call_deadline(STEP_TIME));
+        let program = Program::Transaction { watched: Vec::new(), calls };
+        let deadline = self.group.call_deadline(STEP_TIME);
         self.shards.run_here(program, deadline).map_err(unavailable)?;
         self.barrier.await_own_state(deadline);
         Ok(self.report_on(&map, true))

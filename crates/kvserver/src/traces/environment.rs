@@ -65,7 +65,8 @@ impl Environment {
         if headers.iter().any(|(name, value)| !is_header(name, value)) {
             tracing::warn!("a header in OTEL_EXPORTER_OTLP_HEADERS is ignored: HTTP forbids its characters");
         }
-        let (certificate, key) = (path("CLIENT_CERTIFICATE"), path("CLIENT_KEY"));
+        let certificate = path("CLIENT_CERTIFICATE");
+        let key = path("CLIENT_KEY");
         if certificate.is_some() != key.is_some() {
             tracing::warn!(
                 "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and _CLIENT_KEY are ignored unless both are set"

@@ -162,7 +162,8 @@ impl Exporter {
         };
         let (spans, inbox) = channel::bounded(QUEUED_SPANS);
         let (ends, end) = channel::bounded(1);
-        let (sent, dropped) = (counter("sent"), counter("dropped"));
+        let sent = counter("sent");
+        let dropped = counter("dropped");
         let running = WaitGroup::new();
         let token = running.enter();
         let work = Work {

@@ -31,7 +31,8 @@ pub(crate) fn of_request(request: &Request) -> &'static str {
 pub(crate) fn describe(span: &mut OpenSpan, names: impl IntoIterator<Item = &'static str>, database: u8) {
     let mut names = names.into_iter();
     let first = names.next().unwrap_or("unknown");
-    let (mut count, mut is_same) = (1, true);
+    let mut count = 1;
+    let mut is_same = true;
     for name in names {
         is_same &= name == first;
         count += 1;

@@ -208,7 +208,8 @@ mod tests {
 
     #[test]
     fn gzip_reads_a_compressed_body() {
-        let (body, file) = (b"span ".repeat(1000), tempfile::NamedTempFile::new().unwrap());
+        let body = b"span ".repeat(1000);
+        let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, gzip(&body)).unwrap();
         let read =
             std::process::Command::new("gzip").arg("-dc").stdin(file.reopen().unwrap()).output().unwrap();

@@ -45,7 +45,8 @@ impl Collector {
             bodies: Arc::default(),
             is_over: Arc::default(),
         };
-        let (bodies, is_over) = (Arc::clone(&collector.bodies), Arc::clone(&collector.is_over));
+        let bodies = Arc::clone(&collector.bodies);
+        let is_over = Arc::clone(&collector.is_over);
         let mut answers: Vec<String> = answers.iter().rev().map(|answer| (*answer).to_owned()).collect();
         thread::spawn(move || {
             for stream in listener.incoming().take_while(|_| !is_over.load(Ordering::Relaxed)) {
@@ -111,7 +112,9 @@ impl<S: Read + Write> Stream for S {}
 
 fn read_request(stream: &mut dyn Stream) -> io::Result<Vec<u8>> {
     let mut stream = BufReader::new(stream);
-    let (mut line, mut length, mut is_first) = (String::new(), 0, true);
+    let mut line = String::new();
+    let mut length = 0;
+    let mut is_first = true;
     loop {
         line.clear();
         if stream.read_line(&mut line)? == 0 {

@@ -119,7 +119,8 @@ fn sighup_keeps_a_good_certificate_and_says_why() {
 
 #[test]
 fn pem_files_are_read_as_editors_save_them() {
-    let (files, other) = (Files::new(), Files::new());
+    let files = Files::new();
+    let other = Files::new();
     files.issue(|_| ());
     let read = |files: &Files, name| {
         let text = std::fs::read_to_string(files.folder.path().join(name)).unwrap();

@@ -27,7 +27,8 @@ fn falsify(node: &Path) {
 #[test]
 fn a_node_that_differs_repairs_itself_in_its_process() {
     let ports = free_ports(5);
-    let (resp, http) = (ports[3], ports[4]);
+    let resp = ports[3];
+    let http = ports[4];
     let nodes: String =
         (0..3).map(|id| format!("node{id}ip=127.0.0.1\nnode{id}port={}\n", ports[id])).collect();
     let place =

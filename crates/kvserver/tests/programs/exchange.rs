@@ -217,7 +217,9 @@ fn a_server_that_demands_a_client_certificate_is_imported_by_a_user_that_only_re
     let (place, _) = Place::with_listeners("");
     let _node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
     let path = |name: &str| place.folder.path().join(name).to_str().unwrap().to_owned();
-    let (certificate, private, file) = (path("cert.pem"), path("key.pem"), path("dump.rdb"));
+    let certificate = path("cert.pem");
+    let private = path("key.pem");
+    let file = path("dump.rdb");
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     std::fs::write(&certificate, made.cert.pem()).unwrap();
     std::fs::write(&private, made.signing_key.serialize_pem()).unwrap();

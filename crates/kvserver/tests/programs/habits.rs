@@ -39,8 +39,10 @@ fn without_arguments_kvserver_starts_a_node_and_kvctl_finds_it() {
 #[test]
 fn flags_work_before_and_after_the_subcommand() {
     let place = Place::new(1, "");
-    let (conf, data) = (place.conf(), place.data());
-    let (conf, data) = (conf.to_str().unwrap(), data.to_str().unwrap());
+    let conf = place.conf();
+    let data = place.data();
+    let conf = conf.to_str().unwrap();
+    let data = data.to_str().unwrap();
     let mut node = Command::new(env!("CARGO_BIN_EXE_kvserver"));
     let _node = Guard::start(node.args([conf, "--data", data]).stderr(Stdio::null()));
     place.wait_until_served();

@@ -14,9 +14,13 @@ fn reply(port: u16, command: &str) -> String {
 #[test]
 fn a_dead_member_is_down_everywhere() {
     let ports = free_ports(9);
-    let (rpc, resp, http) = (&ports[..3], &ports[3..6], &ports[6..]);
+    let rpc = &ports[..3];
+    let resp = &ports[3..6];
+    let http = &ports[6..];
     let keys = |id: usize| {
-        let (rpc, resp, http) = (rpc[id], resp[id], http[id]);
+        let rpc = rpc[id];
+        let resp = resp[id];
+        let http = http[id];
         format!("node{id}ip=127.0.0.1\nnode{id}port={rpc}\nnode{id}resp={resp}\nnode{id}http={http}\n")
     };
     let place = Place::new(0, &format!("election_ms=1000\n{}", (0..3).map(keys).collect::<String>()));
@@ -40,7 +44,8 @@ fn a_dead_member_is_down_everywhere() {
     log.wait_for("a member is down: it does not answer the leader member=2");
     for port in &resp[..2] {
         wait_until("one replica", || reply(*port, "INFO replication").contains("connected_slaves:1"));
-        let (dead, nodes) = (resp[2], reply(*port, "CLUSTER NODES"));
+        let dead = resp[2];
+        let nodes = reply(*port, "CLUSTER NODES");
         assert!(nodes.contains(&format!("@{dead} slave,fail ")), "{nodes}");
         assert_eq!(reply(*port, "CLUSTER SHARDS").matches("\r\nfail\r\n").count(), 1);
         assert!(!reply(*port, "CLUSTER SLOTS").contains(&format!(":{dead}\r\n")));

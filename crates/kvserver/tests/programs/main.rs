@@ -333,7 +333,8 @@ fn a_reader_that_has_enough_is_no_error() {
 #[test]
 fn sighup_reloads_and_only_a_closed_terminal_stops_a_node() {
     let place = Place::new(1, "");
-    let (conf, log) = (place.conf(), place.folder.path().join("log"));
+    let conf = place.conf();
+    let log = place.folder.path().join("log");
     let has_line = |line: &str| std::fs::read_to_string(&log).unwrap().contains(line);
     // `script` provides the terminal. The tests themselves may run under nohup, which children
     // inherit. `timeout` ends a node that a failed test leaves behind.
@@ -361,7 +362,8 @@ fn sighup_reloads_and_only_a_closed_terminal_stops_a_node() {
 #[test]
 fn a_service_reads_its_settings_again() {
     let (place, ports) = Place::with_listeners("");
-    let (log, moved) = (place.folder.path().join("log"), place.folder.path().join("log.1"));
+    let log = place.folder.path().join("log");
+    let moved = place.folder.path().join("log.1");
     let password = place.folder.path().join("password");
     let conf = std::fs::read_to_string(place.conf()).unwrap();
     let write = |level: &str, word: &str| {

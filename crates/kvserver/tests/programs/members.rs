@@ -10,7 +10,8 @@ use super::*;
 /// Counts as fast as it gets answers, until it is told to stop. Returns the last number and the
 /// longest time for one.
 fn count(stop: &AtomicBool, mut next: impl FnMut() -> i64) -> (i64, Duration) {
-    let (mut last, mut longest) = (0, Duration::ZERO);
+    let mut last = 0;
+    let mut longest = Duration::ZERO;
     while !stop.load(Ordering::SeqCst) {
         let start = Instant::now();
         let number = next();
@@ -46,7 +47,8 @@ fn no_write_fails_while_all_members_change() {
 
     let stop = Arc::new(AtomicBool::new(false));
     let redis = {
-        let (stop, mut client) = (Arc::clone(&stop), BufReader::new(connect(ports.resp)));
+        let stop = Arc::clone(&stop);
+        let mut client = BufReader::new(connect(ports.resp));
         std::thread::spawn(move || {
             count(&stop, || {
                 client.get_mut().write_all(b"INCR by-redis\r\n").unwrap();

@@ -53,7 +53,8 @@ fn run(mut rng: Rng) {
     let is_done = Arc::new(AtomicBool::new(false));
     let client = std::thread::spawn({
         let ports: Vec<u16> = cluster.ports.iter().map(|ports| ports.resp).collect();
-        let (is_done, acknowledged) = (Arc::clone(&is_done), Arc::downgrade(&cluster.acknowledged));
+        let is_done = Arc::clone(&is_done);
+        let acknowledged = Arc::downgrade(&cluster.acknowledged);
         move || {
             for (number, port) in (0..).zip(ports.iter().cycle()) {
                 std::thread::sleep(Duration::from_millis(10));
@@ -82,7 +83,8 @@ fn run(mut rng: Rng) {
     cluster.wait_until_level();
     let keys: Vec<String> = cluster.acknowledged.lock().unwrap().iter().map(u64::to_string).collect();
     let mut reply = String::new();
-    let (port, deadline) = (cluster.ports[cluster.members()[0]].resp, Instant::now() + PATIENCE);
+    let port = cluster.ports[cluster.members()[0]].resp;
+    let deadline = Instant::now() + PATIENCE;
     while !reply.starts_with(':') && Instant::now() < deadline {
         reply = exchange(port, &format!("EXISTS {}\r\nQUIT\r\n", keys.join(" ")));
     }

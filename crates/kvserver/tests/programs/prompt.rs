@@ -19,7 +19,8 @@ impl Terminal {
         command.env("KVCTL", env!("CARGO_BIN_EXE_kvctl")).env("CONF", place.conf());
         command.env("HOME", place.folder.path()).env("TERM", "xterm").env("SHELL", "/bin/sh");
         let mut script = Guard::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
-        let (mut output, screen) = (script.0.stdout.take().unwrap(), Arc::<Mutex<Vec<u8>>>::default());
+        let mut output = script.0.stdout.take().unwrap();
+        let screen = Arc::<Mutex<Vec<u8>>>::default();
         let shown = Arc::clone(&screen);
         std::thread::spawn(move || {
             let mut bytes = [0; 4096];

@@ -76,8 +76,10 @@ fn fill(host: &str, keys: usize) {
 
 #[test]
 fn a_cluster_gets_a_shard_and_loses_it_again() {
-    let (host, new_host) = (own_host(), own_host());
-    let (first, second) = (place_at(&host, 1, ""), place_at(&new_host, 1, "cluster=second\n"));
+    let host = own_host();
+    let new_host = own_host();
+    let first = place_at(&host, 1, "");
+    let second = place_at(&new_host, 1, "cluster=second\n");
     let _nodes = [start_node(&first), start_node(&second)];
     fill(&host, 100);
     let add = format!("shard add {new_host}:11000");
@@ -116,8 +118,10 @@ fn a_cluster_gets_a_shard_and_loses_it_again() {
 
 #[test]
 fn a_cluster_with_a_password_takes_no_shard_without_one() {
-    let (host, new_host) = (own_host(), own_host());
-    let (first, second) = (place_at(&host, 1, "password=pw\n"), place_at(&new_host, 1, "cluster=second\n"));
+    let host = own_host();
+    let new_host = own_host();
+    let first = place_at(&host, 1, "password=pw\n");
+    let second = place_at(&new_host, 1, "cluster=second\n");
     let _nodes = [start_node(&first), start_node(&second)];
     printed(&first, "shard enable");
     let add = ["shard", "add", &format!("{new_host}:11000"), "--timeout-ms", "20000"];
@@ -126,9 +130,10 @@ fn a_cluster_with_a_password_takes_no_shard_without_one() {
 
 #[test]
 fn a_removal_that_does_not_fit_can_be_cancelled() {
-    let (host, new_host) = (own_host(), own_host());
-    let (first, second) =
-        (place_at(&host, 1, "max_memory=1MiB\n"), place_at(&new_host, 1, "cluster=second\n"));
+    let host = own_host();
+    let new_host = own_host();
+    let first = place_at(&host, 1, "max_memory=1MiB\n");
+    let second = place_at(&new_host, 1, "cluster=second\n");
     let _nodes = [start_node(&first), start_node(&second)];
     let add = format!("shard add {new_host}:11000");
     for command in ["shard enable", &add, "shard move 15495 --to 1"] {
@@ -145,9 +150,12 @@ fn a_removal_that_does_not_fit_can_be_cancelled() {
 
 #[test]
 fn a_rebalance_outlasts_kvctl_and_the_nodes() {
-    let (host, new_host) = (own_host(), own_host());
-    let (first, second) = (place_at(&host, 1, ""), place_at(&new_host, 1, "cluster=second\n"));
-    let (source, target) = (start_node(&first), start_node(&second));
+    let host = own_host();
+    let new_host = own_host();
+    let first = place_at(&host, 1, "");
+    let second = place_at(&new_host, 1, "cluster=second\n");
+    let source = start_node(&first);
+    let target = start_node(&second);
     fill(&host, 100);
     printed(&first, "shard enable");
     printed(&first, &format!("shard add {new_host}:11000"));

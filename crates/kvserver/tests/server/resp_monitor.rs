@@ -64,7 +64,8 @@ fn every_command_behind_the_reply_to_monitor_is_shown() {
 fn a_transaction_that_is_not_executed_is_not_shown() {
     let node = Node::start();
     let mut monitor = monitor(&node);
-    let (mut client, mut other) = (node.client(), node.client());
+    let mut client = node.client();
+    let mut other = node.client();
     client.call("WATCH k");
     other.call("SET k 1");
     client.call("MULTI");

@@ -93,7 +93,9 @@ fn info_counts_hits_keys_and_deadlines() {
 #[test]
 fn client_kill_ends_the_connections_that_it_names() {
     let node = Node::start();
-    let (mut client, mut other, mut third) = (node.client(), node.client(), node.client());
+    let mut client = node.client();
+    let mut other = node.client();
+    let mut third = node.client();
     let Value::Integer(id) = other.call("CLIENT ID") else { panic!("an id is a number") };
     for (command, expected) in [
         ("CLIENT KILL ID x", "ERR client-id should be greater than 0"),
@@ -121,7 +123,8 @@ fn client_kill_ends_the_connections_that_it_names() {
 #[test]
 fn client_list_tells_the_database_and_the_transaction() {
     let node = Node::start();
-    let (mut client, mut other) = (node.client(), node.client());
+    let mut client = node.client();
+    let mut other = node.client();
     for command in ["SELECT 3", "MULTI", "SET a 1", "GET a"] {
         other.call(command);
     }

@@ -15,7 +15,8 @@ fn queued() -> Value {
 #[test]
 fn a_transaction_is_executed_as_one_at_exec() {
     let node = Node::start();
-    let (mut client, mut other) = (node.client(), node.client());
+    let mut client = node.client();
+    let mut other = node.client();
     assert_eq!(client.call("MULTI"), ok());
     for command in ["SET a 1", "INCR a", "LPUSHX", "PING", "GET a", "INCRBY a x", "SELECT 3", "SET b 2"] {
         let reply = client.call(command);
@@ -65,7 +66,8 @@ fn discard_forgets_the_commands() {
 #[test]
 fn a_watched_key_that_has_changed_stops_the_transaction() {
     let node = Node::start();
-    let (mut client, mut other) = (node.client(), node.client());
+    let mut client = node.client();
+    let mut other = node.client();
     let changes =
         ["SET k 2", "APPEND k x", "DEL k", "EXPIRE k 100", "FLUSHALL", "RENAME k l", "GET k", "SET l 1"];
     for change in changes {
@@ -105,7 +107,8 @@ fn a_watched_key_that_has_changed_stops_the_transaction() {
 #[test]
 fn a_command_never_falls_back_to_database_0() {
     let node = Node::start();
-    let (mut client, mut other) = (node.client(), node.client());
+    let mut client = node.client();
+    let mut other = node.client();
     assert_eq!(other.call("SET k 0"), ok());
     assert_eq!(client.call("SELECT 5"), ok());
     node.backend.refuses_programs.store(true, Ordering::Relaxed);
@@ -135,7 +138,8 @@ fn watched_keys_have_a_limit_and_count_once() {
     let mut config = kvserver::resp::Config::default();
     config.limits.request_bytes = 1000;
     let node = Node::with(config, kvserver::http::Config::default());
-    let (mut client, mut other) = (node.client(), node.client());
+    let mut client = node.client();
+    let mut other = node.client();
     (0..100).for_each(|_| assert_eq!(client.call("WATCH k"), ok()));
     let refused =
         (0..100).map(|number| client.call(&format!("WATCH key{number}"))).find(|reply| *reply != ok());

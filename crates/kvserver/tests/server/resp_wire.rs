@@ -33,8 +33,8 @@ fn a_pipeline_is_one_batch_answered_in_order() {
         assert_eq!(client.reply(), number);
         assert!(client.reply().error().starts_with("ERR unknown command 'FROB'"));
     }
-    let (batches, requests) =
-        (node.backend.batches.load(Ordering::Relaxed), node.backend.requests.load(Ordering::Relaxed));
+    let batches = node.backend.batches.load(Ordering::Relaxed);
+    let requests = node.backend.requests.load(Ordering::Relaxed);
     assert_eq!(requests, 200, "local commands do not reach the node");
     assert!(batches < 50, "{batches} batches for one pipeline");
 }
@@ -205,7 +205,8 @@ fn a_request_too_large_to_keep_gets_an_error_and_the_connection_goes_on() {
     };
     let node = with(Config { limits, ..Config::default() });
     let mut client = node.client();
-    let (long, half) = (vec![b'x'; 40 * 1024 * 1024], vec![b'x'; 1024 * 1024]);
+    let long = vec![b'x'; 40 * 1024 * 1024];
+    let half = vec![b'x'; 1024 * 1024];
     client.send(&[b"SET", b"k", &long]);
     client.send(&[b"SET", b"k", b"small"]);
     client.send(&vec![&b"MSET"[..]; 70_001]);
@@ -334,7 +335,8 @@ fn many_clients_at_once_get_their_own_replies() {
             scope.spawn(move || {
                 let mut client = node.client();
                 for round in 0..200 {
-                    let (key, value) = (format!("k{thread}"), format!("v{thread}.{round}"));
+                    let key = format!("k{thread}");
+                    let value = format!("v{thread}.{round}");
                     client.send(&[b"SET", key.as_bytes(), value.as_bytes()]);
                     client.send(&[b"GET", key.as_bytes()]);
                     assert_eq!(client.reply(), Value::Simple("OK".into()));

@@ -83,22 +83,27 @@ impl Archive {
 fn stamp(seconds: u64) -> String {
     // Years are counted from March on, so that the leap day is the last one. 400 of them are an
     // era.
-    let (days, second) = (seconds / 86_400 + 719_468, seconds % 86_400);
-    let (era, day) = (days / 146_097, days % 146_097);
+    let days = seconds / 86_400 + 719_468;
+    let second = seconds % 86_400;
+    let era = days / 146_097;
+    let day = days % 146_097;
     let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
     let day = day - (365 * year + year / 4 - year / 100);
     let month = (5 * day + 2) / 153;
     let day = day - (153 * month + 2) / 5 + 1;
     let (month, next) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
     let year = era * 400 + year + next;
-    let (hour, minute, second) = (second / 3_600, second / 60 % 60, second % 60);
+    let hour = second / 3_600;
+    let minute = second / 60 % 60;
+    let second = second % 60;
     format!("{year}-{month:02}-{day:02}T{hour:02}{minute:02}{second:02}Z")
 }
 
 /// The inverse of [`stamp`]. Stamps sort as their times do, so a bisection finds the time.
 fn seconds_of(text: &str) -> Option<u64> {
     const YEAR_10000: u64 = 253_402_300_800;
-    let (mut low, mut high) = (0, YEAR_10000 - 1);
+    let mut low = 0;
+    let mut high = YEAR_10000 - 1;
     while low < high {
         let middle = low.midpoint(high);
         if stamp(middle).as_str() < text { low = middle + 1 } else { high = middle }

@@ -88,7 +88,8 @@ pub(crate) fn run(
     }
     let stopping = Arc::new(AtomicBool::new(false));
     let announcer = std::thread::spawn({
-        let (shards, stopping) = (shards.clone(), Arc::clone(&stopping));
+        let shards = shards.clone();
+        let stopping = Arc::clone(&stopping);
         let pids: Vec<u32> = nodes.iter().map(|node| node.child.id()).collect();
         move || announce(&shards, shard_count.is_some(), &pids, &stopping)
     });
@@ -164,7 +165,8 @@ fn node_arguments(id: u64, settings: &SettingArguments) -> Result<Vec<String>, S
 }
 
 fn start<'a>(program: &Path, shard: &'a Shard, id: u64, log_dir: Option<&Path>) -> Result<Node<'a>, String> {
-    let (settings, name) = (&shard.settings, shard.node_name(id));
+    let settings = &shard.settings;
+    let name = shard.node_name(id);
     let mut command = Command::new(program);
     for (key, secret) in settings.set.iter().filter(|(key, _)| is_secret(key)) {
         command.env(format!("{ENVIRONMENT_PREFIX}{}", key.to_uppercase().replace('-', "_")), secret);
@@ -344,7 +346,8 @@ fn await_leader(
     pids: &[u32],
     stopping: &AtomicBool,
 ) -> Option<Vec<NodeStatus>> {
-    let (config, endpoints) = (&shard.config, endpoints(&shard.config));
+    let config = &shard.config;
+    let endpoints = endpoints(&shard.config);
     let started = Instant::now();
     let mut remarked = false;
     while !stopping.load(Ordering::Acquire) {
@@ -378,8 +381,11 @@ fn await_leader(
 
 fn print_table(shards: &[Shard], states: &[Vec<NodeStatus>]) {
     let members = |config: &Config| Vec::from_iter(config.nodes.keys().filter_map(|id| config.member(*id)));
-    let (first, mut hint) = (&shards[0], String::new());
-    let (config, file, nodes) = (&first.config, first.settings.conf_file(), members(&first.config));
+    let first = &shards[0];
+    let mut hint = String::new();
+    let config = &first.config;
+    let file = first.settings.conf_file();
+    let nodes = members(&first.config);
     let redis = nodes.iter().find_map(|node| node.resp.rsplit_once(':'));
     if let Some((host, port)) = redis {
         let host = host.trim_matches(['[', ']']);
@@ -414,7 +420,9 @@ fn print_table(shards: &[Shard], states: &[Vec<NodeStatus>]) {
     for (number, (shard, states)) in shards.iter().zip(states).enumerate() {
         for (Member { id, rpc, resp, http }, state) in members(&shard.config).into_iter().zip(states) {
             let cluster = shown(shard.cluster_place(&resp).unwrap_or_default());
-            let (number, id, pid) = (number.to_string(), id.to_string(), state.pid.to_string());
+            let number = number.to_string();
+            let id = id.to_string();
+            let pid = state.pid.to_string();
             out +=
                 &line([&number, &id, state.role.as_str(), &rpc, &shown(resp), &cluster, &shown(http), &pid]);
         }

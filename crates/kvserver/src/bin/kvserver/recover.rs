@@ -46,7 +46,8 @@ fn recover(config: &Config, &Arguments { id, force, ignore_members, .. }: &Argum
     let failed = |error| format!("cannot recover node {id}: {error}");
     let recovery = Recovery::open(config, id).map_err(failed)?;
     let recovery = if ignore_members { recovery.ignore_members() } else { recovery };
-    let (survivor, keys) = (recovery.survivor(), recovery.keys());
+    let survivor = recovery.survivor();
+    let keys = recovery.keys();
     show(&format!(
         "cluster     {:?}, number {:016x}\nmembers     {}\nlast entry  term {}, index {} (known to be committed: {})\n\
          keys        {keys}\n\n{WARNING}\n\n",

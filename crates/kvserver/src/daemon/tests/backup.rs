@@ -28,7 +28,8 @@ fn a_backup_has_the_keys_of_one_moment_and_makes_them_again() {
         // Every write is one of a pair, so a dump of two moments would show it.
         let stop = Arc::new(AtomicBool::new(false));
         let writer = fiber_runtime::spawn({
-            let (stop, leader) = (Arc::clone(&stop), leader.clone());
+            let stop = Arc::clone(&stop);
+            let leader = leader.clone();
             move || {
                 for number in 0.. {
                     if stop.load(Ordering::Relaxed) {
@@ -53,7 +54,8 @@ fn a_backup_has_the_keys_of_one_moment_and_makes_them_again() {
         stop.store(true, Ordering::Relaxed);
         writer.join().unwrap();
 
-        let (mut buffer, mut batch) = (bytes::BytesMut::from(&dump[..]), Batch::default());
+        let mut buffer = bytes::BytesMut::from(&dump[..]);
+        let mut batch = Batch::default();
         let mut decoder = Decoder::new(Limits { batch_requests: 10_000, ..Limits::default() });
         decoder.decode(&mut buffer, &mut batch).unwrap();
         assert_eq!(batch.len(), 500 + 1 + 1 + 1, "keys, SELECT, a key in database 7, ECHO");

@@ -69,7 +69,8 @@ impl Sharded {
 
     /// Stops the leader without a transfer, and starts it again when another one leads.
     fn kill_leader(&mut self, shard: usize) {
-        let (cluster, leader) = (&self.0[shard], self.0[shard].leader());
+        let cluster = &self.0[shard];
+        let leader = self.0[shard].leader();
         cluster.node(leader).begin_stop();
         let cluster = &mut self.0[shard];
         cluster.nodes[leader].take().unwrap().stop(Duration::ZERO);
@@ -97,9 +98,11 @@ struct Watcher(Arc<Spin<Vec<Change>>>, JoinHandle<Result<(), WatchError>>);
 
 impl Watcher {
     fn begin(clerk: Clerk, watch: Watch) -> Watcher {
-        let (seen, has_begun) = (Arc::<Spin<Vec<Change>>>::default(), Arc::new(AtomicBool::new(false)));
+        let seen = Arc::<Spin<Vec<Change>>>::default();
+        let has_begun = Arc::new(AtomicBool::new(false));
         let fiber = fiber_runtime::spawn({
-            let (seen, has_begun) = (Arc::clone(&seen), Arc::clone(&has_begun));
+            let seen = Arc::clone(&seen);
+            let has_begun = Arc::clone(&has_begun);
             move || {
                 clerk.watch(watch, |changes, _| {
                     has_begun.store(true, Ordering::SeqCst);
@@ -140,9 +143,12 @@ fn keys_of(backup: &[u8]) -> Vec<(u8, Bytes)> {
     let mut file = tempfile::tempfile().unwrap();
     std::io::Write::write_all(&mut file, backup).unwrap();
     let totals = Totals::verify(&file).unwrap();
-    let (bulk_bytes, request_bytes) = (1 << 20, 1 << 20);
+    let bulk_bytes = 1 << 20;
+    let request_bytes = 1 << 20;
     let limits = Limits { arguments: 8, bulk_bytes, request_bytes, inline_bytes: 1, batch_requests: 1 << 20 };
-    let (mut batch, mut database, mut keys) = (Batch::default(), 0, Vec::new());
+    let mut batch = Batch::default();
+    let mut database = 0;
+    let mut keys = Vec::new();
     Decoder::new(limits).decode(&mut backup.into(), &mut batch).unwrap();
     for words in batch.iter() {
         match words.get(0) {
@@ -177,7 +183,8 @@ fn all_pages(clerk: &Clerk) -> Vec<Bytes> {
 #[test]
 fn a_clerk_of_any_shard_reads_and_writes_the_keys_of_all() {
     in_simulation(|| {
-        let (sharded, keys) = (Sharded::start(&[1, 1], &[]), keys(40));
+        let sharded = Sharded::start(&[1, 1], &[]);
+        let keys = keys(40);
         sharded.move_slots("8192-16383", 1);
         let clerk = sharded.clerk(1);
         for key in &keys {
@@ -250,10 +257,8 @@ fn a_repeated_write_has_its_first_outcome_wherever_its_slot_is() {
             decode_answers(reply.answers).unwrap().remove(0)
         };
         let add = |sequence| send(sequence, Write::Increment { key: "n".into(), delta: 1 });
-        let (sum, is_in) = (
-            |sum| Ok(Response::Written(Outcome::Integer(sum))),
-            |shard| Err(Elsewhere { slot: slot(b"n"), owner: Some(shard) }.error()),
-        );
+        let sum = |sum| Ok(Response::Written(Outcome::Integer(sum)));
+        let is_in = |shard| Err(Elsewhere { slot: slot(b"n"), owner: Some(shard) }.error());
         send(0, Write::OpenSession).unwrap();
         assert_eq!(add(1), sum(1));
         sharded.move_key("n", 1);
@@ -266,7 +271,8 @@ fn a_repeated_write_has_its_first_outcome_wherever_its_slot_is() {
 #[test]
 fn nothing_is_lost_or_doubled_while_slots_move_and_leaders_die() {
     in_simulation(|| {
-        let (mut sharded, keys) = (Sharded::start(&[3, 3], &[]), keys(12));
+        let mut sharded = Sharded::start(&[3, 3], &[]);
+        let keys = keys(12);
         let clerk = sharded.clerk(1);
         let all = Watcher::begin(sharded.clerk(0), Watch::prefix("key"));
         let single: Vec<_> =
@@ -288,7 +294,8 @@ fn nothing_is_lost_or_doubled_while_slots_move_and_leaders_die() {
             })
             .collect();
         let reader = repeat(Box::new({
-            let (clerk, keys) = (sharded.clerk(0), keys.clone());
+            let clerk = sharded.clerk(0);
+            let keys = keys.clone();
             move |_| {
                 assert_eq!(clerk.read(Read::Count), Ok(ReadOutcome::Count(12)));
                 assert_eq!(all_pages(&clerk), keys);
@@ -330,7 +337,8 @@ fn nothing_is_lost_or_doubled_while_slots_move_and_leaders_die() {
 fn a_watch_from_a_revision_follows_its_keys_or_is_refused() {
     in_simulation(|| {
         let sharded = Sharded::start(&[1, 1], &[]);
-        let (clerk, mut revisions) = (sharded.clerk(0), Vec::new());
+        let clerk = sharded.clerk(0);
+        let mut revisions = Vec::new();
         for (number, shard) in [1, 0, 1].into_iter().enumerate() {
             revisions.push(clerk.put("{n}", number.to_string()).unwrap());
             sharded.move_key("n", shard);

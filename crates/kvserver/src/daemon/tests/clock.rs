@@ -63,7 +63,8 @@ fn assert_absolute_times_work(node: &Node) {
 fn the_wrong_date_of_one_node_does_not_enter_the_log_and_shows_in_its_metric() {
     in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
-        let (first, heir) = (cluster.leader(), cluster.follower());
+        let first = cluster.leader();
+        let heir = cluster.follower();
         run(cluster.node(first), "SET session v EX 3600");
         for wrong in [first, heir] {
             shift(cluster.node(wrong), DAY);

@@ -58,7 +58,8 @@ fn a_node_that_differs_stops_serving_keeps_its_files_and_gets_its_data_anew() {
             assert!(node.barrier.state_now(time::now() + PATIENCE).is_err(), "no backup has that state");
             repair_node(&mut cluster, id);
 
-            let (node, aside) = (cluster.node(id), aside(&cluster, id, 1));
+            let node = cluster.node(id);
+            let aside = aside(&cluster, id, 1);
             assert!(aside.join("wal").read_dir().unwrap().count() > 0);
             assert!(node.status().note.contains(aside.to_str().unwrap()));
             assert_eq!(

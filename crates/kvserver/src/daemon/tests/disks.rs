@@ -223,7 +223,8 @@ fn a_former_directory_gives_no_vote_until_it_is_recorded_again() {
         let mut cluster = Cluster::start(3, &[]);
         cluster.put_some(cluster.leader(), "first");
         cluster.stop(2);
-        let (directory, volume) = (cluster.directory(2), cluster.directory(2).with_extension("volume"));
+        let directory = cluster.directory(2);
+        let volume = cluster.directory(2).with_extension("volume");
         std::fs::rename(&directory, &volume).unwrap();
         cluster.restart(2);
         cluster.wait_until_ready(2);
@@ -348,7 +349,8 @@ fn an_older_copy_of_a_directory_is_refused_by_nodes_that_have_seen_a_later_start
         let mut cluster = Cluster::start(3, &[]);
         cluster.leader();
         cluster.stop(1);
-        let (directory, backup) = (cluster.directory(1), cluster.directory(1).with_extension("backup"));
+        let directory = cluster.directory(1);
+        let backup = cluster.directory(1).with_extension("backup");
         copy(&directory, &backup);
         cluster.restart(1);
         let start = |id: usize| {

@@ -6,7 +6,8 @@ use super::*;
 fn a_member_that_does_not_reach_the_leader_serves_its_clients_through_another() {
     in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
-        let (leader, cut_off) = (cluster.leader(), cluster.follower());
+        let leader = cluster.leader();
+        let cut_off = cluster.follower();
         let id = |node: usize| NodeId(node as u64);
         let node = cluster.node(cut_off);
         let works = |key: &str| {

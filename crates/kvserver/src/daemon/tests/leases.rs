@@ -51,7 +51,8 @@ fn asks_majority(cluster: &Cluster, node: usize, mode: ReadMode) -> Vec<bool> {
 
 #[test]
 fn every_request_can_choose_between_a_lease_and_a_majority() {
-    let (asks, reads_alone) = ([true; 5], [false; 5]);
+    let asks = [true; 5];
+    let reads_alone = [false; 5];
     // As configured, and with a lease.
     let settings =
         [("quorum", asks, asks), ("on_request", asks, reads_alone), ("lease", reads_alone, reads_alone)];

@@ -293,7 +293,8 @@ fn what_would_pass_a_limit_is_refused_alone_and_without_effect() {
 fn a_setting_holds_on_all_nodes_and_after_a_change_of_the_leader() {
     in_simulation(|| {
         let mut cluster = Cluster::start(3, &[("max_memory", "1MiB")]);
-        let (leader, follower) = (cluster.leader(), cluster.follower());
+        let leader = cluster.leader();
+        let follower = cluster.follower();
         assert_eq!(
             cluster.node(follower).keep_settings(&[("maxmemory", 10)], time::now() + PATIENCE),
             Ok(true)

@@ -68,7 +68,9 @@ fn a_scan_goes_on_wherever_it_is_continued() {
         let first = cluster.leader();
         let keys: BTreeSet<String> = (0..300).map(|number| format!("key{number}")).collect();
         execute(cluster.node(first), keys.iter().map(|key| put(key, "v")).collect());
-        let (mut seen, mut from, mut pages) = (BTreeSet::new(), Some(0), 0);
+        let mut seen = BTreeSet::new();
+        let mut from = Some(0);
+        let mut pages = 0;
         while let Some(position) = from {
             match pages {
                 5 => cluster.stop(first),
@@ -81,7 +83,8 @@ fn a_scan_goes_on_wherever_it_is_continued() {
                 .unwrap();
             assert!(page.keys.len() < 15, "{page:?}");
             seen.extend(page.keys.iter().map(|key| String::from_utf8(key.to_vec()).unwrap()));
-            (from, pages) = (page.next, pages + 1);
+            from = page.next;
+            pages += 1;
         }
         assert_eq!(seen, keys);
     });
@@ -92,7 +95,8 @@ fn a_scan_goes_on_wherever_it_is_continued() {
 fn a_follower_that_caught_up_has_every_acknowledged_write() {
     in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
-        let (leader, follower) = (cluster.leader(), cluster.follower());
+        let leader = cluster.leader();
+        let follower = cluster.follower();
         for number in 0..20 {
             let key = format!("key{number}");
             execute_one(cluster.node(leader), put(&key, "v")).unwrap();
@@ -149,8 +153,9 @@ fn values_of_any_size_are_read_through_every_node() {
         }
         // From now on such a value fits neither into the limits nor into a frame.
         let settings = &mut cluster.config.settings;
-        (settings.max_frame_bytes, settings.max_command_bytes, settings.max_value_bytes) =
-            (1 << 20, 512 << 10, 256 << 10);
+        settings.max_frame_bytes = 1 << 20;
+        settings.max_command_bytes = 512 << 10;
+        settings.max_value_bytes = 256 << 10;
         for id in 0..3 {
             cluster.stop(id);
         }
@@ -257,8 +262,8 @@ fn no_way_to_write_makes_a_value_longer_than_configured() {
                 let piece = "x".repeat([7, 90, 400][number % 3]);
                 fiber_runtime::spawn(move || {
                     let request = |key: &str| {
-                        let (key, value) =
-                            (Bytes::copy_from_slice(key.as_bytes()), Bytes::from(piece.clone()));
+                        let key = Bytes::copy_from_slice(key.as_bytes());
+                        let value = Bytes::from(piece.clone());
                         Request::Write(Write::Append { key, value }.into())
                     };
                     let batch: Vec<Request> =
@@ -293,7 +298,8 @@ fn no_way_to_write_makes_a_value_longer_than_configured() {
 fn silent_clients_of_the_leader_keep_no_follower_from_it() {
     in_simulation(|| {
         let cluster = Cluster::start(3, &[("max_connections", "8")]);
-        let (leader, follower) = (cluster.endpoints()[cluster.leader()], cluster.follower());
+        let leader = cluster.endpoints()[cluster.leader()];
+        let follower = cluster.follower();
         let _silent: Vec<_> =
             (0..60).map(|_| fiber_runtime::net::TcpStream::connect(leader).unwrap()).collect();
         // The leader would close silent connections after ten seconds.

@@ -229,7 +229,8 @@ fn no_script_and_no_transaction_makes_an_entry_that_nodes_cannot_read() {
         assert!(matches!(answer, Err(KvError::Invalid { .. })), "{answer:?}");
         // More programs than an entry has, from one client.
         let set = Program::Single(words(&["EVAL", "return redis.call('incr', KEYS[1])", "1", "n"]));
-        let (mut batch, mut count) = (vec![set; 1500], 0);
+        let mut batch = vec![set; 1500];
+        let mut count = 0;
         while !batch.is_empty() {
             let answers = cluster.node(0).run(&batch, time::now() + PATIENCE, 1 << 20, ReadMode::Configured);
             for answer in &answers {
@@ -253,7 +254,8 @@ fn a_script_ends_though_others_change_its_key_all_the_time() {
         let is_over = Arc::new(AtomicBool::new(false));
         let writers: Vec<_> = (0..30)
             .map(|_| {
-                let (node, is_over) = (Arc::clone(&node), Arc::clone(&is_over));
+                let node = Arc::clone(&node);
+                let is_over = Arc::clone(&is_over);
                 fiber_runtime::spawn(move || {
                     while !is_over.load(Ordering::Relaxed) {
                         run(&node, "INCR n");

@@ -42,7 +42,8 @@ fn a_command_through_a_follower_is_one_trace_over_three_nodes() {
         let settings: Vec<(&str, &str)> = settings.iter().map(|(key, value)| (&**key, &**value)).collect();
         let cluster = Cluster::start(3, &settings);
         cluster.assert_equal_states();
-        let (leader, follower) = (cluster.leader(), cluster.follower());
+        let leader = cluster.leader();
+        let follower = cluster.follower();
         let other = 3 - leader - follower;
 
         let mut client = TcpStream::connect(("127.0.0.1", ports[follower])).unwrap();

@@ -105,7 +105,8 @@ fn a_right_that_was_revoked_at_a_follower_is_not_used_there_any_more() {
         let (mut cluster, ports) = cluster(3);
         (0..3).for_each(|id| cluster.restart(id));
         let port = ports[cluster.follower()];
-        let (mut admin, mut app) = (Redis::connect(port), Redis::connect(port));
+        let mut admin = Redis::connect(port);
+        let mut app = Redis::connect(port);
         assert_eq!(admin.call(&["ACL", "SETUSER", "app", "on", "nopass", "~*"]), "+OK");
         assert_eq!(app.call(&["AUTH", "app", "any"]), "+OK");
         for _ in 0..20 {

@@ -21,8 +21,11 @@ fn a_watch_goes_on_at_another_node_when_its_own_one_stops() {
     in_simulation(|| {
         let mut cluster = Cluster::start(3, &[("read_mode", "lease")]);
         let clerk = Clerk::new(cluster.endpoints(), ClerkConfig::default()).unwrap();
-        let (seen, has_begun) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicBool::new(false)));
-        let (watching, seen_there, begun) = (clerk.clone(), Arc::clone(&seen), Arc::clone(&has_begun));
+        let seen = Arc::new(Mutex::new(Vec::new()));
+        let has_begun = Arc::new(AtomicBool::new(false));
+        let watching = clerk.clone();
+        let seen_there = Arc::clone(&seen);
+        let begun = Arc::clone(&has_begun);
         const LAST: u64 = 60;
         let reader = clerk.clone();
         let watch = fiber_runtime::spawn(move || {

@@ -147,7 +147,8 @@ impl Group {
         let before = self.clock.setting(term);
         let facts = self.gather_dates(before, deadline)?;
         let Some(setting) = rule::decide(before, &facts) else { return Ok(false) };
-        let (time, was) = (setting.time(facts.now), before.map(|before| before.time(facts.now)));
+        let time = setting.time(facts.now);
+        let was = before.map(|before| before.time(facts.now));
         self.clock.leading.set(&Some((term, setting)));
         if let Some(was) = was.filter(|was| was.abs_diff(time) > TOLERANCE_MS) {
             tracing::warn!(by_ms = time as i64 - was as i64, "the clock of the cluster jumps");
@@ -167,7 +168,8 @@ impl Group {
         } else {
             self.config.election_timeout + self.round_trip() * 2
         };
-        let (asked, deadline) = (self.moment(), until.min(time::now() + patience));
+        let asked = self.moment();
+        let deadline = until.min(time::now() + patience);
         let mut answers =
             self.host.dates(&members, setting.map_or(0, |setting| setting.time(asked)), deadline);
         if setting.is_none() {
@@ -206,7 +208,8 @@ impl Group {
     /// follows after the next comparison.
     fn set_log_back(&self, term: Term, deadline: Instant) {
         let ahead_ms = || {
-            let (log, time) = (self.store.summary().time, self.time_in(term)?);
+            let log = self.store.summary().time;
+            let time = self.time_in(term)?;
             rule::is_ahead(log, time).then(|| (time, log - time))
         };
         let Some((_, by_ms)) = ahead_ms() else { return };
@@ -229,11 +232,13 @@ impl Group {
 /// Compares the dates whenever this node leads, and logs when its own date is wrong. Returns when
 /// the node stops.
 pub(super) fn keep_time(group: &Group) {
-    let (mut next, mut was_off) = (time::now(), false);
+    let mut next = time::now();
+    let mut was_off = false;
     while !group.stop.has_begun() {
         group.stop.tick(PAUSE);
         if let Ok(term) = group.leading_term() {
-            let (now, log) = (group.moment(), group.store.summary().time);
+            let now = group.moment();
+            let log = group.store.summary().time;
             let is_settled = |setting: Setting| !setting.is_in_doubt(now) && !rule::is_ahead(log, now.date);
             if time::now() >= next || !group.clock.setting(term).is_some_and(is_settled) {
                 let _turn = group.clock.comparing.lock();

@@ -89,7 +89,8 @@ pub(super) fn decide(before: Option<Setting>, facts: &Facts) -> Option<Setting> 
         let since = same.unwrap_or(from_now(time));
         let patience = if time > running { FORWARD_PATIENCE_MS } else { BACKWARD_PATIENCE_MS };
         if now.uptime.saturating_sub(since.uptime) < patience || (time < running && !facts.may_set_back) {
-            (time, jump) = (running, Some(since));
+            time = running;
+            jump = Some(since);
         }
     }
     // No key would expire while the time of the log stands still.

@@ -81,7 +81,10 @@ fn no_minority_moves_the_clock_forward_and_it_always_returns_to_real_time() {
             (0..).map(|draw: u64| xxhash_rust::xxh3::xxh3_64_with_seed(&draw.to_le_bytes(), seed));
         let mut below = |bound: usize| draws.next().unwrap() as usize % bound;
         let voters = 1 + below(5);
-        let (mut errors, mut leader, mut setting, mut log) = (vec![0; voters], 0, None, REAL);
+        let mut errors = vec![0; voters];
+        let mut leader = 0;
+        let mut setting = None;
+        let mut log = REAL;
         for step in 0..220 {
             let wrong = [(voters - 1) / 2, voters, 0][step / 100];
             errors[wrong..].fill(0);
@@ -89,7 +92,8 @@ fn no_minority_moves_the_clock_forward_and_it_always_returns_to_real_time() {
                 errors[below(wrong)] = [0, DAY, -DAY, 5000, -5000][below(5)];
             }
             if below(15) == 0 {
-                (leader, setting) = (below(voters), None);
+                leader = below(voters);
+                setting = None;
             }
             let heard = (0..voters).filter(|id| *id != leader && (step >= 200 || below(4) > 0));
             let heard: Vec<i64> = [leader].into_iter().chain(heard).map(|id| errors[id]).collect();

@@ -50,7 +50,8 @@ const LOOKS: usize = 40;
 
 #[test]
 fn no_act_of_an_operator_loses_data_in_silence_or_for_good() {
-    let (mut failed, mut first) = (Vec::new(), None);
+    let mut failed = Vec::new();
+    let mut first = None;
     for_each_seed(300, |seed| {
         if let Err(story) = simulate(seed) {
             eprintln!("seed {seed}: {}", story.lines().last().unwrap_or_default());
@@ -97,7 +98,8 @@ fn write(world: &World) {
         time::sleep(Duration::from_millis(400));
         let mut serving = BTreeSet::new();
         for leader in world.processes().iter().filter(|process| process.leads()) {
-            let (replica, number) = (leader.replica().unwrap(), number + leader.id().0);
+            let replica = leader.replica().unwrap();
+            let number = number + leader.id().0;
             let command = Bytes::copy_from_slice(&number.to_le_bytes());
             if let Ok(places) = replica.propose(vec![command], time::now() + Duration::from_millis(200)) {
                 lock(&world.oracle).acknowledged(leader, places[0]);
@@ -134,13 +136,16 @@ fn describe(operator: &Operator) -> String {
         let state = process.replica().map(|it| {
             let members = it.members();
             let listed = members.get(process.id()).map(|own| own.incarnation == it.incarnation());
-            let (standing, last, version) = (it.standing(), it.last_entry(), members.application());
+            let standing = it.standing();
+            let last = it.last_entry();
+            let version = members.application();
             format!(
                 "{:016x} {standing:?} {last:?} {members} version {version} listed: {listed:?}",
                 it.cluster()
             )
         });
-        let (id, is_ready) = (process.id(), process.is_ready());
+        let id = process.id();
+        let is_ready = process.is_ready();
         let stand_ins = process.roster.state.lock(|state| state.notes.stand_ins.clone());
         format!("node {id} ready: {is_ready} {state:?} {stand_ins:x?}: {}", process.message())
     };

@@ -38,8 +38,10 @@ impl Operator {
     /// Starts a cluster of one to five nodes.
     pub(super) fn new(world: Arc<World>, seed: u64) -> Operator {
         let mut rng = Rng::new(seed, "operator");
-        let (is_careful, nodes) = (rng.chance(0.5), *rng.pick(&[1, 2, 3, 3, 3, 5]));
-        let (machines, diary) = (BTreeMap::new(), vec![format!("{nodes} nodes, careful: {is_careful}")]);
+        let is_careful = rng.chance(0.5);
+        let nodes = *rng.pick(&[1, 2, 3, 3, 3, 5]);
+        let machines = BTreeMap::new();
+        let diary = vec![format!("{nodes} nodes, careful: {is_careful}")];
         let mut habits = Rng::new(seed, "habits");
         let keeps_flags = habits.chance(0.5);
         let mut operator =
@@ -62,10 +64,12 @@ impl Operator {
     /// upgraded.
     fn inherit(&mut self, nodes: &[NodeId]) {
         let directory = |id: NodeId| id.0 + 1;
-        let (has_none, replaced) = (self.rng.chance(0.5), NodeId(self.rng.below(2 * nodes.len() as u64)));
+        let has_none = self.rng.chance(0.5);
+        let replaced = NodeId(self.rng.below(2 * nodes.len() as u64));
         let founder = |id: &NodeId| {
             let mut member = Member::new(*id).with(Standing::Voter);
-            (member.protocol, member.application) = (PROTOCOL, VERSION_0_2);
+            member.protocol = PROTOCOL;
+            member.application = VERSION_0_2;
             member.incarnation = match *id {
                 _ if has_none => 0,
                 id if id == replaced && nodes.len() > 1 => u64::MAX,
@@ -89,7 +93,8 @@ impl Operator {
     /// Does one thing.
     pub(super) fn act(&mut self) {
         let nodes = self.ids();
-        let (id, other) = (*self.rng.pick(&nodes), *self.rng.pick(&nodes));
+        let id = *self.rng.pick(&nodes);
+        let other = *self.rng.pick(&nodes);
         match self.rng.below(31) {
             0..3 => self.stop(id),
             3..6 => nodes.iter().for_each(|id| self.start(*id)),
@@ -163,7 +168,9 @@ impl Operator {
     pub(super) fn healthy_leader(&self) -> Option<Arc<Process>> {
         let leader = self.leader()?;
         let replica = leader.replica()?;
-        let (members, term, numbers) = (replica.members(), replica.standing().1, leader.journal.numbers());
+        let members = replica.members();
+        let term = replica.standing().1;
+        let numbers = leader.journal.numbers();
         let is_whole = |id: &NodeId| {
             self.machines[id].process.as_ref().is_some_and(|it| {
                 it.is_ready()

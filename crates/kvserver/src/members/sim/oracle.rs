@@ -41,7 +41,8 @@ pub(super) struct Oracle {
 impl Oracle {
     /// Notes that `leader` has acknowledged the write at `place` of its journal.
     pub(super) fn acknowledged(&mut self, leader: &Process, place: usize) {
-        let (cluster, mut numbers) = (leader.cluster().unwrap(), leader.journal.numbers());
+        let cluster = leader.cluster().unwrap();
+        let mut numbers = leader.journal.numbers();
         numbers.truncate(place + 1);
         let original = *self.original.get_or_insert(cluster);
         // A node whose conf file names no other, and that no member reaches, founds a cluster.
@@ -62,7 +63,8 @@ impl Oracle {
             self.check_directory(process);
             let Some(promised) = process.cluster().and_then(|it| self.promised.get(&it)) else { continue };
             if !self.may_lose() && !process.journal.agrees_with(promised) {
-                let (id, numbers) = (process.id(), process.journal.numbers());
+                let id = process.id();
+                let numbers = process.journal.numbers();
                 self.fail(format!("{promised:?} was acknowledged, and node {id} has {numbers:?}"));
             }
         }
@@ -92,7 +94,8 @@ impl Oracle {
 
     /// Notes that the operator goes on with the data of `survivor`, after the faults have ended.
     pub(super) fn force(&mut self, survivor: &Process) {
-        let (cluster, term) = (survivor.cluster().unwrap(), survivor.replica().unwrap().last_entry().term);
+        let cluster = survivor.cluster().unwrap();
+        let term = survivor.replica().unwrap().last_entry().term;
         let has_led =
             self.forced_at.replace((cluster, term)).is_some_and(|then| then.0 == cluster && then.1 < term);
         if has_led && !self.is_rolled_back {
@@ -132,7 +135,8 @@ impl Oracle {
 fn claims(one: &Process, other: &Process) -> bool {
     let members = |process: &Process| process.replica().unwrap().members();
     let is_there = |place: &String| one.peer_at(place).is_some_and(|peer| peer.id() == other.id());
-    let (own, theirs) = (one.cluster().unwrap(), other.cluster().unwrap());
+    let own = one.cluster().unwrap();
+    let theirs = other.cluster().unwrap();
     let has_grown = members(other).members().iter().any(|member| recorded_place(member).is_some());
     let is_reached = members(one).get(other.id()).is_some_and(|member| {
         recorded_place(member)

@@ -116,10 +116,15 @@ impl World {
 
     pub(super) fn replica_config(&self, id: NodeId) -> ReplicaConfig {
         let mut config = ReplicaConfig::new(id, vec![id], DIRECTORY);
-        (config.tick, config.chunk_timeout) = (Duration::from_millis(100), Duration::from_millis(500));
-        (config.core.heartbeat_ticks, config.core.election_ticks) = (2, 6);
-        (config.core.seed, config.core.trailing_entries) = (random_number(), 2);
-        (config.segment_bytes, config.fill_bytes, config.block_bytes) = (16 << 10, 4 << 10, 512);
+        config.tick = Duration::from_millis(100);
+        config.chunk_timeout = Duration::from_millis(500);
+        config.core.heartbeat_ticks = 2;
+        config.core.election_ticks = 6;
+        config.core.seed = random_number();
+        config.core.trailing_entries = 2;
+        config.segment_bytes = 16 << 10;
+        config.fill_bytes = 4 << 10;
+        config.block_bytes = 512;
         config.snapshot_entries = self.snapshot_entries;
         config
     }
@@ -151,7 +156,8 @@ impl World {
         assert!(lock(&self.processes).insert(place, Arc::clone(&process)).is_none(), "the address is in use");
         let host = Arc::clone(&process);
         let run = move || {
-            let (disk, dir) = (&host.disk, Path::new(DIRECTORY));
+            let disk = &host.disk;
+            let dir = Path::new(DIRECTORY);
             disk.create_dir(dir).unwrap();
             let has_data = has_log(disk, &dir.join("wal")) || disk.list(&dir.join("snapshots")).is_ok();
             let result = Agent::open(Arc::clone(&host), has_data)
@@ -307,7 +313,8 @@ impl Transport for Wire {
     fn send(&self, message: Message) -> Result<(), Dropped> {
         let sender = self.0.upgrade().ok_or(Dropped)?;
         let peer = sender.receiver(message.to).ok_or(Dropped)?;
-        let (delay, incarnation) = (sender.delay(), sender.replica().ok_or(Dropped)?.incarnation());
+        let delay = sender.delay();
+        let incarnation = sender.replica().ok_or(Dropped)?.incarnation();
         let deliver = move |peer: Arc<Process>| {
             time::sleep(delay);
             if peer.roster.admits(incarnation, &message) {

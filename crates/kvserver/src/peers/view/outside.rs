@@ -114,7 +114,8 @@ impl MemberView {
         let status = self.group.replica.get()?.status();
         let mut members = self.recorded_members();
         let position = |id: NodeId| members.iter().position(|member| member.id == id.0);
-        let (leader, _) = (position(status.leader?)?, position(self.group.id())?);
+        let leader = position(status.leader?)?;
+        position(self.group.id())?;
         members[..=leader].rotate_right(1);
         Some(Report { term: status.term, members, way: None, elsewhere: BTreeMap::new() })
     }
@@ -134,7 +135,8 @@ impl MemberView {
     /// message from a leader.
     fn needs_report(&self, silent_since: &mut Instant) -> bool {
         let Some(replica) = self.group.replica.get() else { return false };
-        let (members, status) = (replica.members(), replica.status());
+        let members = replica.members();
+        let status = replica.status();
         let leader = status.leader;
         if leader.is_some() {
             *silent_since = time::now();

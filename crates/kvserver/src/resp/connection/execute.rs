@@ -205,7 +205,8 @@ impl Serving<'_> {
         words: Arguments<'_>,
         execute: impl FnOnce(&mut Self) -> Result<(), Gone>,
     ) -> Result<(), Gone> {
-        let (start, errors) = (time::now(), self.output.error_count());
+        let start = time::now();
+        let errors = self.output.error_count();
         execute(self)?;
         let took = time::now().saturating_duration_since(start);
         self.door.statistics.note_call(
@@ -267,7 +268,8 @@ impl Serving<'_> {
     /// Has the node execute requests, and encodes their replies and those in between.
     fn execute_planned(&mut self, batch: &Batch, planned: Planned, mode: ReadMode) -> Result<(), Gone> {
         let Planned { steps, programs, charges: _charges, .. } = planned;
-        let (mut steps, mut left) = (steps.into_iter().peekable(), &programs[..]);
+        let mut steps = steps.into_iter().peekable();
+        let mut left = &programs[..];
         while !left.is_empty() {
             self.wait_for_turn()?;
             let start = time::now();
@@ -427,7 +429,8 @@ impl Serving<'_> {
         spec: &'static Spec,
         planned: &mut Planned,
     ) -> Next {
-        let (version, database) = (self.session.version, self.session.database);
+        let version = self.session.version;
+        let database = self.session.database;
         let step = |transaction| Step::Node { transaction, version, request, spec };
         let error = match spec.run {
             Run::Read(_) | Run::Write(_) => {
@@ -449,7 +452,9 @@ impl Serving<'_> {
             Run::Local(Local::Subscribe(topic)) => return Next::Subscribe(spec, topic),
             Run::Local(Local::Unsubscribe(topic)) => return Next::Unsubscribe(spec, topic),
             Run::Local(_) | Run::Plain(_) => {
-                let (door, connection, session) = (self.door, self.connection, &mut self.session);
+                let door = self.door;
+                let connection = self.connection;
+                let session = &mut self.session;
                 planned.reply(&mut self.output, |out| {
                     local::execute(&mut Context { door, connection, session, out }, spec, words);
                 });
@@ -522,7 +527,8 @@ impl Serving<'_> {
         };
         // All workers share the counters, and a pipeline mostly repeats one command.
         let mut repeated: Option<(&Spec, u64)> = None;
-        let (mut answers, mut is_first) = (answers.into_iter(), true);
+        let mut answers = answers.into_iter();
+        let mut is_first = true;
         while let Some(step) = steps.next_if(|step| matches!(step, Step::Local(_)) || answers.len() > 0) {
             match step {
                 Step::Local(reply) => self.output.append(reply),

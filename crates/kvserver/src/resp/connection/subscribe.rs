@@ -170,7 +170,8 @@ impl Serving<'_> {
     fn confirm(&mut self, spec: &Spec, topic: Topic, name: Option<&Bytes>) {
         let [channels, patterns, shards] =
             self.connection.data.change_subscriptions(|all| all.each_ref().map(BTreeSet::len));
-        let (out, version) = (&mut self.output, self.session.version);
+        let out = &mut self.output;
+        let version = self.session.version;
         out.push(3, version);
         out.bulk(spec.name.as_bytes());
         match name {

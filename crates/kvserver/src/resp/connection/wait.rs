@@ -33,7 +33,8 @@ struct Reader {
 
 impl Reader {
     fn start(stream: &Stream, mailbox: Arc<Mailbox>, mut charge: Charge) -> Reader {
-        let (stream, arrived) = (stream.share(), Rc::<RefCell<Vec<u8>>>::default());
+        let stream = stream.share();
+        let arrived = Rc::<RefCell<Vec<u8>>>::default();
         let all = Rc::clone(&arrived);
         let read = move || {
             stream.set_read_deadline(None);

@@ -201,7 +201,8 @@ fn requests_too_large_to_keep_are_skipped_whatever_the_split() {
     let bytes = encode(&[long, &[b"GET", b"a"], many, large, &[b"PING"], long]);
     for step in 1..=bytes.len() {
         let mut decoder = Decoder::keeping(kept);
-        let (mut buffer, mut batch) = (BytesMut::new(), Batch::default());
+        let mut buffer = BytesMut::new();
+        let mut batch = Batch::default();
         let mut seen = Vec::new();
         let mut most = 0;
         for piece in bytes.chunks(step) {
@@ -238,8 +239,9 @@ fn the_payload_of_restore_is_limited_only_by_its_request() {
 #[test]
 fn the_rest_of_an_argument_is_announced() {
     let input = b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$100000\r\nxyz";
-    let (mut decoder, mut buffer, mut batch) =
-        (Decoder::keeping(Limits::default()), BytesMut::new(), Batch::default());
+    let mut decoder = Decoder::keeping(Limits::default());
+    let mut buffer = BytesMut::new();
+    let mut batch = Batch::default();
     for (arrived, announced) in [(5, 0), (10, 3), (29, 100_000 + 2), (input.len(), 100_000 + 2 - 3)] {
         buffer.extend_from_slice(&input[buffer.len()..arrived]);
         decoder.decode(&mut buffer, &mut batch).unwrap();

@@ -168,7 +168,8 @@ fn typed_replies_are_flat_in_resp2() {
         (Reply::line(false, b"\xff".to_vec()), "+\\xff ", "+\\xff "),
     ] {
         for (version, expected) in [(Version::Three, three), (Version::Two, two)] {
-            let (mut out, mut bytes) = (Output::new(), Vec::new());
+            let mut out = Output::new();
+            let mut bytes = Vec::new();
             out.reply(&reply, version);
             out.send(&mut bytes).unwrap();
             assert_eq!(bytes.escape_ascii().to_string().replace("\\r\\n", " "), expected);

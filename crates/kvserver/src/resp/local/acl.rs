@@ -199,7 +199,8 @@ fn log(context: &mut Context<'_>, words: Arguments<'_>) {
         Ok(count) => usize::try_from(count).unwrap_or(0),
         Err(error) => return context.out.error(&error),
     };
-    let (version, out) = (context.session.version, &mut *context.out);
+    let version = context.session.version;
+    let out = &mut *context.out;
     let entries = denials.newest(count);
     out.array(entries.len());
     for Entry { count, reason, context, object, user, at, client } in entries {

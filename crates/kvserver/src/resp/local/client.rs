@@ -133,7 +133,8 @@ pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
         };
         let mut next = 2;
         while next < words.len() {
-            let (option, left) = (lower(words, next), words.len() - next - 1);
+            let option = lower(words, next);
+            let left = words.len() - next - 1;
             if option == "auth" && left >= 2 {
                 if !log_in(context, words.get(next + 1), words.get(next + 2)) {
                     return context.out.error(WRONG_PASSWORD);
@@ -434,7 +435,8 @@ pub(super) fn describe(connection: &Connection<Client>) -> String {
     let Shown { name, library, library_version, command, resp3, database, is_monitor, queued, redirect } =
         connection.data.shown.lock(|shown| shown.clone());
     let command = if command.is_empty() { "NULL" } else { command };
-    let ([channels, patterns, shards], redirect) = (subscriptions(connection), redirect.unwrap_or(-1));
+    let [channels, patterns, shards] = subscriptions(connection);
+    let redirect = redirect.unwrap_or(-1);
     let flags =
         [(is_monitor, 'O'), (is_subscriber(connection), 'P'), (queued.is_some(), 'x'), (redirect >= 0, 't')];
     let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();

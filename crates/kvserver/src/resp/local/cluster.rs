@@ -85,7 +85,8 @@ pub(super) fn cluster(context: &mut Context<'_>, subcommand: Cluster, words: Arg
 
 /// The state is that of the node's own shard: its slots are served whatever happens to the others.
 fn info(context: &mut Context<'_>) {
-    let (status, all) = (context.door.node.status(), Layout::all(context.door, context.connection));
+    let status = context.door.node.status();
+    let all = Layout::all(context.door, context.connection);
     let served: usize = all.iter().filter(|it| it.lineup.leader.is_some()).map(|it| it.slots.len()).sum();
     let mut text = format!("cluster_state:{}\r\n", if status.leader_id.is_some() { "ok" } else { "fail" });
     for (key, value) in [
@@ -110,7 +111,8 @@ fn lines(shard: &Layout) -> impl Iterator<Item = String> {
             _ => ("slave", shard.name(&shard.nodes[0]), String::new()),
         };
         let (fail, link) = if shard.is_down(node) { (",fail", "disconnected") } else { ("", "connected") };
-        let (name, term) = (shard.name(node), shard.lineup.term);
+        let name = shard.name(node);
+        let term = shard.lineup.term;
         format!("{name} {host}:{port}@{port} {myself}{role}{fail} {of} 0 0 {term} {link} {slots}")
             .trim_end()
             .to_owned()
@@ -140,7 +142,8 @@ fn replicas(context: &mut Context<'_>, name: &[u8]) {
 /// that loses the leader asks these. A node that is cut off, or is recovering and knows no leader,
 /// lists no slots, so that clients ask another node.
 fn slots(context: &mut Context<'_>) {
-    let (status, health) = (context.door.node.status(), context.door.node.health());
+    let status = context.door.node.status();
+    let health = context.door.node.health();
     if health.is_cut_off || status.role == Role::Starting && status.leader_id.is_none() {
         return context.out.array(0);
     }
@@ -167,8 +170,9 @@ fn slots(context: &mut Context<'_>) {
 }
 
 fn shards(context: &mut Context<'_>) {
-    let (all, version, out) =
-        (Layout::all(context.door, context.connection), context.session.version, &mut *context.out);
+    let all = Layout::all(context.door, context.connection);
+    let version = context.session.version;
+    let out = &mut *context.out;
     let offsets = at_once(&all, |shard| shard.offsets(context.door));
     out.array(all.len());
     for (shard, offsets) in all.iter().zip(offsets) {
@@ -241,7 +245,8 @@ fn keys_in_slot(context: &mut Context<'_>, words: Arguments<'_>) {
 /// `ROLE`: a node that takes commands is a master to its clients, and the other members that are up
 /// are its replicas. A node that is cut off answers as a replica that has lost its master.
 pub(super) fn role(context: &mut Context<'_>) {
-    let (status, health) = (context.door.node.status(), context.door.node.health());
+    let status = context.door.node.status();
+    let health = context.door.node.health();
     let mut replicas = Endpoint::list(context.connection, &status);
     replicas.retain(|node| node.id != status.id && !health.is_down(node.id));
     let out = &mut *context.out;

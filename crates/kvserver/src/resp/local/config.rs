@@ -105,7 +105,8 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
     let known = all(context);
     let mut names: Vec<&str> = Vec::new();
     let mut changes = Vec::new();
-    let (mut is_tracking, mut percentiles) = (None, None);
+    let mut is_tracking = None;
+    let mut percentiles = None;
     for place in (2..words.len()).step_by(2) {
         let name = lower(words, place);
         // The value may be a password: errors do not repeat it.
@@ -116,7 +117,8 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
         let failed = |reason: &str| {
             format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}")
         };
-        let (row, value) = (settings::find(name).map(|(_, row)| row), words.get(place + 1));
+        let row = settings::find(name).map(|(_, row)| row);
+        let value = words.get(place + 1);
         let kept_as = row.map_or(*name, |row| row.names[0]);
         if names.contains(&kept_as) {
             return Err(failed("duplicate parameter"));

@@ -227,7 +227,8 @@ fn stats_section(source: &Source<'_>, put: Put<'_>) {
 }
 
 fn replication_section(source: &Source<'_>, put: Put<'_>) {
-    let (status, health) = (source.door.node.status(), source.door.node.health());
+    let status = source.door.node.status();
+    let health = source.door.node.health();
     // As `ROLE`. Who leads is the raft section's matter.
     if health.is_cut_off {
         put("role", &"slave");

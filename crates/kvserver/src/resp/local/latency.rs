@@ -12,7 +12,8 @@ use crate::resp::settings::Setting;
 const EVENT: &str = "command";
 
 pub(super) fn latency(context: &mut Context<'_>, subcommand: Latency, words: Arguments<'_>) {
-    let (door, version) = (context.door, context.session.version);
+    let door = context.door;
+    let version = context.session.version;
     let is_meant = words.len() == 2 || (2..words.len()).any(|place| lower(words, place) == EVENT);
     let Spikes { samples, longest } = door.statistics.latencies.spikes.lock(|spikes| match subcommand {
         _ if !is_meant => Spikes::default(),
@@ -77,7 +78,8 @@ fn histograms(context: &mut Context<'_>, words: Arguments<'_>) {
         |row: &Spec| names.is_empty() || names.contains(row.name) || names.contains(row.command().name);
     let all: Vec<_> =
         context.door.statistics.latencies.distributions().filter(|(row, _)| is_meant(row)).collect();
-    let (out, version) = (&mut *context.out, context.session.version);
+    let out = &mut *context.out;
+    let version = context.session.version;
     out.map(all.len(), version);
     for (row, distribution) in all {
         let buckets = distribution.by_doubling_bounds();

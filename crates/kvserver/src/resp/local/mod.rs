@@ -195,7 +195,8 @@ impl Context<'_> {
 
 /// Answers a checked request whose row is local or plain.
 pub(super) fn execute(context: &mut Context<'_>, spec: &'static Spec, words: Arguments<'_>) {
-    let (start, errors) = (fiber_runtime::time::now(), context.out.error_count());
+    let start = fiber_runtime::time::now();
+    let errors = context.out.error_count();
     let mark = context.out.mark();
     let answered = kv_store::contain::contain(|| {
         answer(context, spec, words);

@@ -43,11 +43,14 @@ struct Master<'a> {
 type Fields = Vec<(&'static str, String)>;
 
 pub(super) fn sentinel(context: &mut Context<'_>, subcommand: Sentinel, words: Arguments<'_>) {
-    let (door, version, out) = (context.door, context.session.version, &mut *context.out);
+    let door = context.door;
+    let version = context.session.version;
+    let out = &mut *context.out;
     let Some(name) = door.node.settings().map(|settings| &settings.cluster) else {
         return out.error(&error_text(&not_replicated()));
     };
-    let (status, health) = (door.node.status(), door.node.health());
+    let status = door.node.status();
+    let health = door.node.health();
     let master = Master { name, nodes: Endpoint::list(context.connection, &status), status, health };
     let is_known = !master.nodes.is_empty() && (words.len() == 2 || words.get(2) == name.as_bytes());
     // Relaxed: no other data depends on it.
@@ -167,7 +170,9 @@ impl SentinelWatch {
     /// Returns when the server stops.
     pub(in crate::resp) fn act_as_sentinel(&self) {
         let Some(settings) = self.node.settings() else { return };
-        let (mut master, mut has_closed, mut led_at) = (None, false, time::now());
+        let mut master = None;
+        let mut has_closed = false;
+        let mut led_at = time::now();
         while !self.front.is_stopping() {
             let is_asked = self.is_sentinel.load(Ordering::Relaxed);
             let is_recorded = || self.node.setting(IN_USE).is_some();
@@ -179,7 +184,8 @@ impl SentinelWatch {
                     // After an error the next round tries again.
                     let _ = self.node.keep_settings(&[(IN_USE, 1)], time::now() + self.timeouts.request());
                 }
-                (has_closed, led_at) = (false, time::now());
+                has_closed = false;
+                led_at = time::now();
             } else if !has_closed
                 && time::now() >= led_at + GRACE + self.node.round_trip() * 12
                 // A node can be cut off before it has applied the setting.

@@ -37,7 +37,8 @@ impl Session {
 pub(super) fn tracking(context: &mut Context<'_>, words: Arguments<'_>) {
     match read(context, words) {
         Ok(tracking) => {
-            (context.session.tracking, context.session.has_opted) = (tracking.map(Arc::new), false);
+            context.session.tracking = tracking.map(Arc::new);
+            context.session.has_opted = false;
             context.door.caches.track(context.connection.id, context.session.tracking.as_ref());
             context.door.leases.need_leases();
             context.out.ok();
@@ -48,8 +49,10 @@ pub(super) fn tracking(context: &mut Context<'_>, words: Arguments<'_>) {
 
 fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>, String> {
     const SYNTAX: &str = "ERR syntax error";
-    let (mut new, mut prefixes, mut modes, mut places) =
-        (Tracking::default(), Vec::new(), [false; 3], 3..words.len());
+    let mut new = Tracking::default();
+    let mut prefixes = Vec::new();
+    let mut modes = [false; 3];
+    let mut places = 3..words.len();
     while let Some(place) = places.next() {
         match lower(words, place).as_str() {
             "redirect" if new.redirect.is_some() => {
@@ -81,7 +84,8 @@ fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>,
         "off" => return Ok(None),
         _ => return Err(SYNTAX.into()),
     }
-    let ([broadcasts, opts_in, opts_out], old) = (modes, context.session.tracking.as_deref());
+    let [broadcasts, opts_in, opts_out] = modes;
+    let old = context.session.tracking.as_deref();
     new.opts_in = (opts_in || opts_out).then_some(opts_in);
     let again =
         "mode before disabling tracking for this client, and then re-enabling it with a different mode.";
@@ -143,7 +147,8 @@ pub(super) fn redirection(session: &Session) -> i64 {
 }
 
 pub(super) fn information(context: &mut Context<'_>) {
-    let (session, out) = (&*context.session, &mut *context.out);
+    let session = &*context.session;
+    let out = &mut *context.out;
     let own = session.tracking.as_deref().cloned().unwrap_or_default();
     let flags = [
         (true, if session.tracking.is_some() { "on" } else { "off" }),

@@ -107,7 +107,8 @@ impl Delivery {
 
     /// Delivers notices of the shard of `lease`.
     pub(in crate::resp) fn deliver(&self, lease: &Lease, notices: Vec<(u64, Notice)>) {
-        let (mut changed, mut events) = (BTreeMap::new(), None);
+        let mut changed = BTreeMap::new();
+        let mut events = None;
         for (count, (index, notice)) in notices.into_iter().enumerate() {
             if count % TURN_NOTICES == TURN_NOTICES - 1 {
                 fiber_runtime::yield_now();

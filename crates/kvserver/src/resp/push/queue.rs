@@ -204,7 +204,8 @@ impl Feed {
         mut on_sent: Option<OnSent>,
         is_wanted: impl FnOnce() -> bool,
     ) {
-        let (config, now) = (&self.feeds.config, time::now());
+        let config = &self.feeds.config;
+        let now = time::now();
         let all = usize::try_from(self.feeds.metrics.backlog_bytes.get()).unwrap_or(0);
         let length = block.bytes().len();
         if length > BLOCK_BYTES {
@@ -370,7 +371,8 @@ impl Feeding {
             changed: Notify::new(),
         });
         feeds.all.lock(|all| all.insert(connection, Arc::clone(&feed)));
-        let (own, stream) = (Arc::clone(&feed), stream.share());
+        let own = Arc::clone(&feed);
+        let stream = stream.share();
         let sender = FiberBuilder::new().name("client-feed").spawn_local(move || own.send(&stream));
         Feeding {
             feed,
@@ -408,7 +410,8 @@ impl Feeding {
     /// Notes the state of the client. With `holds`, pushes wait until a call without it.
     pub(in crate::resp) fn update(&self, version: Version, is_subscribed: bool, holds: bool) {
         let has_released = self.feed.waiting.lock(|waiting| {
-            (waiting.version, waiting.is_subscribed) = (version, is_subscribed);
+            waiting.version = version;
+            waiting.is_subscribed = is_subscribed;
             if holds {
                 waiting.held.get_or_insert_default();
                 return false;
@@ -439,7 +442,8 @@ impl Feeding {
 
 impl Drop for Feeding {
     fn drop(&mut self) {
-        let (feeds, connection) = (&self.feed.feeds, self.feed.connection);
+        let feeds = &self.feed.feeds;
+        let connection = self.feed.connection;
         self.monitors.remove(connection);
         drop(feeds.all.lock(|all| all.remove(&connection)));
         // Also if this connection was ended while it waited for the sender.

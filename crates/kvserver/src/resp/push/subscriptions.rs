@@ -125,7 +125,8 @@ impl Subscriptions {
 
     /// Returns some counts that have changed, as the words of `PRESENCE RENEW`.
     pub(in crate::resp) fn take_changes(&self, shard: Option<ShardId>) -> Vec<Bytes> {
-        let (mut changes, mut bytes) = (Vec::new(), 0);
+        let mut changes = Vec::new();
+        let mut bytes = 0;
         self.0.lock(|table| {
             while changes.len() < REPORT_NAMES
                 && bytes < REPORT_BYTES

@@ -171,7 +171,8 @@ impl Caches {
         let Some(tracking) = self.table.lock(|table| table.clients.get(&connection).cloned()) else {
             return;
         };
-        let (mut out, receiver) = (Output::new(), tracking.redirect.unwrap_or(connection));
+        let mut out = Output::new();
+        let receiver = tracking.redirect.unwrap_or(connection);
         let feed = self.feeds.feed(receiver);
         if !self.front.has(receiver) {
             if let Some(own) = self.feeds.feed(connection)

@@ -227,7 +227,8 @@ mod tests {
     fn sample(period: u64, node: u64, requests: u64, took_ms: u64) -> Sample {
         let histogram = Histogram::default();
         histogram.observe_many(Duration::from_millis(took_ms), requests);
-        let (time_ms, latencies) = (period * PERIOD_MS, histogram.distribution());
+        let time_ms = period * PERIOD_MS;
+        let latencies = histogram.distribution();
         Sample { time_ms, node, span_ms: PERIOD_MS, requests, latencies, ..Sample::default() }
     }
 
@@ -287,7 +288,8 @@ mod tests {
 
     #[test]
     fn a_wrong_date_does_not_hide_later_samples() {
-        let (mut asker, mut asked) = (History::default(), History::default());
+        let mut asker = History::default();
+        let mut asked = History::default();
         [1, 2000, 9000].into_iter().for_each(|period| asked.add(sample(period, 0, 1, 1)));
         fetch(&mut asker, 0, &asked);
         [&mut asker, &mut asked].into_iter().for_each(|it| it.trim(2001 * PERIOD_MS, |_| true));

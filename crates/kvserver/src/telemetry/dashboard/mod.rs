@@ -87,7 +87,8 @@ impl Dashboard {
     }
 
     pub(crate) fn overview_json(&self) -> Value {
-        let (statuses, health) = (self.reporter.overview(), self.detector.health_now());
+        let statuses = self.reporter.overview();
+        let health = self.detector.health_now();
         let (reports, events, history_ms) = self
             .journal
             .with_history(|history| (history.reports.clone(), history.events.clone(), history.complete_ms));

@@ -100,7 +100,8 @@ struct Recorder<'a> {
 
 impl Recorder<'_> {
     fn look(&mut self) {
-        let (dashboard, health) = (self.dashboard, self.dashboard.detector.health_now());
+        let dashboard = self.dashboard;
+        let health = self.dashboard.detector.health_now();
         let Some(raft) = dashboard.group.replica.get().map(Replica::status) else {
             self.lacked_leader = true;
             return;
@@ -123,7 +124,9 @@ impl Recorder<'_> {
     }
 
     fn sample(&mut self, time_ms: u64) {
-        let (dashboard, metrics, now) = (self.dashboard, &self.dashboard.metrics, time::now());
+        let dashboard = self.dashboard;
+        let metrics = &self.dashboard.metrics;
+        let now = time::now();
         let clerks = &dashboard.clerk_metrics;
         let counted = Sample {
             time_ms,
@@ -144,7 +147,8 @@ impl Recorder<'_> {
             lacked_leader: std::mem::take(&mut self.lacked_leader),
             ..counted
         };
-        (self.counted, self.counted_at) = (counted, now);
+        self.counted = counted;
+        self.counted_at = now;
         let members = dashboard.members.member_entries();
         dashboard.journal.with_history(|history| {
             history.add(sample);
@@ -153,12 +157,14 @@ impl Recorder<'_> {
     }
 
     fn report(&mut self) {
-        let (dashboard, listener) = (self.dashboard, self.listener.as_deref());
+        let dashboard = self.dashboard;
+        let listener = self.listener.as_deref();
         let totals = listener.map(Statistics::command_totals).unwrap_or_default();
         let mut commands = totals.clone();
         commands.retain(|name, (requests, time_us)| {
             let earlier = self.commands[0].get(name).copied().unwrap_or_default();
-            (*requests, *time_us) = (*requests - earlier.0, *time_us - earlier.1);
+            *requests -= earlier.0;
+            *time_us -= earlier.1;
             *requests > 0
         });
         self.commands.push_back(totals);

@@ -120,7 +120,8 @@ impl StatusReporter {
 
     fn write_shard(&self, text: &mut Text<'_>) {
         let Some(routes) = self.group.store.routes() else { return };
-        let (load, is_moving) = (&self.group.load, routes.own.is_moving() || routes.own.foreign.is_some());
+        let load = &self.group.load;
+        let is_moving = routes.own.is_moving() || routes.own.foreign.is_some();
         let (slot, share) = load.busiest();
         text.gauge("kv_shard_id", "The shard of this node.", u64::from(routes.own.shard));
         text.gauge("kv_shard_slots", "Slots that the shard owns.", routes.own.slots.len());
@@ -156,7 +157,8 @@ impl StatusReporter {
 }
 
 fn write_replica(text: &mut Text<'_>, status: &ReplicaStatus) {
-    let (raft, wal) = (&status.counters, &status.wal);
+    let raft = &status.counters;
+    let wal = &status.wal;
     text.counter("kv_raft_proposed_total", "Commands proposed here and appended.", raft.proposed);
     text.counter("kv_raft_proposals_total", "Batches of commands given to the core.", raft.proposals);
     text.counter("kv_raft_reads_total", "Reads confirmed here.", raft.reads);

@@ -71,7 +71,8 @@ impl Node {
             let http = http::Server::bind(any, http_config, shared, &registry).unwrap();
             (resp, http)
         });
-        let (resp_address, http_address) = (resp.local_addr().unwrap(), http.local_addr().unwrap());
+        let resp_address = resp.local_addr().unwrap();
+        let http_address = http.local_addr().unwrap();
         let resp_handle = resp.handle();
         let result = first(resp_address);
         runtime.spawn(move || resp.serve()).detach();

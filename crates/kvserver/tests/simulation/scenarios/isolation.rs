@@ -92,7 +92,8 @@ fn arguments_by_key_specs(row: &[Value]) -> String {
     let Value::Integer(arity) = row[1] else { panic!("{row:?} has no arity") };
     let mut words = vec!["1"; arity.unsigned_abs() as usize];
     for spec in row[8].items().iter().map(Value::items) {
-        let (begin, find) = (spec[3].items(), spec[5].items());
+        let begin = spec[3].items();
+        let find = spec[5].items();
         if begin[1].text() == "index" {
             let place = begin[3].items()[1].number() + usize::from(find[1].text() == "keynum");
             let more = if let Value::Integer(last @ 1..) = find[3].items()[1] { last as usize } else { 0 };
