@@ -232,7 +232,7 @@ fn the_store_opens_no_socket_and_no_file() {
 #[test]
 fn a_node_reads_no_clock_and_no_seed_that_the_simulator_cannot_replace() {
     let forbidden = ["Instant::now", "SystemTime::now", ".elapsed()", "RandomState", "foldhash", "urandom"];
-    let not_simulated = ["bin/", "ctl/", "logging/", "traces/", "node/signals.rs", "hash.rs"];
+    let not_simulated = ["bin/", "ctl/", "logging/", "traces/", "daemon/signals.rs", "hash.rs"];
     let mut complaints = Vec::new();
     for source in STORE_CRATES.iter().flat_map(|folder| files(&format!("{folder}/src"), "rs")) {
         let (_, path) = source.path.split_once("/src/").unwrap();

@@ -1,8 +1,7 @@
 //! The keys of a configuration file.
 
-pub use crate::conf::settings::{
-    KEYS, Key, LeaseUse, LogFormat, SyncMode, local_cluster, node_lines, reference, reference_for,
-};
+pub use crate::conf::settings::{KEYS, Key, local_cluster, node_lines, reference, reference_for};
+pub use crate::conf::{LeaseUse, LogFormat, SyncMode};
 
 use std::any::Any;
 use std::collections::BTreeMap;
